@@ -1,6 +1,6 @@
 //! The house: a module names only modules below it, and the map in `src/lib.rs` is complete.
 //!
-//! Without this test, two layers begin to import each other the first time somebody is in a hurry,
+//! Without this test, two layers begin to import each other at the first hurried change,
 //! and from then on neither can be read, tested or replaced alone. The order:
 //!
 //! ```text
@@ -21,6 +21,9 @@
 //! It reads text, not syntax: `crate::x`, `crate::{x, y}`, `syncline::x` and `super::` chains that
 //! leave a top-level module, outside comments and strings. Left out: names that reach a module
 //! through a re-export of a lower one (there are none at the top of `lib.rs`), and macros.
+
+#[path = "layers/imports.rs"]
+mod imports;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -184,16 +187,28 @@ fn src() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
-/// The top-level module of a file, and how many modules deep the file lies.
-fn place(file: &Path) -> (String, usize) {
-    let parts: Vec<String> = file
-        .strip_prefix(src())
+fn module_of(file: &Path) -> imports::Module {
+    file.strip_prefix(src())
         .unwrap()
         .iter()
         .map(|part| part.to_string_lossy().trim_end_matches(".rs").to_string())
         .filter(|part| part != "mod")
-        .collect();
+        .collect()
+}
+
+/// The top-level module of a file, and how many modules deep the file lies.
+fn place(file: &Path) -> (String, usize) {
+    let parts = module_of(file);
     (parts[0].clone(), parts.len())
+}
+
+/// The imports between the product's files, without tests and their generators.
+fn product_graph() -> imports::Graph {
+    let is_test = |part: &String| ["tests", "conformance", "random"].contains(&part.as_str());
+    let read = |file: &PathBuf| (module_of(file), fs::read_to_string(file).unwrap());
+    let mut files: Vec<_> = sources(&src()).iter().map(read).collect();
+    files.retain(|(module, _)| !module.iter().any(is_test));
+    imports::graph(&files)
 }
 
 /// What is wrong with a file's text, one line each.
@@ -243,7 +258,7 @@ fn a_planted_violation_is_seen() {
     assert_eq!(violations("order", 1, "\n\nuse crate::merge;"), ["line 3: order names merge"]);
 }
 
-/// A reader opens `src/lib.rs` first. A folder that its map does not name is one nobody finds.
+/// A reader opens `src/lib.rs` first. A folder that its map does not name is hard to find.
 #[test]
 fn the_map_names_every_module() {
     let map = fs::read_to_string(src().join("lib.rs")).unwrap();
@@ -256,4 +271,39 @@ fn the_map_names_every_module() {
         }
         assert!(comment.contains(&format!("[`{name}`]")), "the map in lib.rs misses {name}");
     }
+}
+
+/// Files that import each other in a ring can only be understood together. Three of them still fit in one's head.
+#[test]
+fn no_ring_has_more_than_three_files() {
+    let graph = product_graph();
+    let mut report = String::new();
+    for ring in imports::rings(&graph).iter().filter(|ring| ring.len() > 3) {
+        report += &format!("a ring of {} files:\n", ring.len());
+        for from in ring {
+            for (to, names) in graph[*from].iter().filter(|(to, _)| ring.contains(to)) {
+                report += &format!("  {} -> {} {names:?}\n", from.join("/"), to.join("/"));
+            }
+        }
+    }
+    assert!(report.is_empty(), "{report}");
+}
+
+#[test]
+fn a_planted_ring_is_seen() {
+    let sizes = |last: &str| {
+        let files = [
+            ("x", "mod a; mod b; mod c; mod d; pub use a::A; pub(crate) use d::{D as Last};"),
+            ("x/a", "use super::b::{self, B};"),
+            ("x/b", "fn f() { crate::x::c::g() }"),
+            ("x/c", "use crate::x::Last;"),
+            ("x/d", last),
+        ];
+        let files =
+            files.map(|(at, text)| (at.split('/').map(String::from).collect(), text.into()));
+        imports::rings(&imports::graph(&files)).iter().map(Vec::len).collect::<Vec<_>>()
+    };
+    assert_eq!(sizes("use super::A;"), [4]);
+    assert_eq!(sizes("use super::c; fn f() { c::g() }"), [2]);
+    assert_eq!(sizes("// super::A\n#[cfg(test)]\nmod tests { use crate::x::A; }"), [0; 0]);
 }
