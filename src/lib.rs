@@ -69,18 +69,19 @@
 //!            sync                     are two databases equal, and make them so: needs no node
 //!       store   endpoint              rows, log and position; what diff and sync need of any database
 //!      change      dial               values, commits, positions, digests: pure; reaching a server
-//!         buffers                     memory that all large things share
+//!         buffers   background           memory that all large things share; threads
 //!            error                    sorted by what the caller does next
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`sync`], [`store`], [`endpoint`], [`change`],
-//! [`dial`], [`buffers`], [`error`]. Begin with [`change`], whose nouns all others use, then [`engine`].
+//! [`dial`], [`buffers`], [`background`], [`error`]. Begin with [`change`], whose nouns all others use, then [`engine`].
 
 // The pages are read in the source as often as in the browser, and there private names are no riddle.
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod acknowledge;
 pub mod api;
+mod background;
 pub mod buffers;
 pub mod change;
 pub mod cli;

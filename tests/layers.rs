@@ -32,7 +32,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&[&str]] = &[
     // `planted` holds the bugs on purpose; every checker's target may ask it.
     &["error", "planted"],
-    &["buffers"],
+    &["buffers", "background"],
     &["change", "dial"],
     &["store", "endpoint", "peer"],
     &["raft"],
@@ -270,6 +270,33 @@ fn the_map_names_every_module() {
             continue;
         }
         assert!(comment.contains(&format!("[`{name}`]")), "the map in lib.rs misses {name}");
+    }
+}
+
+/// The engine's folders from the bottom up, as its map draws them.
+const ENGINE: &[&[&str]] = &[
+    &["sql", "options"],
+    &["state"],
+    &["replica"],
+    &["read", "write", "follow"],
+    &["database"],
+    &["backing"],
+    &["roles"],
+];
+
+#[test]
+fn a_folder_of_the_engine_names_only_folders_below_it() {
+    let row = |module: &imports::Module| {
+        let folder = module.get(1).filter(|_| module[0] == "engine")?;
+        let row = ENGINE.iter().position(|row| row.contains(&folder.as_str()));
+        Some(row.unwrap_or_else(|| panic!("{folder} has no place: give it one in ENGINE")))
+    };
+    for (from, edges) in product_graph() {
+        let Some(mine) = row(&from) else { continue };
+        for (to, names) in edges {
+            let is_allowed = row(&to).is_none_or(|theirs| theirs < mine || to[1] == from[1]);
+            assert!(is_allowed, "{} names {names:?} of {}", from.join("/"), to.join("/"));
+        }
     }
 }
 

@@ -7,10 +7,12 @@
 //!
 //! A policy gives the level of a database; a write may raise or lower its own. What it survives
 //! stands in its receipt. Nothing here waits: the engine asks which level a group needs, and the
-//! answer decides whether its commit is synced before anyone hears of it.
+//! answer decides whether its commit is synced before a client hears of it.
 //!
 //! Left out: `followers`, `all` and `quorum` are parsed, so that the configuration can refuse them
 //! with a sentence where no follower can be, but nothing here waits for one yet.
+
+pub(crate) mod receipt;
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,6 +36,18 @@ pub enum Level {
 }
 
 impl Level {
+    /// Refuses the levels that need followers.
+    pub(crate) fn check_available(self) -> Result<()> {
+        match self {
+            Level::Memory | Level::Disk => Ok(()),
+            _ => Err(Error::invalid(
+                "ACKNOWLEDGE_UNAVAILABLE",
+                format!("this database has no followers, so nothing can be acknowledged at {self}"),
+            )
+            .hint("write memory or disk")),
+        }
+    }
+
     /// What a commit acknowledged at this level survives, in words for the receipt.
     pub fn survives(self) -> &'static str {
         match self {

@@ -1,84 +1,67 @@
 //! One node's databases: where the five questions meet.
 //!
+//! A folder names only those below it (`tests/layers.rs` checks that):
+//!
 //! ```text
-//!                 Session ── programs of SQL, one stream's settings and transaction
-//!                 │     │
-//!      reads ─────┘     └───── writes
-//!        │                       │
-//!      Readers                 Writer ── groups, interactive transactions, the lease
-//!        │                       │
-//!        │                      Core ── working copy, backing database, what a commit needs of both
-//!        │                       │  ├── Keeper: checkpoints, and the mark outside the database
-//!        │                       │  └── Recounting: whether the file's rows are still those of its history
-//!        ▼                       ▼
-//!      the copy that serves  ◄── or, on a reader: Follower ── look, apply, rewind, rebuild
+//!         roles            open, promote, demote: puts a system together from the parts below
+//!        backing           all that belongs to a shared backing database: lease, fence, restores
+//!        database          the handle: sessions, history, status, held commits, verify
+//! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
+//!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
+//!         state            what a database's threads share
+//!     sql     options      programs and streams; what a database is opened with
 //! ```
 //!
-//! Every copy is alike (rows, log, position), so a reader that is promoted hands its copy to a writer,
-//! and goes on from where it stands.
+//! A promotion hands the reader's replica to a writer, and a demotion hands it back. A system of replication plugs
+//! in at two traits: `write::Leader` makes commits durable, and `follow::Upstream` gives a source to follow.
 //!
 //! Left out for now: followers that acknowledge, a cluster manager, several writers.
 
-mod answers;
 mod backing;
-mod changed;
-mod claim;
-mod compared;
-mod copies;
-mod core;
 mod database;
-mod feed;
-mod fence;
-mod follower;
-mod following;
-mod group;
-mod handle;
-mod held;
-mod inbox;
-mod keeper;
-mod mark;
-mod meters;
-mod open;
-mod open_file;
-mod open_server;
+mod follow;
 mod options;
-mod program;
-mod pulse;
-mod read_options;
-mod read_run;
-mod readers;
-mod recall;
-mod recounting;
-mod reign;
-mod resolve;
-mod rights;
-mod run;
-mod session;
-mod settle;
-mod shared;
-mod shelf;
-mod sink;
-mod status;
-mod stream;
-mod verify;
-mod vitals;
-mod writer;
+mod read;
+mod replica;
+mod roles;
+mod sql;
+mod state;
+mod write;
 
-pub use crate::store::sqlite::Row;
-pub use database::{Database, Keep, SnapshotItem};
-pub use handle::ReadHandle;
-pub use options::{BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, Role, WorkingCopy};
-pub use program::{
-    Arguments, Condition, Description, Outcome, Program, ResultColumn, Statement, StatementResult,
-    Step, StepOutcome,
+pub use crate::acknowledge::receipt::ReceiptState;
+pub use crate::heal::recount::VerifyReport;
+pub use crate::ship::registry::ReaderStatus;
+pub use crate::store::sqlite::{
+    Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
-pub use pulse::{Pulse, Times};
-pub use read_options::{ReadOptions, duration};
-pub use readers::READ_FILES;
-pub use recall::Remembered;
-pub use rights::{Caller, Rights};
-pub use session::{RequestOptions, Session};
-pub use sink::Sink;
-pub use status::{Held, ReaderStatus, ReceiptState, State, Status};
-pub use verify::{VerifyMode, VerifyReport};
-pub use vitals::{OpenTransactions, Room, Vitals};
+pub use backing::Keep;
+pub use database::Database;
+pub use database::held::Held;
+pub use database::history::SnapshotItem;
+pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
+pub use database::session::{RequestOptions, Session};
+pub use database::status::Status;
+pub use database::verify::VerifyMode;
+pub use options::{BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, Role, WorkingCopy};
+pub use read::handle::ReadHandle;
+pub use read::pool::{OpenTransactions, READ_FILES};
+pub use read::row_stream::Sink;
+pub use sql::program::{Condition, Outcome, Program, Step, StepOutcome};
+pub use sql::read_options::{ReadOptions, duration};
+pub use sql::rights::{Caller, Rights};
+pub use sql::stream_state::StreamState;
+pub use state::commit_times::Times;
+pub use state::health::State;
+
+/// The former name of [`MetricsSnapshot`].
+#[deprecated(note = "renamed to `MetricsSnapshot`")]
+pub type Pulse = MetricsSnapshot;
+/// The former name of [`ResourceUsage`].
+#[deprecated(note = "renamed to `ResourceUsage`")]
+pub type Vitals = ResourceUsage;
+/// The former name of [`DiskSpace`].
+#[deprecated(note = "renamed to `DiskSpace`")]
+pub type Room = DiskSpace;
+/// The former name of [`StreamState`].
+#[deprecated(note = "renamed to `StreamState`")]
+pub type Remembered = StreamState;

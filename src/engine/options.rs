@@ -1,4 +1,4 @@
-//! What a database is opened with: the policy as meant, every default resolved.
+//! The options of a database, with every default resolved.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,12 +13,12 @@ use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::Room;
 
-/// What a node is to a database.
+/// A node's role for a database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// The one that writes.
+    /// The one node that writes.
     Writer,
-    /// One of those that follow the shared backing database.
+    /// A node that follows the shared backing database.
     Reader,
 }
 
@@ -88,7 +88,7 @@ pub enum FullMode {
     Always,
 }
 
-/// Limits on what one client may use. DESIGN's defaults.
+/// Limits on what one client may use.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// A statement may run this long.
@@ -156,7 +156,7 @@ pub struct DatabaseOptions {
     pub data_dir: PathBuf,
     /// Where others reach this node (`http(s)://host:port`).
     pub advertise: String,
-    /// What this node is to the database.
+    /// The role in which the node starts.
     pub role: Role,
     /// The backing database.
     pub backing: BackingPlace,
@@ -168,7 +168,7 @@ pub struct DatabaseOptions {
     pub acknowledge: Level,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
-    /// How often a reader looks at the backing database when nothing wakes it.
+    /// How often a reader polls the backing database when nothing wakes it.
     pub check_every: Duration,
     /// How often a copy recounts itself.
     pub full_every: Duration,
@@ -194,7 +194,7 @@ pub struct DatabaseOptions {
     pub mark_every: Duration,
     /// Limits on clients.
     pub limits: Limits,
-    /// What this node shows other nodes, and whom it believes.
+    /// This node's token for other nodes, and the certificates that it trusts.
     pub peers: Peers,
     /// Files and the VFS.
     pub disk: Arc<dyn Disk>,
@@ -237,9 +237,9 @@ impl DatabaseOptions {
         }
     }
 
-    /// Where the node's own copy is put when the backing file was replaced under it.
-    pub(crate) fn set_aside(&self) -> PathBuf {
-        self.data_dir.join(format!("{}.before-restore.db", self.name))
+    /// The file `DATA_DIR/NAME.suffix`.
+    pub(crate) fn data_file(&self, suffix: &str) -> PathBuf {
+        self.data_dir.join(format!("{}.{suffix}", self.name))
     }
 
     /// A reader of the SQLite file `backing` with its copy in memory, with every default.

@@ -3,7 +3,7 @@
 //! ```text
 //! holder row:  node, directory, pid, lease ─┐
 //!                                           ▼
-//! starting writer:  nobody │ ours │ dead │ lease over  → take the next epoch
+//! starting writer:  vacant │ ours │ dead │ lease over  → take the next epoch
 //!                   alive                              → stop, and name the holder
 //! ```
 //!

@@ -2,19 +2,24 @@
 //!
 //! | answer | way |
 //! | --- | --- |
-//! | `shared` | readers look at the backing database that the writer writes to, and are woken |
+//! | `shared` | readers poll the backing database that the writer writes to, and are woken |
 //!
-//! Looking costs latency (half the interval, on average) or load (a short interval), so a reader
-//! keeps a stream open to the writer that says when to look: see [`wake_stream`]. The stream carries
+//! Polling costs latency (half the interval, on average) or load (a short interval), so a reader
+//! keeps a stream open to the writer that says when to poll: see [`wake_stream`]. The stream carries
 //! positions and no data. A backing database on a server tells its readers itself: see [`news_stream`]. If
-//! either breaks, nothing is lost but time: the reader looks every
+//! either breaks, nothing is lost but time: the reader polls every
 //! `check_every` anyway.
+//!
+//! Each reader reports its position back. The writer checks the `report_signature`, and keeps its log for the readers
+//! in its `registry`.
 //!
 //! # What is left out
 //!
 //! `pull`, `stream`, `push` and `queue`: replicas that do not share a backing database.
 
 mod news;
+pub(crate) mod registry;
+pub(crate) mod report_signature;
 mod wake;
 
 pub use news::{NewsStream, news_stream};

@@ -1,0 +1,128 @@
+//! A SQLite backing file and its write-ahead log: checking that they belong together, and replacing them.
+
+use std::path::{Path, PathBuf};
+
+use super::mark::{self, Mark};
+use crate::engine::options::DatabaseOptions;
+use crate::engine::replica::files::{beside, io_failed, remove_database};
+use crate::error::{Error, Result};
+use crate::store::sqlite::copy_without_log;
+
+/// WAL needs memory that processes share; network file systems have none.
+pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
+    const NETWORK: [(u32, &str); 4] =
+        [(0x6969, "NFS"), (0xff53_4d42, "CIFS"), (0xfe53_4d42, "SMB"), (0x0102_1997, "9p")];
+    let Some(path) = options.backing.file() else { return Ok(()) };
+    let directory = path.parent().unwrap_or(Path::new("."));
+    let found = file_system(directory).and_then(|kind| NETWORK.iter().find(|(n, _)| *n == kind));
+    match found {
+        Some((_, name)) => Err(Error::invalid(
+            "NETWORK_FILE_SYSTEM",
+            format!(
+                "{} lies on {name}; a SQLite backing file is for the processes of one machine",
+                path.display()
+            ),
+        )
+        .hint("put it on a local disk, or use a PostgreSQL backing database")),
+        None => Ok(()),
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn file_system(directory: &Path) -> Option<u32> {
+    rustix::fs::statfs(directory).ok().map(|stat| stat.f_type as u32)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn file_system(_directory: &Path) -> Option<u32> {
+    None
+}
+
+/// What SQLite cannot read stays so, however often it is tried: names the file, and the way back.
+pub(super) fn unreadable(path: &Path, error: Error) -> Error {
+    if !["SQLITE_NOTADB", "SQLITE_CORRUPT"].contains(&error.code()) {
+        return error;
+    }
+    let message =
+        format!("the backing file {} cannot be read: {}", path.display(), error.message());
+    Error::corrupt("BACKING_UNREADABLE", message)
+        .hint("stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy")
+        .source(error)
+}
+
+/// Where the node's own copy is kept while a restore waits for a decision.
+pub(super) fn set_aside_path(options: &DatabaseOptions) -> PathBuf {
+    options.data_file("before-restore.db")
+}
+
+/// Checks the files against the mark before SQLite opens them, and detaches the write-ahead log of another file.
+/// Returns the evidence of a restore, if there is any.
+pub(super) fn check_files(
+    options: &DatabaseOptions,
+    path: &Path,
+    mark: &Mark,
+) -> Result<Option<String>> {
+    let disk = options.disk.as_ref();
+    let restored = mark::files_were_restored(disk, path, mark)?;
+    if restored.is_some() {
+        ensure_file_exists(options, path)?;
+    }
+    // Even an empty log must go: readers that have the old file open still use it.
+    if restored.is_some() || mark::log_is_of_another_file(disk, path, mark)? {
+        detach_wal(options, path)?;
+    }
+    Ok(restored)
+}
+
+fn ensure_file_exists(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    let there =
+        options.disk.identity(path).map_err(io_failed("the backing file cannot be reached"))?;
+    if there.is_some() {
+        return Ok(());
+    }
+    Err(Error::diverged(
+        "BACKING_GONE",
+        format!("the backing file {} is gone; this node had written to it", path.display()),
+    )
+    .hint(format!(
+        "put it back (a backup will do), promote a reader, or remove {} to begin an empty database",
+        mark::path(options).display()
+    )))
+}
+
+/// Detaches a main file from a log that belongs to another one.
+///
+/// A process that has the main file open has read the log's index, which processes share by main file. So the content
+/// is copied to a new file that no process has open.
+pub(crate) fn detach_wal(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    let disk = options.disk.as_ref();
+    let fresh = beside(path, ".parted");
+    remove_database(disk, &fresh);
+    copy_without_log(disk, path, &fresh)?;
+    put_in_place(options, &fresh, path)
+}
+
+/// Puts a new file at the database's place, without the log that lies there.
+pub(crate) fn put_in_place(options: &DatabaseOptions, fresh: &Path, path: &Path) -> Result<()> {
+    set_log_aside(options, path)?;
+    let disk = options.disk.as_ref();
+    disk.rename(fresh, path).map_err(io_failed("the database cannot be put in its place"))?;
+    remove_database(disk, fresh);
+    Ok(())
+}
+
+/// A write-ahead log that belongs to another main file is kept, but out of SQLite's way; an empty one
+/// only goes.
+fn set_log_aside(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    let now = options.clock.now().0;
+    let failed = io_failed("the old write-ahead log cannot be set aside");
+    let wal = beside(path, "-wal");
+    if mark::log_is_empty(options.disk.as_ref(), &wal)? {
+        options.disk.remove(&wal).map_err(&failed)?;
+    } else {
+        let spare = beside(path, &format!("-wal.before-restore-{now}"));
+        options.disk.rename(&wal, &spare).map_err(&failed)?;
+        tracing::warn!(kept = %spare.display(), "set the write-ahead log of the replaced database aside");
+    }
+    options.disk.remove(&beside(path, "-shm")).map_err(&failed)
+}

@@ -1,0 +1,198 @@
+//! Held commits: listing, discarding and replaying them.
+
+use super::Database;
+use crate::change::{
+    BodyReader, Change, Decoder, Op, Position, SchemaStep, Timestamp, ValueRef, Version,
+};
+use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
+use crate::engine::state::lock;
+use crate::engine::state::task::closing;
+use crate::engine::write::repair::check_sent;
+use crate::error::{Error, Result};
+use crate::store::sqlite::HeldCommit;
+use crate::store::{Source, Store};
+
+/// Lines of detail that are shown of one held thing.
+const DETAIL: usize = 1000;
+
+/// One held commit.
+#[derive(Debug, Clone)]
+pub struct Held {
+    /// Its id in this copy.
+    pub id: i64,
+    /// When it was held.
+    pub at: Timestamp,
+    /// Why: begins with `undone`, `fenced`, `poison` or `conflict`.
+    pub reason: String,
+    /// The position it had.
+    pub position: Position,
+    /// How many entries its commit has.
+    pub changes: u64,
+    /// Its changes in words (one line each), when asked for.
+    pub detail: Vec<String>,
+}
+
+impl Database {
+    /// What is held. Blocks on storage.
+    pub fn held_list(&self) -> Result<Vec<Held>> {
+        let mut all: Vec<Held> = self.with_reader(|reader| {
+            let held = reader.held()?;
+            held.iter().map(|h| describe(h, &reader.held_bodies(h)?, 0)).collect()
+        })?;
+        if let Some(store) = held_store::existing(self.options())? {
+            for held in store.held()? {
+                let id = held.id + HELD_STORE_IDS;
+                all.push(Held { id, ..describe(&held, &store.held_bodies(&held)?, 0)? });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Where the history of `position` left this one. What was undone here is held, and each commit names
+    /// the chain that it continued: so it is known, or nothing is said.
+    pub(crate) fn fork_of(&self, position: Position) -> Result<Option<Position>> {
+        let mut held = self.with_reader(|reader| reader.held())?;
+        if let Some(store) = held_store::existing(self.options())? {
+            held.append(&mut store.held()?);
+        }
+        let mut chain = position.chain;
+        while let Some(undone) = held.iter().find(|held| held.commit.chain() == chain) {
+            chain = undone.commit.header().previous;
+            let version = Version(undone.commit.version().0.saturating_sub(1));
+            if self.with_reader(|reader| reader.chain_at(version))? == Some(chain) {
+                let epoch = lock(&self.shared().lineage).at(version).map(|entry| entry.epoch);
+                let epoch = epoch.unwrap_or_default();
+                return Ok(Some(Position { epoch, version, chain, ..Position::default() }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// One held thing, with its changes in words. Blocks on storage.
+    pub fn held_show(&self, id: i64) -> Result<Held> {
+        let (held, bodies) = self.held_one(id)?;
+        Ok(Held { id, ..describe(&held, &bodies, DETAIL)? })
+    }
+
+    fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {
+        let unknown = || {
+            Error::invalid("HELD_UNKNOWN", format!("nothing is held under the id {id}"))
+                .hint("`syncline held list` shows what is")
+        };
+        let find = |all: Vec<HeldCommit>, id| all.into_iter().find(|held| held.id == id);
+        if id > HELD_STORE_IDS {
+            let store = held_store::existing(self.options())?.ok_or_else(unknown)?;
+            let held = find(store.held()?, id - HELD_STORE_IDS).ok_or_else(unknown)?;
+            return store.held_bodies(&held).map(|bodies| (held, bodies));
+        }
+        self.with_reader(|reader| {
+            let held = find(reader.held()?, id).ok_or_else(unknown)?;
+            reader.held_bodies(&held).map(|bodies| (held, bodies))
+        })
+    }
+
+    /// The body of a held commit. Blocks on storage.
+    pub fn held_body(&self, id: i64) -> Result<Vec<u8>> {
+        Ok(self.held_one(id)?.1.concat())
+    }
+
+    /// Forgets a held thing. Blocks on storage.
+    pub fn held_discard(&self, id: i64) -> Result<()> {
+        match id > HELD_STORE_IDS {
+            true => held_store::discard(self.shared(), id),
+            false => self.with_replica(move |replica| replica.store.discard(id)),
+        }
+    }
+
+    /// Applies a held commit again as a new one, at the writer, and forgets it; or refuses with what is
+    /// in its way (`REPLAY_CONFLICT`), nothing done.
+    pub async fn held_replay(&self, id: i64) -> Result<Position> {
+        let database = self.clone();
+        let work = move || {
+            let body = database.held_body(id)?;
+            let position =
+                database.write_queue()?.task(move |leader| leader.replay(&body)).wait()?;
+            database.held_discard(id)?;
+            Ok(position)
+        };
+        tokio::task::spawn_blocking(work).await.map_err(|_| closing())?
+    }
+
+    /// Replays the body of a commit that another node held: at the writer.
+    ///
+    /// `REPLAY_INVALID` if it is no body, or holds nothing; `STEP_REFUSED` if a schema step does something else
+    /// than it says.
+    pub async fn replay(&self, body: Vec<u8>) -> Result<Position> {
+        check_sent(&body)?;
+        self.write_queue()?.task(move |leader| leader.replay(&body)).get().await
+    }
+}
+
+fn describe(held: &HeldCommit, bodies: &[Vec<u8>], most: usize) -> Result<Held> {
+    let (mut changes, mut detail) = (0, Vec::new());
+    let mut reader = BodyReader::default();
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for body in bodies {
+        let mut decoder = Decoder(body);
+        while let Some(change) = reader.next(&mut decoder)? {
+            changes += 1;
+            if detail.len() < most {
+                if let Change::Row(row) = &change {
+                    row.values(&mut before, &mut after)?;
+                }
+                detail.push(in_words(&change, &reader, &before, &after));
+            }
+        }
+    }
+    Ok(Held {
+        id: held.id,
+        at: held.at,
+        reason: held.reason.clone(),
+        position: held.commit.position(),
+        changes,
+        detail,
+    })
+}
+
+fn in_words(
+    change: &Change<'_>,
+    reader: &BodyReader,
+    before: &[ValueRef<'_>],
+    after: &[ValueRef<'_>],
+) -> String {
+    match change {
+        Change::Row(row) => {
+            let table = &reader.table(row.table).name;
+            match row.op {
+                Op::Insert => format!("insert into {table}: {}", list(after)),
+                Op::Delete => format!("delete from {table}: {}", list(before)),
+                Op::Update => format!("update {table}: {} -> {}", list(before), list(after)),
+            }
+        }
+        Change::Schema(SchemaStep::Create(object)) => format!("schema: {}", object.sql),
+        Change::Schema(SchemaStep::Drop(object)) => {
+            format!("schema: drop {} {}", object.kind.as_str(), object.name)
+        }
+        Change::Schema(SchemaStep::Alter { objects, .. }) => {
+            let names: Vec<_> = objects.iter().map(|(_, after)| after.sql.as_str()).collect();
+            format!("schema: now {}", names.join("; "))
+        }
+        Change::Sequence { table, after, .. } => format!("sequence of {table}: {after:?}"),
+        Change::Setting { name, after, .. } => format!("{name} = {after}"),
+        Change::Request { id, .. } => format!("request {}, {}", id.client, id.sequence),
+    }
+}
+
+fn list(values: &[ValueRef<'_>]) -> String {
+    let one = |value: &ValueRef<'_>| match value {
+        ValueRef::Null => "NULL".to_owned(),
+        ValueRef::Integer(i) => i.to_string(),
+        ValueRef::Real(r) => format!("{r:?}"),
+        ValueRef::Text(t) if t.len() > 60 => {
+            format!("{:?}…", t.chars().take(60).collect::<String>())
+        }
+        ValueRef::Text(t) => format!("{t:?}"),
+        ValueRef::Blob(b) => format!("blob of {} bytes", b.len()),
+    };
+    format!("({})", values.iter().map(one).collect::<Vec<_>>().join(", "))
+}

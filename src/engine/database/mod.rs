@@ -1,0 +1,225 @@
+//! A database as this node hosts it: the handle that everything above the engine uses, and the threads of its role.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `session` | a client's stream: sends each program to the read pool or to the writer |
+//! | `history` | receipts, the change feed, snapshots |
+//! | `held`, `verify` | what an operator inspects and mends |
+//! | `status`, `metrics_snapshot` | what a node reports |
+//! | `endpoint` | the copy as one side of `diff` and `sync` |
+
+mod endpoint;
+pub(super) mod held;
+pub(super) mod history;
+pub(super) mod metrics_snapshot;
+pub(super) mod session;
+pub(super) mod status;
+pub(super) mod verify;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use crate::background::Background;
+use crate::change::{Position, Timestamp, Version};
+use crate::engine::follow::follower::{Follower, no_copy};
+use crate::engine::follow::thread::FollowerThread;
+use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::read::handle::ReadHandle;
+use crate::engine::read::pool::ReadPool;
+use crate::engine::replica::files::{directory_id, io_failed};
+use crate::engine::replica::{Replica, held_store};
+use crate::engine::state::task::{TaskResult, closing, no_thread};
+use crate::engine::state::{Shared, lock};
+use crate::engine::write::leader::Leader;
+use crate::engine::write::write_queue::{WriteQueue, WriterThread};
+use crate::error::{Error, Result};
+use crate::ship::Report;
+use crate::store::Store;
+use crate::store::sqlite::Reader;
+
+/// The threads of a writer.
+pub(crate) struct WriterRole {
+    pub queue: WriteQueue,
+    /// Maintenance threads, which send tasks to the queue.
+    pub maintenance: Vec<Background>,
+    thread: WriterThread,
+}
+
+impl WriterRole {
+    pub fn start(leader: Box<dyn Leader>) -> Result<WriterRole> {
+        let (queue, thread) = WriteQueue::start(leader)?;
+        Ok(WriterRole { queue, maintenance: Vec::new(), thread })
+    }
+
+    /// Answers the accepted writes, flushes, and gives up the epoch.
+    pub fn close(mut self) -> Option<Box<dyn Leader>> {
+        // Maintenance may be waiting for an idle transaction, which ends sooner if an urgent task waits too.
+        self.queue.task(|_| Ok(()));
+        self.maintenance.clear();
+        if let Err(error) = self.queue.task(|leader| leader.close()).wait() {
+            tracing::warn!(%error, "could not give up the epoch");
+        }
+        self.queue.close();
+        self.thread.join()?
+    }
+}
+
+impl Drop for WriterRole {
+    fn drop(&mut self) {
+        self.queue.close();
+    }
+}
+
+pub(crate) struct DatabaseInner {
+    shared: Arc<Shared>,
+    readers: ReadPool,
+    pub writer: Mutex<Option<WriterRole>>,
+    pub follower: Mutex<Option<FollowerThread>>,
+    /// Keeps a second process out of the data directory; none once closed. Its mutex orders changes of role.
+    pub directory_lock: Mutex<Option<Box<dyn Send + Sync>>>,
+}
+
+/// A database as this node hosts it; clones are handles to the same one.
+#[derive(Clone)]
+pub struct Database(pub(super) Arc<DatabaseInner>);
+
+impl Database {
+    /// A database that has no role's threads yet; none if another process has the data directory.
+    pub(super) fn lock(options: &DatabaseOptions) -> Result<Option<Database>> {
+        let locked = options.disk.lock(&options.data_file("lock"));
+        let Some(guard) = locked.map_err(io_failed("the data directory cannot be locked"))? else {
+            return Ok(None);
+        };
+        let shared = Arc::new(Shared::new(options.clone(), directory_id(options)?));
+        held_store::load_count(&shared)?;
+        Ok(Some(Database(Arc::new(DatabaseInner {
+            readers: ReadPool::start(shared.clone()).map_err(no_thread)?,
+            shared,
+            writer: Mutex::default(),
+            follower: Mutex::default(),
+            directory_lock: Mutex::new(Some(guard)),
+        }))))
+    }
+
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.0.shared
+    }
+
+    pub(crate) fn readers(&self) -> &ReadPool {
+        &self.0.readers
+    }
+
+    pub(crate) fn write_queue(&self) -> Result<WriteQueue> {
+        let queue = lock(&self.0.writer).as_ref().map(|writer| writer.queue.clone());
+        queue.ok_or_else(|| {
+            Error::retry("NOT_WRITER", "this node is not the writer of this database")
+        })
+    }
+
+    /// The options that it was opened with.
+    pub fn options(&self) -> &DatabaseOptions {
+        &self.0.shared.options
+    }
+
+    /// Reads on the caller's thread, by a connection of its own.
+    pub fn reader(&self) -> Result<ReadHandle> {
+        ReadHandle::new(self.0.shared.clone())
+    }
+
+    /// Where this copy stands: what its readers see now.
+    pub fn position(&self) -> Position {
+        self.0.shared.position()
+    }
+
+    /// Changes whenever the position does.
+    pub fn watch(&self) -> tokio::sync::watch::Receiver<Position> {
+        self.0.shared.position.subscribe()
+    }
+
+    /// The current role: a promoted reader is a writer.
+    pub fn role(&self) -> Role {
+        self.0.shared.role()
+    }
+
+    /// The last version at which stored rows were recounted and agreed.
+    pub fn verified(&self) -> Version {
+        Version(self.0.shared.counters.verified.load(Ordering::Relaxed))
+    }
+
+    /// How old this copy may be; zero at a writer. Cheap: it is asked with every answer.
+    pub fn stale(&self) -> Duration {
+        let shared = &self.0.shared;
+        if shared.role() == Role::Writer {
+            return Duration::ZERO;
+        }
+        shared.now().since(Timestamp(shared.source.fresh_at.load(Ordering::Relaxed)))
+    }
+
+    /// Where writes go, if not here.
+    pub fn writer_url(&self) -> Option<String> {
+        self.0.shared.writer_url()
+    }
+
+    pub(crate) fn with_reader<T>(&self, work: impl FnOnce(&mut Reader) -> Result<T>) -> Result<T> {
+        let (generation, mut reader) = self.0.readers.checkout()?;
+        let done = work(&mut reader);
+        self.0.readers.checkin(generation, reader);
+        done
+    }
+
+    /// Runs `work` on the follower's thread. Blocks on storage.
+    pub(super) fn with_follower<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Follower) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let result = lock(&self.0.follower).as_ref().ok_or_else(closing)?.task(work);
+        result.wait()
+    }
+
+    /// Runs `work` on the thread that owns the replica. Blocks on storage.
+    fn with_replica<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Replica) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        match self.write_queue() {
+            Ok(queue) => queue.task(move |leader| work(leader.replica())).wait(),
+            Err(_) => {
+                self.with_follower(|follower| work(follower.replica.as_mut().ok_or_else(no_copy)?))
+            }
+        }
+    }
+
+    /// Checks that this writer still has the epoch, and makes durable all that its reads see.
+    pub(super) fn confirm(&self) -> Result<TaskResult<()>> {
+        Ok(self.write_queue()?.task(|leader| leader.flush().and_then(|()| leader.confirm())))
+    }
+
+    /// This reader's signed report for its writer.
+    pub fn report(&self) -> Report {
+        self.shared().report()
+    }
+
+    /// Makes a reader poll its source now.
+    pub fn wake(&self) {
+        if let Some(follower) = lock(&self.0.follower).as_ref() {
+            follower.waker()();
+        }
+    }
+
+    /// Resolves when the database must stop the process, to the exit code and the reason.
+    pub async fn stopped(&self) -> (u8, String) {
+        let mut stop = self.0.shared.stop.subscribe();
+        let stopped = stop.wait_for(Option::is_some).await;
+        stopped.ok().and_then(|stopped| stopped.clone()).unwrap_or_default()
+    }
+
+    /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
+    pub fn close(&self) {
+        let mut directory = lock(&self.0.directory_lock);
+        lock(&self.0.follower).take();
+        lock(&self.0.writer).take().map(WriterRole::close);
+        self.0.readers.close();
+        directory.take();
+    }
+}

@@ -1,0 +1,435 @@
+//! A client's stream: where its programs run, and what it remembers between them.
+//!
+//! ```text
+//!            ┌─ reads only ───────────► read threads (a transaction keeps its connection)
+//! program ───┤
+//!            └─ writes, or may ───────► the writer (a transaction keeps it)
+//! ```
+//!
+//! From its first BEGIN that is not READONLY, or its first write, a transaction of a node that is not
+//! the writer belongs to the writer: such a program is refused with `NOT_WRITER` before anything of it
+//! has run, and the server above forwards it.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::Database;
+use crate::acknowledge::Level;
+use crate::change::{Position, RequestId, quoted};
+use crate::engine::options::Role;
+use crate::engine::read::pool::{ReadResult, ReadTransaction};
+use crate::engine::read::row_stream::Sink;
+use crate::engine::sql::program::{Condition, Outcome, Program, Step};
+use crate::engine::sql::read_options::ReadOptions;
+use crate::engine::sql::rights::{Caller, Rights};
+use crate::engine::sql::stream::Stream;
+use crate::engine::sql::stream_state::StreamState;
+use crate::engine::state::task::closing;
+use crate::engine::write::idempotency::IdempotentRequest;
+use crate::engine::write::job::{JobOptions, JobResult, WriteJob};
+use crate::engine::write::writer::transaction_gone;
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::text::{self, Begin, Control};
+use crate::store::sqlite::{Arguments, Description, Statement};
+use crate::store::{Source, Store};
+
+/// A read at a node that has no copy yet waits so long for it.
+const FIRST_COPY: Duration = Duration::from_secs(2);
+
+/// Options of one request, from headers or from SQL functions.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct RequestOptions {
+    /// What reads ask for.
+    pub read: ReadOptions,
+    /// Raised or lowered for this write.
+    pub acknowledge: Option<Level>,
+    /// How long the caller waits at most.
+    pub timeout: Option<Duration>,
+    /// The id the client brought for this write.
+    pub request: Option<RequestId>,
+}
+
+/// The stream's open transaction.
+enum SessionTransaction {
+    /// A mutex only because a connection may not be looked at by two threads, and a session may.
+    Reading(Mutex<Box<ReadTransaction>>),
+    Writing(u64),
+}
+
+/// A client's stream. Dropping it rolls its transaction back and frees the writer.
+pub struct Session {
+    database: Database,
+    stream: Stream,
+    open: Option<SessionTransaction>,
+    may_block: bool,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(SessionTransaction::Writing(id)) = self.open
+            && let Ok(queue) = self.database.write_queue()
+        {
+            queue.abandon(id);
+        }
+    }
+}
+
+/// Where a program has to run, as far as its text tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Destination {
+    ReadPool,
+    Writer,
+}
+
+fn destination(program: &Program) -> Destination {
+    let reads = |step: &Step| {
+        let sql = &step.statement.sql;
+        match text::control(sql) {
+            Some(Control::Begin(begin)) => begin != Begin::Immediate,
+            Some(_) => true,
+            None => {
+                let reads = ["SELECT", "VALUES", "EXPLAIN", "WITH", "PRAGMA"];
+                text::begins_with(sql, &reads) || text::is_empty(sql)
+            }
+        }
+    };
+    if program.steps.iter().all(reads) { Destination::ReadPool } else { Destination::Writer }
+}
+
+/// Whether a program begins a transaction that may write later.
+fn may_write(program: &Program) -> bool {
+    program.steps.iter().any(|step| {
+        matches!(
+            text::control(&step.statement.sql),
+            Some(Control::Begin(Begin::Deferred | Begin::Immediate) | Control::Savepoint(_))
+        )
+    })
+}
+
+fn unlocked<T>(mutex: Mutex<T>) -> T {
+    mutex.into_inner().unwrap_or_else(|e| e.into_inner())
+}
+
+impl Database {
+    /// A new stream.
+    pub fn session(&self) -> Session {
+        Session { database: self.clone(), stream: Stream::default(), open: None, may_block: false }
+    }
+}
+
+impl Session {
+    /// Lets SQL run on the caller's thread where nothing speaks against it: for threads that may block, as
+    /// an asynchronous runtime's may not. A lone caller is spared the switches between threads.
+    pub fn blocking(mut self) -> Session {
+        self.may_block = true;
+        self
+    }
+
+    /// From now on its SQL may do no more than this; at first it may do everything.
+    pub fn set_rights(&mut self, rights: Rights) {
+        self.stream.rights = rights;
+    }
+
+    /// From now on its SQL is that of `caller`, and may do no more than `rights`.
+    pub fn set_caller(&mut self, rights: Rights, caller: Arc<dyn Caller>) {
+        (self.stream.rights, self.stream.caller) = (rights, Some(caller));
+    }
+
+    /// A read-only caller never reaches the writer: the read connections refuse its writes.
+    fn is_for_the_writer(&self, program: &Program) -> bool {
+        self.stream.rights > Rights::Read && destination(program) == Destination::Writer
+    }
+
+    /// Runs a program. On a node that is not the writer, a program that writes (or opens a
+    /// transaction that may) is refused with `NOT_WRITER` before anything of it has run: forward it.
+    pub async fn run(&mut self, program: Program, options: &RequestOptions) -> Result<Outcome> {
+        self.run_into(program, options, None).await
+    }
+
+    /// Runs a program. If it reads, and gives more than a few rows, `sink` gets how its steps go, while
+    /// they still run; else all of it is in the outcome.
+    pub async fn run_into(
+        &mut self,
+        program: Program,
+        options: &RequestOptions,
+        sink: Option<Box<dyn Sink>>,
+    ) -> Result<Outcome> {
+        let ran = self.run_somewhere(program, options, sink).await;
+        self.database.shared().meters.ran(&ran);
+        ran
+    }
+
+    async fn run_somewhere(
+        &mut self,
+        program: Program,
+        options: &RequestOptions,
+        sink: Option<Box<dyn Sink>>,
+    ) -> Result<Outcome> {
+        match &self.open {
+            Some(SessionTransaction::Writing(id)) => {
+                let id = *id;
+                self.write(program, options, Some(id)).await
+            }
+            Some(SessionTransaction::Reading(_)) => self.read(program, options, sink).await,
+            None if self.is_for_the_writer(&program) => self.write(program, options, None).await,
+            None => self.read(program, options, sink).await,
+        }
+    }
+
+    async fn read(
+        &mut self,
+        program: Program,
+        options: &RequestOptions,
+        sink: Option<Box<dyn Sink>>,
+    ) -> Result<Outcome> {
+        let asked = self.read_options(options);
+        let writer = self.database.role() == Role::Writer;
+        let may_write = self.stream.rights > Rights::Read && may_write(&program);
+        // An open transaction goes on where its snapshot is, which nothing makes newer.
+        if self.open.is_none() {
+            if !writer && (asked.writer || asked.linearizable || may_write) {
+                return Err(self.not_writer());
+            }
+            self.prepare_read(&asked, options).await?;
+        }
+        let transaction = self.take_reading();
+        let (program, read) = self.read_somewhere(program, transaction, sink).await?;
+        self.open = read.transaction.map(|t| SessionTransaction::Reading(Mutex::new(t)));
+        match read.ran {
+            Some((outcome, stream)) => {
+                self.stream = stream;
+                Ok(outcome)
+            }
+            None => self.write(program, options, None).await,
+        }
+    }
+
+    async fn read_somewhere(
+        &self,
+        program: Program,
+        transaction: Option<Box<ReadTransaction>>,
+        sink: Option<Box<dyn Sink>>,
+    ) -> Result<(Program, ReadResult)> {
+        let readers = self.database.readers();
+        if self.may_block && sink.is_none() {
+            let read = readers.run_here(&program, self.stream.clone(), transaction)?;
+            return Ok((program, read));
+        }
+        if transaction.is_none()
+            && let Some(read) = readers.run_briefly(&program, &self.stream, sink.is_some())
+        {
+            return Ok((program, read?));
+        }
+        readers.run(program, self.stream.clone(), transaction, sink)?.get().await
+    }
+
+    /// Options of the request, then those that the stream was given by `syncline_read('…')`.
+    fn read_options(&self, options: &RequestOptions) -> ReadOptions {
+        match &self.stream.read {
+            Some(asked) if options.read == ReadOptions::default() => asked.clone(),
+            _ => options.read.clone(),
+        }
+    }
+
+    async fn prepare_read(&self, asked: &ReadOptions, options: &RequestOptions) -> Result<()> {
+        if self.database.role() == Role::Reader && self.database.shared().serving.file().is_err() {
+            self.first_copy(options.timeout.unwrap_or(FIRST_COPY).min(FIRST_COPY)).await;
+        }
+        if let Some(receipt) = asked.after {
+            let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
+            self.database.reached(receipt, within).await?;
+        }
+        if let Some(limit) = asked.max_stale {
+            let stale = self.database.stale();
+            if stale > limit {
+                let message = format!("this copy may be {} ms old", stale.as_millis());
+                return Err(Error::new(Kind::Behind, "STALE", message)
+                    .hint("ask for more staleness, another node, or Syncline-ReadResult: writer"));
+            }
+        }
+        if asked.linearizable {
+            self.database.confirm()?.get().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits a moment for a reader that has just been started.
+    async fn first_copy(&self, within: Duration) {
+        let deadline = Instant::now() + within;
+        while self.database.shared().serving.file().is_err() && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    fn not_writer(&self) -> Error {
+        let writer = self.database.writer_url().unwrap_or_else(|| "unknown".into());
+        Error::new(
+            Kind::Retry,
+            "NOT_WRITER",
+            format!("this node is a reader; the writer is {writer}"),
+        )
+        .hint("send writes there; the HTTP interface forwards them by itself")
+    }
+
+    async fn write(
+        &mut self,
+        program: Program,
+        options: &RequestOptions,
+        transaction: Option<u64>,
+    ) -> Result<Outcome> {
+        let Ok(queue) = self.database.write_queue() else {
+            // After a demotion, forwarding the rest of an open transaction would commit half of it.
+            return Err(if self.open.take().is_some() {
+                writer_demoted()
+            } else {
+                self.not_writer()
+            });
+        };
+        check_request(&program, options)?;
+        let caller = self.stream.caller.as_deref();
+        let request =
+            options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program));
+        let (program, snapshot, passed) = self.take_over_reading(program)?;
+        let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
+        let level = options.acknowledge.or(self.stream.acknowledge);
+        let level = level.unwrap_or(self.database.options().acknowledge);
+        level.check_available()?;
+        let options = JobOptions { level, request, deadline: Instant::now() + deadline };
+        let stream = self.stream.clone();
+        let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
+        if self.may_block { queue.run_here(job) } else { queue.run(job) }?;
+        let ran = answer.await.map_err(|_| closing())?.ran;
+        if let Err(error) = &ran
+            && error.code() == "TRANSACTION_TIMEOUT"
+        {
+            self.open = None;
+        }
+        let JobResult { mut outcome, stream, transaction } = ran?;
+        outcome.steps.drain(..passed);
+        self.stream = stream;
+        self.open = transaction.map(SessionTransaction::Writing);
+        Ok(outcome)
+    }
+
+    /// A transaction that has read so far goes on at the writer: the same savepoints, and only if
+    /// nothing was committed since its snapshot. Gives how many steps were put in front.
+    #[allow(clippy::type_complexity)]
+    fn take_over_reading(
+        &mut self,
+        mut program: Program,
+    ) -> Result<(Program, Option<Option<Position>>, usize)> {
+        let Some(SessionTransaction::Reading(open)) = &mut self.open else {
+            return Ok((program, None, 0));
+        };
+        let open = open.get_mut().unwrap_or_else(|e| e.into_inner());
+        let savepoints = open.open.savepoints.iter();
+        let begin = (!open.open.by_savepoint).then(|| unconditional("BEGIN IMMEDIATE"));
+        let mut steps: Vec<Step> = begin.into_iter().collect();
+        steps.extend(savepoints.map(|name| unconditional(&format!("SAVEPOINT {}", quoted(name)))));
+        let passed = steps.len();
+        for step in &mut program.steps {
+            if let Some(condition) = &mut step.condition {
+                shift(condition, passed);
+            }
+        }
+        steps.append(&mut program.steps);
+        Ok((Program { steps }, Some(open.open.snapshot), passed))
+    }
+
+    /// Runs a text of several statements, stopping at the first that fails.
+    pub async fn sequence(&mut self, sql: &str, options: &RequestOptions) -> Result<Outcome> {
+        let steps = text::split(sql).into_iter().enumerate().map(|(i, sql)| Step {
+            condition: i.checked_sub(1).map(Condition::Ok),
+            statement: Statement { sql: sql.into(), arguments: Arguments::None, want_rows: false },
+        });
+        self.run(Program { steps: steps.collect() }, options).await
+    }
+
+    /// What is known of a statement without running it, as the stream's open transaction sees it.
+    pub async fn describe(&mut self, sql: &str) -> Result<Description> {
+        // Carried out by the engine: SQLite is never asked to prepare these.
+        if text::control(sql).is_some() {
+            return Ok(Description { is_readonly: true, ..Description::default() });
+        }
+        let sql: Arc<str> = sql.into();
+        if let Some(SessionTransaction::Writing(id)) = self.open {
+            let answer = self
+                .database
+                .write_queue()?
+                .within(id, move |leader| Ok(leader.store().client.describe(&sql)));
+            return answer.get().await.unwrap_or_else(|_| {
+                self.open = None;
+                Err(transaction_gone())
+            });
+        }
+        let transaction = self.take_reading();
+        let answer = self.database.readers().describe(sql, transaction)?;
+        let (described, transaction) = answer.get().await?;
+        self.open = transaction.map(|t| SessionTransaction::Reading(Mutex::new(t)));
+        described
+    }
+
+    /// The open transaction, if it has only read.
+    fn take_reading(&mut self) -> Option<Box<ReadTransaction>> {
+        match self.open.take() {
+            Some(SessionTransaction::Reading(transaction)) => Some(unlocked(transaction)),
+            other => {
+                self.open = other;
+                None
+            }
+        }
+    }
+
+    /// The state with which another node can continue this stream.
+    pub fn remembered(&self) -> StreamState {
+        StreamState::of(&self.stream)
+    }
+
+    /// Continues with the state that another node sent.
+    pub fn recall(&mut self, remembered: &StreamState) -> Result<()> {
+        remembered.recall(&mut self.stream)
+    }
+
+    /// Whether the stream is in no transaction.
+    pub fn is_autocommit(&self) -> bool {
+        self.open.is_none()
+    }
+
+    /// The receipt of the stream's last write.
+    pub fn receipt(&self) -> Option<Position> {
+        self.stream.receipt
+    }
+}
+
+fn writer_demoted() -> Error {
+    let message = "this node has stopped being the writer, and the transaction was rolled back";
+    Error::new(Kind::Conflict, "TRANSACTION_TIMEOUT", message).hint("begin it again")
+}
+
+fn unconditional(sql: &str) -> Step {
+    Step { statement: Statement::new(sql, []), condition: None }
+}
+
+/// Makes a condition count the steps that were put in front.
+fn shift(condition: &mut Condition, by: usize) {
+    match condition {
+        Condition::Ok(step) | Condition::Error(step) => *step += by,
+        Condition::Not(not) => shift(not, by),
+        Condition::And(all) | Condition::Or(all) => all.iter_mut().for_each(|c| shift(c, by)),
+        Condition::IsAutocommit => {}
+    }
+}
+
+/// A write that brings its own id must be one transaction: its id is kept in it.
+fn check_request(program: &Program, options: &RequestOptions) -> Result<()> {
+    let begins =
+        |step: &Step| matches!(text::control(&step.statement.sql), Some(Control::Begin(_)));
+    if options.request.is_some() && program.steps.len() > 1 && !program.steps.iter().any(begins) {
+        return Err(Error::invalid(
+            "IDEMPOTENCY_NEEDS_TRANSACTION",
+            "a batch with an Idempotency-Key must be one transaction",
+        )
+        .hint("put BEGIN in front of its statements and COMMIT behind them"));
+    }
+    Ok(())
+}

@@ -1,0 +1,124 @@
+//! What a node says of a database.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use super::Database;
+use crate::acknowledge::Level;
+use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
+use crate::engine::options::Role;
+use crate::engine::state::health::State;
+use crate::engine::state::lock;
+use crate::error::Result;
+use crate::ship::registry::ReaderStatus;
+use crate::store::{Source, Store};
+
+/// A table: its name, its rows, their digest.
+pub type TableSummary = (String, u64, Digest);
+
+/// Everything `status` shows of a database.
+#[derive(Debug, Clone)]
+pub struct Status {
+    /// Its name.
+    pub name: String,
+    /// This node's role.
+    pub role: Role,
+    /// How it is doing.
+    pub state: State,
+    /// One sentence on the state, with the next step where one is needed; empty if all is well.
+    pub note: String,
+    /// Where this copy stands.
+    pub position: Position,
+    /// The last version at which stored rows were recounted and agreed.
+    pub verified: Version,
+    /// When that was; none if not since the start.
+    pub verified_at: Option<Timestamp>,
+    /// The version of the source, as last seen (the own one, at a writer).
+    pub source_version: Version,
+    /// Whether it does what its role is for: a writer writes, a reader has a copy to read from.
+    pub is_usable: bool,
+    /// How old this copy may be: time since it last was known to have everything; zero at a writer, none while
+    /// there is no copy.
+    pub stale: Option<Duration>,
+    /// When "done" is said.
+    pub acknowledge: Level,
+    /// Where writes go.
+    pub writer: Option<String>,
+    /// Tables with rows and digest.
+    pub tables: Vec<TableSummary>,
+    /// How many things are held.
+    pub held: u64,
+    /// What HEAL did, by rung: incremental, rewind, diff, full.
+    pub healed: [u64; 4],
+    /// When it last did, by rung; none if not since the start.
+    pub healed_at: [Option<Timestamp>; 4],
+    /// Digest mismatches found since start.
+    pub mismatches: u64,
+    /// Registered readers (at a writer).
+    pub readers: Vec<ReaderStatus>,
+}
+
+impl Database {
+    /// Everything `status` shows. Blocks on storage.
+    pub fn status(&self) -> Status {
+        let shared = self.shared();
+        let (counters, health) = (&shared.counters, shared.reported_health());
+        let position = self.position();
+        let tables = self.tables().unwrap_or_default();
+        let source = shared.source.version.load(Ordering::Relaxed);
+        let (role, has_copy) = (shared.role(), shared.serving.file().is_ok());
+        Status {
+            name: shared.options.name.clone(),
+            role,
+            state: health.state,
+            note: health.note,
+            position,
+            verified: self.verified(),
+            verified_at: moment(&counters.verified_when),
+            source_version: if role == Role::Writer { position.version } else { Version(source) },
+            is_usable: has_copy && shared.state().is_usable(role),
+            stale: has_copy.then(|| self.stale()),
+            acknowledge: shared.options.acknowledge,
+            writer: self.writer_url(),
+            tables,
+            held: self.with_reader(|r| r.held_count()).unwrap_or(0)
+                + counters.held.load(Ordering::Relaxed),
+            healed: [0, 1, 2, 3].map(|rung| counters.healed[rung].load(Ordering::Relaxed)),
+            healed_at: [0, 1, 2, 3].map(|rung| moment(&counters.healed_when[rung])),
+            mismatches: counters.mismatches.load(Ordering::Relaxed),
+            readers: self.known_readers(),
+        }
+    }
+
+    /// The readers that registered, each compared with this history.
+    fn known_readers(&self) -> Vec<ReaderStatus> {
+        let mut readers = lock(&self.shared().readers).all();
+        for reader in &mut readers {
+            let here = self.with_reader(|copy| copy.chain_at(reader.position.version));
+            reader.agrees = here.ok().flatten().map(|chain| chain == reader.position.chain);
+        }
+        readers
+    }
+
+    fn tables(&self) -> Result<Vec<TableSummary>> {
+        self.with_reader(|reader| Ok(tables_of(&reader.digests()?)))
+    }
+
+    /// Where this copy stands, and its tables with rows and digest at exactly that position. Blocks on
+    /// storage.
+    pub fn digests(&self) -> Result<(Position, Vec<TableSummary>)> {
+        self.with_reader(|reader| {
+            let (standing, digests) = reader.stands()?;
+            Ok((standing.position, tables_of(&digests)))
+        })
+    }
+}
+
+/// A moment that is kept as a number; none if there was none.
+fn moment(kept: &AtomicU64) -> Option<Timestamp> {
+    Some(Timestamp(kept.load(Ordering::Relaxed))).filter(|at| at.0 > 0)
+}
+
+fn tables_of(digests: &DatabaseDigest) -> Vec<TableSummary> {
+    digests.tables().map(|(name, t)| (name.to_owned(), t.rows, t.digest)).collect()
+}

@@ -1,0 +1,210 @@
+//! One poll of the source, and the health that follows from it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use crate::engine::options::FullMode;
+use crate::engine::replica::catch_up::{CatchUp, HealError};
+use crate::engine::replica::{Replica, held_store};
+use crate::engine::state::Shared;
+use crate::engine::state::health::{Health, State};
+use crate::error::{Error, Kind, Result};
+use crate::heal::schedule::{FullCheckTimer, RebuildBackoff};
+use crate::store::{Source, Store};
+
+/// The pause before a failed poll is retried.
+const RETRY: Duration = Duration::from_millis(500);
+
+const TRIM_EVERY: Duration = Duration::from_secs(10);
+
+/// Where a follower gets its commits from.
+pub(crate) trait Upstream: Send {
+    /// The source. Connects if there is no connection, or if the open one no longer leads to the database.
+    fn connect(&mut self) -> Result<&mut dyn Source>;
+
+    /// Drops the connection after an error.
+    fn disconnect(&mut self);
+}
+
+pub(crate) struct Follower {
+    pub shared: Arc<Shared>,
+    /// None until the first copy is loaded, and after it was handed to a writer.
+    pub replica: Option<Replica>,
+    upstream: Box<dyn Upstream>,
+    full_check: FullCheckTimer,
+    trimmed: Instant,
+    /// Set while the source's rows do not give its digest.
+    damaged: Option<RebuildBackoff>,
+    pub(super) ended: bool,
+}
+
+impl Follower {
+    /// Goes on with `replica`, or else with the copy of an earlier run, if there is one.
+    pub fn new(
+        shared: Arc<Shared>,
+        upstream: Box<dyn Upstream>,
+        replica: Option<Replica>,
+    ) -> Result<Follower> {
+        let replica = if replica.is_some() { replica } else { Replica::reopen(&shared)? };
+        let now = Instant::now();
+        let full_check = FullCheckTimer::start(shared.options.full_every, now);
+        Ok(Follower {
+            shared,
+            replica,
+            upstream,
+            full_check,
+            trimmed: now,
+            damaged: None,
+            ended: false,
+        })
+    }
+
+    /// The time until the next poll, unless a wake comes first.
+    pub fn poll_timeout(&self) -> Duration {
+        let now = Instant::now();
+        let retry = self.damaged.as_ref().and_then(RebuildBackoff::early_retry);
+        let due = retry.unwrap_or_else(|| match self.shared.state() {
+            // A full check that is due has to wait for the source, too.
+            State::Stale | State::Loading | State::Healing | State::DiskFull => now + RETRY,
+            _ => self.full_check.due,
+        });
+        self.shared.options.check_every.min(due.saturating_duration_since(now))
+    }
+
+    /// Brings the copy into step and sets the database's health. Fails if the source is unreadable or the disk full.
+    pub fn poll(&mut self) -> Result<()> {
+        let (polled, shared) = (self.bring_into_step(), self.shared.clone());
+        let unreachable = matches!(&polled, Err(HealError::Source(error)) if !is_damage(error));
+        shared.source.unreachable.store(unreachable, Ordering::Relaxed);
+        match polled {
+            Ok(()) if self.damaged.is_some() => {}
+            Ok(()) => {
+                shared.source.fresh_at.store(shared.now().0, Ordering::Relaxed);
+                shared.set_health(State::Ok, "");
+                self.trim();
+            }
+            Err(HealError::Source(error)) if is_damage(&error) => {}
+            Err(HealError::Source(error)) => {
+                self.upstream.disconnect();
+                let state = if self.replica.is_some() { State::Stale } else { State::Loading };
+                shared.set_health(state, error.to_string());
+                return Err(error);
+            }
+            Err(HealError::Copy(error)) if error.code() == "DISK_FULL" => {
+                shared.set_health(State::DiskFull, error.to_string());
+                return Err(error);
+            }
+            Err(HealError::Copy(error)) if error.kind() == Kind::Storage => {
+                shared.storage_failed(&error);
+                self.ended = true;
+            }
+            Err(HealError::Copy(error)) => shared.set_health(State::Healing, error.to_string()),
+        }
+        Ok(())
+    }
+
+    fn bring_into_step(&mut self) -> Result<(), HealError> {
+        let source = self.upstream.connect().map_err(HealError::reading)?;
+        if let Some(backoff) = &mut self.damaged
+            && !backoff.may_retry(&source.standing().map_err(HealError::reading)?, Instant::now())
+        {
+            return Ok(());
+        }
+        let Some(replica) = &mut self.replica else { return self.rebuild("the first copy") };
+        let before = replica.store.position().version;
+        let reached = replica.catch_up(source)?;
+        if replica.store.position().version > before {
+            self.full_check.postpone(Instant::now());
+        }
+        if let CatchUp::NeedsRebuild(why) = reached {
+            return self.rebuild(&why);
+        }
+        // After a failed rebuild the check is always due: the copy's own rows may have been the reason for it.
+        let is_due = Instant::now() >= self.full_check.due || self.damaged.is_some();
+        if is_due { self.check_in_full() } else { Ok(()) }
+    }
+
+    /// Recounts the copy's rows, and rebuilds it if they do not give its digest.
+    fn check_in_full(&mut self) -> Result<(), HealError> {
+        self.full_check = FullCheckTimer::start(self.shared.options.full_every, Instant::now());
+        if self.shared.options.full == FullMode::Always {
+            return self.rebuild("full = \"always\"");
+        }
+        let replica = self.replica.as_mut().expect("a copy is loaded");
+        if !replica.rows_match_digest().map_err(HealError::Copy)? {
+            self.shared.count_mismatch();
+            return self.rebuild("a recount of its rows does not give its digest");
+        }
+        self.damaged = None;
+        replica.set_verified(replica.store.position().version).map_err(HealError::Copy)?;
+        self.shared.record_recount(None);
+        Ok(())
+    }
+
+    /// Replaces the copy with a full copy of the source.
+    pub fn rebuild(&mut self, why: &str) -> Result<(), HealError> {
+        let (shared, began) = (&self.shared, Instant::now());
+        let source = self.upstream.connect().map_err(HealError::reading)?;
+        let standing = source.standing().map_err(HealError::reading)?;
+        shared.observe_source(&standing);
+        tracing::info!(database = %shared.options.name, why, "copying everything");
+        let state = if self.replica.is_some() { State::Healing } else { State::Loading };
+        shared.set_health(state, format!("copying everything: {why}"));
+        let loaded = Replica::load(shared, &mut self.replica, source);
+        match &loaded {
+            Ok(()) => self.damaged = None,
+            Err(HealError::Source(error)) if is_damage(error) => {
+                let (took, every) = (began.elapsed(), shared.options.full_every);
+                self.damaged = Some(RebuildBackoff::new(&standing, took, every, Instant::now()));
+                shared.set_health(State::SourceDamaged, error.to_string());
+                shared.count_mismatch();
+            }
+            Err(_) => {}
+        }
+        loaded
+    }
+
+    fn trim(&mut self) {
+        let is_due = self.trimmed.elapsed() >= TRIM_EVERY;
+        let Some(replica) = self.replica.as_mut().filter(|_| is_due) else { return };
+        match replica.trim() {
+            // The next poll trims the rest.
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "could not trim the copy's log"),
+        }
+        self.trimmed = Instant::now();
+    }
+
+    /// Polls a last time, and gives a writer a replica that equals `source`, which must stand still.
+    pub fn hand_over(&mut self, source: &mut dyn Source) -> Result<Replica> {
+        let polled = self.poll();
+        self.ended = true;
+        self.upstream.disconnect();
+        let Some(mut replica) = self.replica.take() else {
+            polled?;
+            let Health { state: State::SourceDamaged, note } = self.shared.health() else {
+                return Err(no_copy());
+            };
+            return Err(Error::corrupt("SOURCE_DAMAGED", note).hint(
+                "rows were changed outside Syncline, or are corrupt: put them back, or a backup",
+            ));
+        };
+        let (mine, theirs) = (replica.store.standing()?, source.standing()?);
+        if mine.position == theirs.position && mine.lineage == theirs.lineage {
+            return Ok(replica);
+        }
+        held_store::hold_all_of(&self.shared, &mut replica.store, source)?;
+        Replica::in_memory(&self.shared, source)
+    }
+}
+
+fn is_damage(error: &Error) -> bool {
+    error.code() == "SOURCE_DAMAGED"
+}
+
+pub(crate) fn no_copy() -> Error {
+    Error::unavailable("NOT_READY", "this node has no copy yet")
+        .hint("wait until it has loaded one, or use another reader")
+}

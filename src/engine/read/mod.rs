@@ -1,0 +1,13 @@
+//! Reads, on connections that cannot write. They work alike in every role.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `pool` | connections and threads; decides where a read runs |
+//! | `run` | one program on one connection |
+//! | `row_stream` | rows that leave while their statement runs |
+//! | `handle` | the library's reads on the caller's thread |
+
+pub(super) mod handle;
+pub(super) mod pool;
+pub(super) mod row_stream;
+mod run;

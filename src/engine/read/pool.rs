@@ -1,0 +1,450 @@
+//! Reads: a pool of connections to the copy that serves, and a few threads to run them on.
+//!
+//! A point read takes a few microseconds, and twice as long if another thread has to be woken for it. So a
+//! lone statement is begun where it was asked for, even on a thread that must not block: for a millisecond
+//! at most, then it starts again on a read thread. Once that has happened (or a page had to come from a
+//! slow disk), the next hundred go to the read threads at once.
+//!
+//! A read transaction keeps its connection, and so its snapshot, between requests. Any thread can run its next request.
+//!
+//! A thread that has to wait for a slow client is replaced by a spare one, and the surplus thread ends afterwards. So
+//! slow clients cost a bounded number of threads and connections, and never delay other reads.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Condvar, Mutex};
+use std::time::{Duration, Instant};
+
+use super::row_stream::{RowStream, Sink};
+use super::run::ReadRun;
+use crate::background::Background;
+use crate::change::Position;
+use crate::engine::options::Limits;
+use crate::engine::sql::program::{Outcome, Program, Step, StepOutcome};
+use crate::engine::sql::rights::Rights;
+use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::state::task::{Task, TaskResult, closing, new_task};
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::store::sqlite::text::{self, Begin, Control};
+use crate::store::sqlite::{Description, Reader, Room};
+
+/// Transactions that may read (and statements that may wait for their clients) at the same time, each
+/// with a connection of its own.
+const OPEN: usize = 256;
+/// Idle connections that are kept.
+const IDLE: usize = 16;
+/// Files that the reads of a database may have open: each connection has the main file and its log.
+pub const READ_FILES: usize = 2 * (OPEN + IDLE);
+
+/// How long a read may keep a thread that must not block.
+const BRIEF: Duration = Duration::from_millis(1);
+/// Bytes of rows that are held back meanwhile, of a read whose client takes them as they come.
+const FEW: usize = 32 << 10;
+/// After one that took longer, so many go to the read threads at once.
+const AFTER_LONG: u32 = 100;
+
+/// Transactions of one kind that are open.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub struct OpenTransactions {
+    /// How many.
+    pub count: usize,
+    /// How long the oldest of them is open.
+    pub oldest: Duration,
+}
+
+/// A transaction that only reads, so far, with its connection.
+pub(crate) struct ReadTransaction {
+    reader: Reader,
+    generation: u64,
+    pub open: OpenRead,
+}
+
+impl ReadTransaction {
+    fn describe(&mut self, sql: &Arc<str>) -> Result<Description> {
+        self.open.note_snapshot(&self.reader)?;
+        self.reader.client.describe(sql)
+    }
+}
+
+/// What belongs to a transaction that reads.
+#[derive(Default)]
+pub(crate) struct OpenRead {
+    /// BEGIN TRANSACTION READONLY: it may never write.
+    pub readonly: bool,
+    /// Where its snapshot stands; none until its first read.
+    pub snapshot: Option<Position>,
+    /// The client's open savepoints.
+    pub savepoints: Vec<String>,
+    /// It began with the first of them, and ends with it.
+    pub by_savepoint: bool,
+    /// From its first request on.
+    pub slot: Option<TransactionSlot>,
+}
+
+impl OpenRead {
+    /// To be called before each read: the first one takes the snapshot.
+    pub fn note_snapshot(&mut self, reader: &Reader) -> Result<()> {
+        if self.snapshot.is_none() {
+            self.snapshot = Some(reader.position()?);
+        }
+        Ok(())
+    }
+}
+
+/// One of the [`OPEN`] slots; freed when dropped.
+pub(crate) struct TransactionSlot(Arc<Pool>, u64);
+
+impl Drop for TransactionSlot {
+    fn drop(&mut self) {
+        lock(&self.0.inner).open.remove(&self.1);
+    }
+}
+
+/// Keeps a spare thread in the pool until it is dropped.
+pub(super) struct SpareThread(TransactionSlot);
+
+impl Drop for SpareThread {
+    fn drop(&mut self) {
+        lock(&self.0.0.inner).surplus += 1;
+        self.0.0.arrived.notify_one();
+    }
+}
+
+/// The result of a program that looked like a read.
+pub(crate) struct ReadResult {
+    /// None if it writes: nothing of it has run.
+    pub ran: Option<(Outcome, Stream)>,
+    pub transaction: Option<Box<ReadTransaction>>,
+}
+
+/// What is known of a statement, and the transaction that it was asked in.
+pub(crate) type Described = (Result<Description>, Option<Box<ReadTransaction>>);
+
+#[derive(Default)]
+struct PoolState {
+    work: VecDeque<Task<ReadPool>>,
+    idle: Vec<(u64, Reader)>,
+    /// When each slot was taken, by number: the first is the oldest.
+    open: BTreeMap<u64, Instant>,
+    slots_taken: u64,
+    threads: Vec<Background>,
+    /// So many threads are to end.
+    surplus: usize,
+    closed: bool,
+}
+
+struct Pool {
+    inner: Mutex<PoolState>,
+    arrived: Condvar,
+    limit: usize,
+    /// So many more reads go to the read threads at once.
+    long: AtomicU32,
+}
+
+/// The pool of read threads and connections.
+#[derive(Clone)]
+pub(crate) struct ReadPool {
+    pool: Arc<Pool>,
+    shared: Arc<Shared>,
+}
+
+impl ReadPool {
+    /// Starts the threads.
+    pub fn start(shared: Arc<Shared>) -> std::io::Result<ReadPool> {
+        let inner = Mutex::new(PoolState::default());
+        let (arrived, limit) = (Condvar::new(), shared.options.limits.queue);
+        let pool = Arc::new(Pool { inner, arrived, limit, long: AtomicU32::new(0) });
+        let readers = ReadPool { pool, shared };
+        let count = readers.shared.options.readers.max(1);
+        (0..count).try_for_each(|_| readers.add_thread(&mut lock(&readers.pool.inner)))?;
+        Ok(readers)
+    }
+
+    fn add_thread(&self, inner: &mut PoolState) -> std::io::Result<()> {
+        let mut readers = self.clone();
+        let thread = Background::spawn("syncline-reader", move |_| readers.work())?;
+        inner.threads.retain(|thread| !thread.is_finished());
+        inner.threads.push(thread);
+        Ok(())
+    }
+
+    /// Puts another thread in the place of the calling one, which will wait for a client.
+    pub(super) fn start_spare_thread(&self) -> Result<SpareThread> {
+        let slot = self.slot()?;
+        let mut inner = lock(&self.pool.inner);
+        if inner.closed {
+            return Err(closing());
+        }
+        self.add_thread(&mut inner).map_err(|error| busy().source(error))?;
+        drop(inner);
+        Ok(SpareThread(slot))
+    }
+
+    pub(super) fn limits(&self) -> &Limits {
+        &self.shared.options.limits
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        lock(&self.pool.inner).closed
+    }
+
+    fn work(&mut self) {
+        loop {
+            let mut inner = lock(&self.pool.inner);
+            let work = loop {
+                if inner.surplus > 0 {
+                    inner.surplus -= 1;
+                    return;
+                }
+                if let Some(work) = inner.work.pop_front() {
+                    break work;
+                }
+                if inner.closed {
+                    return;
+                }
+                inner = self.pool.arrived.wait(inner).unwrap_or_else(|e| e.into_inner());
+            };
+            drop(inner);
+            // A panic in one read must not take the thread from the others.
+            let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(self)));
+        }
+    }
+
+    /// Lets the threads finish what waits, and waits for their end.
+    pub fn close(&self) {
+        let threads = {
+            let mut inner = lock(&self.pool.inner);
+            inner.closed = true;
+            inner.idle.clear();
+            std::mem::take(&mut inner.threads)
+        };
+        self.pool.arrived.notify_all();
+        drop(threads);
+    }
+
+    fn submit<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut ReadPool) -> Result<T> + Send + 'static,
+    ) -> Result<TaskResult<T>> {
+        let (task, answer) = new_task(work);
+        let mut inner = lock(&self.pool.inner);
+        if inner.closed || inner.work.len() >= self.pool.limit {
+            return Err(busy());
+        }
+        inner.work.push_back(task);
+        drop(inner);
+        self.pool.arrived.notify_one();
+        Ok(answer)
+    }
+
+    /// A connection to the copy that serves now.
+    pub fn checkout(&self) -> Result<(u64, Reader)> {
+        let place = self.shared.serving.file()?;
+        let mut inner = lock(&self.pool.inner);
+        inner.idle.retain(|(generation, _)| *generation == place.generation);
+        if let Some(idle) = inner.idle.pop() {
+            return Ok(idle);
+        }
+        drop(inner);
+        self.shared.serving.open(Reader::open)
+    }
+
+    /// Gives a connection back.
+    pub fn checkin(&self, generation: u64, reader: Reader) {
+        let current = self.shared.serving.file().is_ok_and(|place| place.generation == generation);
+        let mut inner = lock(&self.pool.inner);
+        if current && !inner.closed && inner.idle.len() < IDLE && reader.db.is_autocommit() {
+            inner.idle.push((generation, reader));
+        }
+    }
+
+    /// Runs a program that seems to read only on a read thread; gives it back with what came of it,
+    /// unless a sink got that.
+    pub fn run(
+        &self,
+        program: Program,
+        stream: Stream,
+        transaction: Option<Box<ReadTransaction>>,
+        sink: Option<Box<dyn Sink>>,
+    ) -> Result<TaskResult<(Program, ReadResult)>> {
+        self.submit(move |readers| {
+            let row_stream = sink.map(|sink| RowStream::new(sink, readers.clone()));
+            let read =
+                readers.read(&program, stream, transaction, readers.allowance(), row_stream)?;
+            Ok((program, read))
+        })
+    }
+
+    /// The same on the caller's thread, which may block.
+    pub fn run_here(
+        &self,
+        program: &Program,
+        stream: Stream,
+        transaction: Option<Box<ReadTransaction>>,
+    ) -> Result<ReadResult> {
+        self.read(program, stream, transaction, self.allowance(), None)
+    }
+
+    /// How many programs wait for a read thread.
+    pub fn waiting(&self) -> usize {
+        lock(&self.pool.inner).work.len()
+    }
+
+    /// Transactions that keep a snapshot, and statements that wait for their clients.
+    pub fn open_transactions(&self) -> OpenTransactions {
+        let inner = lock(&self.pool.inner);
+        let oldest =
+            inner.open.first_key_value().map_or(Duration::ZERO, |(_, began)| began.elapsed());
+        OpenTransactions { count: inner.open.len(), oldest }
+    }
+
+    /// Counts a step whose outcome went to a sink.
+    pub(super) fn count(&self, step: &StepOutcome) {
+        self.shared.meters.steps(std::slice::from_ref(step));
+    }
+
+    /// How long each statement may run, and the room for all their rows.
+    fn allowance(&self) -> (Duration, Room) {
+        let limits = self.limits();
+        (limits.statement, limits.room())
+    }
+
+    /// The same on a thread that must not block; none if that takes too long, or gives more than a `few`
+    /// rows where only those are wanted.
+    pub fn run_briefly(
+        &self,
+        program: &Program,
+        stream: &Stream,
+        few: bool,
+    ) -> Option<Result<ReadResult>> {
+        let [step] = program.steps.as_slice() else { return None };
+        let sql = &step.statement.sql;
+        let idle = !lock(&self.pool.inner).idle.is_empty();
+        if !idle || text::control(sql).is_some() || self.follows_long_read() {
+            return None;
+        }
+        let (began, limit) = (Instant::now(), self.shared.options.limits.statement);
+        let room = if few { self.shared.options.limits.room_for(FEW) } else { self.allowance().1 };
+        let read = self.read(program, stream.clone(), None, (limit.min(BRIEF), room), None);
+        if began.elapsed() >= BRIEF {
+            self.pool.long.store(AFTER_LONG, Ordering::Relaxed);
+        }
+        let failed = |code| matches!(&read, Ok(read) if read.failed_with(code));
+        let too_long = limit > BRIEF && failed("STATEMENT_TIMEOUT");
+        let too_much = few && failed("RESPONSE_TOO_LARGE");
+        (!too_long && !too_much).then_some(read)
+    }
+
+    fn follows_long_read(&self) -> bool {
+        let less = |long: u32| long.checked_sub(1);
+        self.pool.long.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+    }
+
+    /// What is known of a statement without running it, on the connection of `transaction` if there is one.
+    pub fn describe(
+        &self,
+        sql: Arc<str>,
+        transaction: Option<Box<ReadTransaction>>,
+    ) -> Result<TaskResult<Described>> {
+        self.submit(move |readers| {
+            if let Some(mut transaction) = transaction {
+                return Ok((transaction.describe(&sql), Some(transaction)));
+            }
+            let (generation, mut reader) = readers.checkout()?;
+            let described = reader.client.describe(&sql);
+            readers.checkin(generation, reader);
+            Ok((described, None))
+        })
+    }
+
+    fn read(
+        &self,
+        program: &Program,
+        stream: Stream,
+        transaction: Option<Box<ReadTransaction>>,
+        (time, room): (Duration, Room),
+        row_stream: Option<RowStream>,
+    ) -> Result<ReadResult> {
+        let (generation, mut reader, open) = match transaction {
+            Some(transaction) => {
+                (transaction.generation, transaction.reader, Some(transaction.open))
+            }
+            None => {
+                let (generation, reader) = self.checkout()?;
+                (generation, reader, None)
+            }
+        };
+        let readonly = open.as_ref().is_some_and(|open| open.readonly);
+        let may_write = !readonly && stream.rights > Rights::Read;
+        if may_write && program.steps.iter().any(|step| writes(&mut reader, step)) {
+            let transaction = self.put_back(generation, reader, open)?;
+            return Ok(ReadResult { ran: None, transaction });
+        }
+        let shared = &self.shared;
+        let mut run = ReadRun { shared, reader: &mut reader, stream, open, time, room, row_stream };
+        let steps = run.program(program);
+        let (stream, open, row_stream, room) = (run.stream, run.open, run.row_stream, run.room);
+        let collected = |steps| if row_stream.is_none() { steps } else { Vec::new() };
+        let outcome =
+            Outcome { steps: steps.map(collected)?, receipt: None, share: room.into_share() };
+        let transaction = self.put_back(generation, reader, open)?;
+        Ok(ReadResult { ran: Some((outcome, stream)), transaction })
+    }
+
+    /// Gives a connection back, or keeps it for its open transaction.
+    fn put_back(
+        &self,
+        generation: u64,
+        reader: Reader,
+        open: Option<OpenRead>,
+    ) -> Result<Option<Box<ReadTransaction>>> {
+        let Some(mut open) = open else {
+            self.checkin(generation, reader);
+            return Ok(None);
+        };
+        if open.slot.is_none() {
+            open.slot = Some(self.slot()?);
+        }
+        Ok(Some(Box::new(ReadTransaction { reader, generation, open })))
+    }
+
+    fn slot(&self) -> Result<TransactionSlot> {
+        let mut inner = lock(&self.pool.inner);
+        if inner.open.len() >= OPEN {
+            return Err(Error::retry(
+                "TRANSACTION_BUSY",
+                "too many transactions are reading already",
+            )
+            .hint("end transactions soon; try again in a moment"));
+        }
+        inner.slots_taken += 1;
+        let number = inner.slots_taken;
+        inner.open.insert(number, Instant::now());
+        Ok(TransactionSlot(self.pool.clone(), number))
+    }
+}
+
+fn busy() -> Error {
+    Error::retry("READERS_BUSY", "too many reads wait already")
+        .hint("send fewer at once, or ask another node")
+}
+
+impl ReadResult {
+    fn failed_with(&self, code: &str) -> bool {
+        let Some((outcome, _)) = &self.ran else { return false };
+        matches!(&outcome.steps[..], [StepOutcome::Failed(error)] if error.code() == code)
+    }
+}
+
+/// Whether a step writes: then the whole program belongs to the writer. A statement that does not
+/// prepare is taken for a read: it fails here as it would there.
+fn writes(reader: &mut Reader, step: &Step) -> bool {
+    let sql = &step.statement.sql;
+    match text::control(sql) {
+        Some(Control::Begin(begin)) => begin == Begin::Immediate,
+        Some(_) => false,
+        None if Stream::default().pragma(sql, TransactionKind::Nothing).is_some() => false,
+        None => reader.client.prepared(sql).is_ok_and(|prepared| !prepared.readonly),
+    }
+}

@@ -1,0 +1,209 @@
+//! Brings a replica into step with a source. [`heal`] chooses each step, and this file carries it out.
+//!
+//! ```text
+//! catch_up ── in step
+//!    ├─────── incremental   apply a batch, decide again
+//!    ├─────── rewind        undo to the fork, hold, decide again
+//!    └─────── full          left to the caller: `load` builds a copy beside the live one, and switches
+//! ```
+//!
+//! A reader uses it at every poll; a writer when it starts, is promoted, or has lost the answer to a COMMIT.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::files::{copy_path, current_number, make_current, remove_database};
+use super::log_view::LogView;
+use super::{Location, Replica, held_store};
+use crate::change::Version;
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Kind, Result};
+use crate::heal::{self, Only, Rung};
+use crate::store::sqlite::SqliteStore;
+use crate::store::{Encoding, Source, Store};
+
+/// Bytes of commits that are applied in one transaction.
+const BATCH: usize = 4 << 20;
+
+/// A call takes no more steps than this, for a busy source never stands still.
+const MOST_STEPS: usize = 64;
+
+/// Places in [`heal::RUNGS`].
+const INCREMENTAL: usize = 0;
+const REWIND: usize = 1;
+const FULL: usize = 3;
+
+/// How far a call of [`Replica::catch_up`] got.
+pub(crate) enum CatchUp {
+    InStep,
+    Behind,
+    /// The logs cannot bring the copy into step, for this reason.
+    NeedsRebuild(String),
+}
+
+/// Which side failed.
+pub(crate) enum HealError {
+    Source(Error),
+    Copy(Error),
+}
+
+impl HealError {
+    /// Sorts an error that came up while the source was read into the copy. Only the copy can run out of space.
+    pub fn reading(error: Error) -> HealError {
+        if error.code() == "DISK_FULL" { Self::Copy(error) } else { Self::Source(error) }
+    }
+
+    fn writing(error: Error) -> HealError {
+        if error.kind() == Kind::Storage { Self::Copy(error) } else { Self::reading(error) }
+    }
+
+    pub fn into_error(self) -> Error {
+        let (Self::Source(error) | Self::Copy(error)) = self;
+        error
+    }
+}
+
+impl Replica {
+    pub fn catch_up(&mut self, source: &mut dyn Source) -> Result<CatchUp, HealError> {
+        for _ in 0..MOST_STEPS {
+            let reached = match self.next_rung(source)? {
+                Rung::InStep => CatchUp::InStep,
+                Rung::Incremental => self.apply_batch(source)?,
+                Rung::Rewind(to) => self.rewind(to).map_err(HealError::Copy)?,
+                Rung::Full(why) => CatchUp::NeedsRebuild(why.to_owned()),
+            };
+            if !matches!(reached, CatchUp::Behind) {
+                return Ok(reached);
+            }
+        }
+        Ok(CatchUp::Behind)
+    }
+
+    fn next_rung(&mut self, source: &mut dyn Source) -> Result<Rung, HealError> {
+        let theirs = LogView::of(source).map_err(HealError::reading)?;
+        self.shared.observe_source(&theirs.standing);
+        let mine = LogView::of(&mut self.store).map_err(HealError::Copy)?;
+        mine.compare(theirs, heal::next_step).map_err(HealError::reading)
+    }
+
+    fn apply_batch(&mut self, source: &mut dyn Source) -> Result<CatchUp, HealError> {
+        let before = self.store.position().version;
+        let commits = source.after(before, BATCH).map_err(HealError::reading)?;
+        let lineage = source.standing().map_err(HealError::reading)?.lineage;
+        match self.store.apply(&lineage, &commits, &mut |c, i| source.part(c.version(), i)) {
+            Ok(after) => assert_eq!(after.version.0, before.0 + commits.len() as u64, "a gap"),
+            Err(error) if matches!(error.kind(), Kind::Diverged | Kind::Corrupt) => {
+                self.shared.count_mismatch();
+                return Ok(CatchUp::NeedsRebuild(error.message().to_owned()));
+            }
+            Err(error) => return Err(HealError::writing(error)),
+        }
+        if !commits.is_empty() {
+            self.count_heal(INCREMENTAL);
+        }
+        self.publish();
+        Ok(CatchUp::Behind)
+    }
+
+    /// Undoes and holds the commits after `to`. A copy in memory holds them where they outlive the process.
+    fn rewind(&mut self, to: Version) -> Result<CatchUp> {
+        let (before, in_memory) = (self.store.position(), self.location == Location::Memory);
+        if in_memory {
+            held_store::hold(&self.shared, &mut self.store, to, "undone")?;
+        }
+        match self.store.rewind(to, "undone", self.shared.now()) {
+            Err(error) if error.code() == "UNDO_IMPOSSIBLE" => {
+                return Ok(CatchUp::NeedsRebuild(error.message().to_owned()));
+            }
+            rewound => rewound?,
+        };
+        if in_memory {
+            self.store.held()?.iter().try_for_each(|held| self.store.discard(held.id))?;
+        }
+        *lock(&self.shared.undone) = Some(before);
+        self.count_heal(REWIND);
+        self.publish();
+        Ok(CatchUp::Behind)
+    }
+
+    /// Builds a full copy of `source` while `live` goes on serving, and then puts it in `live`'s place.
+    pub fn load(
+        shared: &Arc<Shared>,
+        live: &mut Option<Replica>,
+        source: &mut dyn Source,
+    ) -> Result<(), HealError> {
+        let encoding = source.encoding().map_err(HealError::reading)?;
+        let mut fresh = Replica::create(shared, encoding).map_err(HealError::Copy)?;
+        let filled =
+            fresh.store.fill(source).map_err(HealError::reading).and_then(|_| match live {
+                Some(old) => fresh.inherit(&mut old.store, source).map_err(HealError::writing),
+                None => Ok(()),
+            });
+        filled.inspect_err(|_| fresh.remove_files())?;
+        fresh.replace(live).map_err(HealError::Copy)
+    }
+
+    /// An empty copy where the options want it.
+    fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
+        if !shared.is_on_disk() {
+            return Replica::open(shared, None, encoding);
+        }
+        let options = &shared.options;
+        let number = current_number(options)? + 1;
+        remove_database(options.disk.as_ref(), &copy_path(options, number));
+        Replica::open(shared, Some(number), encoding)
+    }
+
+    /// Takes over what the `old` copy holds, and holds what only that copy has.
+    fn inherit(&mut self, old: &mut SqliteStore, source: &mut dyn Source) -> Result<()> {
+        let (shared, fresh) = (&self.shared, &mut self.store);
+        old.held()?.iter().try_for_each(|held| held_store::copy_held(held, old, fresh))?;
+        let only = LogView::of(old)?.compare(LogView::of(source)?, heal::only_in)?;
+        if only != Only::Nothing {
+            *lock(&shared.undone) = Some(old.position());
+        }
+        match only {
+            Only::Nothing => Ok(()),
+            Only::Rows(fork) => held_store::hold_rows(shared, old, fresh, fork, source),
+            Only::Commits(fork) if self.location == Location::Memory => {
+                held_store::hold(shared, old, fork, "undone").map(drop)
+            }
+            Only::Commits(fork) => {
+                held_store::hold_tail(fresh, old, fork, "undone", shared.now(), &HashSet::new())
+            }
+        }
+    }
+
+    fn replace(self, live: &mut Option<Replica>) -> Result<()> {
+        if let Location::DataDir(number) = self.location {
+            make_current(&self.shared.options, number)?;
+        }
+        let old = live.take();
+        let fresh = live.insert(self);
+        fresh.serve()?;
+        if let Some(old) = old {
+            fresh.count_heal(FULL);
+            old.remove_files();
+        }
+        // Filling has counted every row.
+        fresh.set_verified(fresh.store.position().version)?;
+        fresh.shared.record_recount(None);
+        Ok(())
+    }
+
+    fn remove_files(&self) {
+        if let Location::DataDir(_) = self.location {
+            remove_database(self.store.disk().as_ref(), self.store.path());
+        }
+    }
+
+    fn count_heal(&self, rung: usize) {
+        let (shared, position) = (&self.shared, self.store.position());
+        shared.counters.healed[rung].fetch_add(1, Ordering::Relaxed);
+        shared.counters.healed_when[rung].store(shared.now().0, Ordering::Relaxed);
+        if rung != INCREMENTAL {
+            tracing::info!(database = %shared.options.name, rung = heal::RUNGS[rung], %position, "healed");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The files of a database in the data directory.
+//!
+//! A copy on disk is `NAME.copy-7.db`, and `NAME.copy` holds the number of the current one. A new copy is built
+//! under the next number, over whatever an interrupted build left there.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::engine::options::{DatabaseOptions, WorkingCopy};
+use crate::error::{Error, Result};
+use crate::store::Store;
+use crate::store::disk::Disk;
+use crate::store::sqlite::{SqliteStore, Sync};
+
+/// A file beside the database's main file: `-wal` or `-shm`.
+pub(crate) fn beside(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
+/// Removes a database's files; those that are not there are no error.
+pub(crate) fn remove_database(disk: &dyn Disk, path: &Path) {
+    for suffix in ["", "-wal", "-shm"] {
+        let _ = disk.remove(&beside(path, suffix));
+    }
+}
+
+/// `DISK_FULL`, if that is the cause.
+pub(crate) fn disk_full(what: &str, error: &std::io::Error) -> Option<Error> {
+    (error.kind() == std::io::ErrorKind::StorageFull).then(|| {
+        Error::unavailable("DISK_FULL", format!("{what}: {error}"))
+            .hint("free space on the disk that holds the data directory")
+    })
+}
+
+pub(crate) fn io_failed(what: &str) -> impl Fn(io::Error) -> Error + '_ {
+    move |error| {
+        let refused = || {
+            Error::unavailable("DATA_DIR_UNAVAILABLE", format!("{what}: {error}"))
+                .hint("check that the directory exists and that this user may write it")
+        };
+        disk_full(what, &error).unwrap_or_else(refused)
+    }
+}
+
+pub(crate) fn copy_failed(error: io::Error) -> Error {
+    Error::storage("COPY_FAILED", format!("the copy cannot be reached: {error}"))
+}
+
+/// Opens or creates a database whose commits are synced.
+pub(crate) fn open_synced(options: &DatabaseOptions, path: &Path) -> Result<SqliteStore> {
+    SqliteStore::open(options.disk.clone(), path, Sync::Full, options.limits.commit_bytes)
+}
+
+pub(super) fn copy_path(options: &DatabaseOptions, number: u64) -> PathBuf {
+    options.data_file(&format!("copy-{number}.db"))
+}
+
+/// The number of the current copy; 0 if there never was one.
+pub(super) fn current_number(options: &DatabaseOptions) -> Result<u64> {
+    let bytes = options.disk.read(&options.data_file("copy")).map_err(copy_failed)?;
+    Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).trim().parse().unwrap_or(0))
+}
+
+pub(super) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
+    let written =
+        options.disk.write_atomic(&options.data_file("copy"), number.to_string().as_bytes());
+    written.map_err(|e| {
+        Error::storage("COPY_FAILED", format!("the new copy cannot be made the current one: {e}"))
+    })
+}
+
+/// The number and path of the current copy, if this node keeps one on disk.
+pub(crate) fn current_copy(options: &DatabaseOptions) -> Result<Option<(u64, PathBuf)>> {
+    if options.working_copy == WorkingCopy::Memory {
+        return Ok(None);
+    }
+    let number = current_number(options)?;
+    let path = copy_path(options, number);
+    Ok(options.disk.identity(&path).map_err(copy_failed)?.map(|_| (number, path)))
+}
+
+/// The random id of the data directory; made at first use.
+pub(crate) fn directory_id(options: &DatabaseOptions) -> Result<String> {
+    let path = options.data_dir.join("node-id");
+    let failed = io_failed("the data directory's id cannot be kept");
+    if let Some(id) = options.disk.read(&path).map_err(&failed)? {
+        return Ok(String::from_utf8_lossy(&id).trim().to_owned());
+    }
+    let id = format!("{:016x}{:016x}", random()?, random()?);
+    options.disk.write_atomic(&path, id.as_bytes()).map_err(&failed)?;
+    Ok(id)
+}
+
+pub(crate) fn random() -> Result<u64> {
+    let mut bytes = [0; 8];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Error::unavailable("NO_RANDOMNESS", format!("the system gives no random numbers: {error}"))
+    })?;
+    Ok(u64::from_be_bytes(bytes))
+}

@@ -1,0 +1,173 @@
+//! One copy of a database, whatever its node's role: rows, log and position, and the file that serves reads.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `catch_up` | brings a replica into step with any [`Source`]: apply, rewind, or rebuild beside the live copy |
+//! | `held_store` | keeps undone commits that the copy itself cannot keep |
+//! | `files` | names in the data directory |
+//!
+//! SQLite checkpoints a replica by itself, unless the replica is [external](Location::External).
+
+pub(super) mod catch_up;
+pub(super) mod files;
+pub(super) mod held_store;
+mod log_view;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::change::{Timestamp, Version};
+use crate::engine::options::WorkingCopy;
+use crate::engine::sql::stream::Settings;
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::store::disk::Disk;
+use crate::store::sqlite::{SqliteStore, Sync};
+use crate::store::vfs::MemoryDisk;
+use crate::store::{Encoding, Source, Store};
+use files::{copy_path, current_copy};
+
+/// The log of a copy in memory keeps no more than this; its source has the rest.
+const MEMORY_LOG: u64 = 64 << 20;
+
+/// Where a replica's file lies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Location {
+    /// On an in-memory disk of its own, which goes with its last connection.
+    Memory,
+    /// In the data directory, under this number.
+    DataDir(u64),
+    /// In a file that the caller opened, and that the caller syncs and checkpoints.
+    External,
+}
+
+/// The copy that serves SQL. One thread owns it: the writer's or the follower's.
+pub(crate) struct Replica {
+    pub store: SqliteStore,
+    pub shared: Arc<Shared>,
+    location: Location,
+    /// The stream settings that the connection has now.
+    settings: Settings,
+    /// A client deferred its foreign keys. SQLite then prepares statements that it cannot undo alone, and would
+    /// reuse them afterwards: one that broke a key would fail and leave its rows.
+    pub deferred_keys: bool,
+}
+
+impl Replica {
+    pub fn new(shared: &Arc<Shared>, store: SqliteStore, location: Location) -> Replica {
+        let (shared, settings) = (shared.clone(), Settings::default());
+        Replica { store, shared, location, settings, deferred_keys: false }
+    }
+
+    /// Opens the copy with this number in the data directory, or else a new one in memory.
+    fn open(shared: &Arc<Shared>, number: Option<u64>, encoding: Encoding) -> Result<Replica> {
+        let options = &shared.options;
+        let (disk, path): (Arc<dyn Disk>, _) = match number {
+            Some(number) => (options.disk.clone(), copy_path(options, number)),
+            None => (Arc::new(MemoryDisk::new()), format!("/{}.db", options.name).into()),
+        };
+        // The source has every commit: after a power loss this copy may lack its end, but must be whole.
+        let limit = options.limits.commit_bytes;
+        let store = SqliteStore::open_for(encoding, disk, &path, Sync::Normal, limit)?;
+        store.follow()?;
+        store.checkpoint_by_itself()?;
+        Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))
+    }
+
+    /// Opens and serves the copy that an earlier run left on disk.
+    pub fn reopen(shared: &Arc<Shared>) -> Result<Option<Replica>> {
+        let Some((number, _)) = current_copy(&shared.options)? else { return Ok(None) };
+        let mut replica = Replica::open(shared, Some(number), Encoding::Utf8)?;
+        replica.serve()?;
+        // The copy was complete at the time of its last commit.
+        shared.source.fresh_at.store(replica.store.standing()?.at.0, Ordering::Relaxed);
+        Ok(Some(replica))
+    }
+
+    /// A full copy of `source` in memory. Fails with `SOURCE_DAMAGED` if its rows do not give its digest.
+    pub fn in_memory(shared: &Arc<Shared>, source: &mut dyn Source) -> Result<Replica> {
+        let mut replica = Replica::open(shared, None, source.encoding()?)?;
+        replica.store.fill(source)?;
+        Ok(replica)
+    }
+
+    /// The same, but a damaged source is copied too, and the error is returned beside the copy.
+    pub fn in_memory_as_found(
+        shared: &Arc<Shared>,
+        source: &mut dyn Source,
+    ) -> Result<(Replica, Option<Error>)> {
+        let mut replica = Replica::open(shared, None, source.encoding()?)?;
+        let damage = replica.store.fill_as_found(source)?;
+        Ok((replica, damage))
+    }
+
+    /// Turns a writer's replica into a follower's; none if a follower keeps its copy elsewhere.
+    pub fn into_following(mut self) -> Result<Option<Replica>> {
+        match (self.location, self.shared.options.working_copy) {
+            (Location::External, _) => Ok(None),
+            (Location::Memory, WorkingCopy::Disk) => {
+                held_store::take_over(&self.shared, &mut self.store).map(|()| None)
+            }
+            _ => self.store.follow().map(|()| Some(self)),
+        }
+    }
+
+    /// Directs reads to this copy.
+    pub fn serve(&self) -> Result<()> {
+        self.shared.serving.switch_to(self.store.disk().clone(), self.store.path().to_owned());
+        self.shared.counters.verified.store(self.store.verified()?.0, Ordering::Relaxed);
+        self.publish();
+        Ok(())
+    }
+
+    /// Announces lineage and position. All of it came from a source, and so is durable.
+    fn publish(&self) {
+        self.shared.note_epochs(self.store.lineage());
+        lock(&self.shared.lineage).clone_from(self.store.lineage());
+        self.shared.publish(self.store.position(), self.store.position().version);
+    }
+
+    /// Gives the connection the settings of the stream whose transaction comes next.
+    pub fn set_stream(&mut self, settings: Settings) -> Result<()> {
+        if self.settings != settings {
+            settings.apply(self.store.db(), &mut self.store.client)?;
+            self.settings = settings;
+        }
+        Ok(())
+    }
+
+    /// Begins the transaction of a group.
+    pub fn begin(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.deferred_keys) {
+            // The setting is off already; setting it makes SQLite prepare every statement anew.
+            self.store.db().execute_batch("PRAGMA defer_foreign_keys = OFF")?;
+        }
+        self.store.begin()
+    }
+
+    /// Recounts every stored row.
+    pub fn rows_match_digest(&mut self) -> Result<bool> {
+        Ok(self.store.recount()?.total() == self.store.position().digest)
+    }
+
+    /// Records that a recount at `version` has just agreed.
+    pub fn set_verified(&mut self, version: Version) -> Result<()> {
+        self.store.set_verified(version)?;
+        self.shared.counters.verified.store(version.0, Ordering::Relaxed);
+        self.shared.counters.verified_when.store(self.shared.now().0, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Trims the log by one step, and returns whether more is due. The source must have all of it.
+    pub fn trim(&mut self) -> Result<bool> {
+        let most = if self.location == Location::Memory { MEMORY_LOG } else { u64::MAX };
+        let size = self.shared.options.log_keep_size.min(most);
+        let head = self.store.position().version;
+        Ok(self.store.trim(retention_cutoff(&self.shared), size, head)?.more)
+    }
+}
+
+/// A log may drop the commits made before this moment.
+pub(crate) fn retention_cutoff(shared: &Shared) -> Timestamp {
+    Timestamp(shared.now().0.saturating_sub(shared.options.log_keep_for.as_micros() as u64))
+}

@@ -1,0 +1,110 @@
+//! Opens a database in its role, and changes that role while the process runs.
+//!
+//! Only this file knows which system of replication a database runs under. There is one: a shared backing database.
+
+use std::sync::atomic::Ordering;
+
+use super::backing;
+use super::database::verify::VerifyMode;
+use super::database::{Database, WriterRole};
+use super::follow::follower::no_copy;
+use super::follow::thread::FollowerThread;
+use super::options::{DatabaseOptions, Role};
+use super::replica::Replica;
+use super::replica::files::io_failed;
+use super::state::health::State;
+use super::state::lock;
+use super::state::task::closing;
+use crate::change::Position;
+use crate::error::Result;
+use crate::heal::recount::VerifyReport;
+use crate::ship::registry::Registry;
+
+impl Database {
+    /// Opens a database; blocks while a copy in memory is loaded.
+    ///
+    /// Fails with `HOLDER_ALIVE` if another writer holds it, naming that one.
+    pub fn open(options: DatabaseOptions) -> Result<Database> {
+        let created = options.disk.create_dir_all(&options.data_dir);
+        created.map_err(io_failed("the data directory cannot be made"))?;
+        backing::check_file_system(&options)?;
+        let database =
+            Database::lock(&options)?.ok_or_else(|| backing::data_dir_in_use(&options))?;
+        let shared = database.shared();
+        let started = match options.role {
+            Role::Writer => backing::open_writer(shared).map(|writer| database.lead(writer)),
+            Role::Reader => {
+                database.follow(None).and_then(|()| backing::warn_if_last_writer(shared))
+            }
+        };
+        started.inspect_err(|_| database.close())?;
+        Ok(database)
+    }
+
+    /// Makes this reader the writer, in a new epoch. Blocks on storage.
+    ///
+    /// It catches up first. `accept_loss` takes the epoch from a writer that seems alive, which loses the commits that
+    /// this writer has acknowledged from memory only.
+    pub fn promote(&self, accept_loss: bool) -> Result<Position> {
+        let _one_change_at_a_time = lock(&self.0.directory_lock);
+        if self.role() == Role::Reader {
+            // Once the epoch is taken, this node's own address is the writer's: it must not report to itself.
+            lock(&self.0.follower).as_mut().ok_or_else(no_copy)?.listeners.clear();
+            let promoted =
+                self.with_follower(move |follower| backing::promote(follower, accept_loss));
+            let writer = promoted.inspect_err(|_| self.listen())?;
+            lock(&self.0.follower).take();
+            self.lead(writer);
+            self.shared().set_health(State::Ok, "");
+        }
+        Ok(self.position())
+    }
+
+    /// Makes this writer a reader, and releases its lease so that another node can be promoted at once. Reads go on
+    /// meanwhile. Blocks on storage.
+    ///
+    /// Open transactions are rolled back. If the acknowledged commits cannot be made durable, the call fails and the
+    /// node stays the writer.
+    pub fn demote(&self) -> Result<Position> {
+        let _one_change_at_a_time = lock(&self.0.directory_lock);
+        if self.role() == Role::Reader {
+            return Ok(self.position());
+        }
+        self.confirm()?.wait()?;
+        let (shared, writer) = (self.shared(), lock(&self.0.writer).take());
+        let leader = writer.and_then(WriterRole::close).ok_or_else(closing)?;
+        shared.source.fresh_at.store(shared.now().0, Ordering::Relaxed);
+        shared.set_role(Role::Reader);
+        *lock(&shared.readers) = Registry::default();
+        // What this node undid as the writer must not look like a restore to its successor.
+        lock(&shared.undone).take();
+        let following =
+            leader.into_replica().into_following().and_then(|replica| self.follow(replica));
+        following.inspect_err(|error| shared.storage_failed(error))?;
+        tracing::info!(database = %shared.options.name, position = %self.position(), "demoted to reader");
+        Ok(self.position())
+    }
+
+    /// Recounts every stored row and compares. Blocks on storage, long.
+    pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
+        backing::verify(self, mode)
+    }
+
+    fn lead(&self, writer: WriterRole) {
+        *lock(&self.0.writer) = Some(writer);
+        self.shared().set_role(Role::Writer);
+    }
+
+    fn follow(&self, replica: Option<Replica>) -> Result<()> {
+        let follower = FollowerThread::start(backing::new_follower(self.shared(), replica)?)?;
+        *lock(&self.0.follower) = Some(follower);
+        self.listen();
+        Ok(())
+    }
+
+    fn listen(&self) {
+        if let Some(follower) = lock(&self.0.follower).as_mut() {
+            backing::listen(self.shared(), follower);
+        }
+    }
+}

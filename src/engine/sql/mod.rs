@@ -1,0 +1,15 @@
+//! What clients send, and what belongs to a client between its requests. Reads and writes both use it.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `program` | statements with conditions, and their outcomes |
+//! | `stream` | a client's settings and counters, apart from any connection |
+//! | `stream_state` | the same, serialized for forwarding |
+//! | `read_options` | the consistency that a read asks for |
+//! | `rights` | what a caller's SQL may do |
+
+pub(super) mod program;
+pub(super) mod read_options;
+pub(super) mod rights;
+pub(super) mod stream;
+pub(super) mod stream_state;

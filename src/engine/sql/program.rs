@@ -1,0 +1,113 @@
+//! What a client asks to run, and what it gets back.
+
+use crate::buffers::Share;
+use crate::change::Position;
+use crate::error::Error;
+use crate::store::sqlite::text::Control;
+use crate::store::sqlite::{Statement, StatementResult};
+
+/// When a step of a program runs.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Condition {
+    /// That step ran and did not fail.
+    Ok(usize),
+    /// That step failed, or was skipped: it is not ok.
+    Error(usize),
+    /// Not so.
+    Not(Box<Condition>),
+    /// All of them.
+    And(Vec<Condition>),
+    /// Any of them.
+    Or(Vec<Condition>),
+    /// The stream is in no transaction.
+    IsAutocommit,
+}
+
+/// One step of a program.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Step {
+    /// What runs.
+    pub statement: Statement,
+    /// When; always, if none.
+    pub condition: Option<Condition>,
+}
+
+/// What one request runs: a single statement, or several that see each other's outcomes.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Program {
+    /// The steps, in order.
+    pub steps: Vec<Step>,
+}
+
+impl Program {
+    /// A program of one statement.
+    pub fn single(statement: Statement) -> Self {
+        Program { steps: vec![Step { statement, condition: None }] }
+    }
+}
+
+/// How a step ended.
+#[derive(Debug)]
+pub enum StepOutcome {
+    /// Its condition did not hold.
+    Skipped,
+    /// It ran.
+    Done(StatementResult),
+    /// It failed.
+    Failed(Error),
+}
+
+/// How a program ended.
+#[derive(Debug)]
+pub struct Outcome {
+    /// One for each step; none at all if a [`Sink`](crate::engine::Sink) got them while they came.
+    pub steps: Vec<StepOutcome>,
+    /// The receipt, if something was written.
+    pub receipt: Option<Position>,
+    /// The memory that the rows of the steps take.
+    pub share: Share,
+}
+
+impl Step {
+    /// Whether the step runs after steps with these outcomes.
+    pub(crate) fn runs(&self, outcomes: &[StepOutcome], autocommit: bool) -> bool {
+        self.condition.as_ref().is_none_or(|condition| holds(condition, outcomes, autocommit))
+    }
+}
+
+/// Whether a condition holds after the steps so far.
+fn holds(condition: &Condition, outcomes: &[StepOutcome], autocommit: bool) -> bool {
+    match condition {
+        Condition::Ok(step) => matches!(outcomes.get(*step), Some(StepOutcome::Done(_))),
+        Condition::Error(step) => {
+            matches!(outcomes.get(*step), Some(StepOutcome::Failed(_) | StepOutcome::Skipped))
+        }
+        Condition::Not(not) => !holds(not, outcomes, autocommit),
+        Condition::And(all) => all.iter().all(|c| holds(c, outcomes, autocommit)),
+        Condition::Or(any) => any.iter().any(|c| holds(c, outcomes, autocommit)),
+        Condition::IsAutocommit => autocommit,
+    }
+}
+
+/// The error of a write in a transaction that was begun READONLY.
+pub(crate) fn write_in_readonly() -> Error {
+    Error::invalid("SQLITE_READONLY", "attempt to write in a transaction that was begun READONLY")
+        .hint("begin the transaction with BEGIN or BEGIN IMMEDIATE")
+}
+
+/// SQLite's own error for transaction control that does not fit the stream's state.
+pub(crate) fn misplaced(control: &Control) -> Error {
+    let message = match control {
+        Control::Begin(_) | Control::Savepoint(_) => {
+            "cannot start a transaction within a transaction"
+        }
+        Control::Commit => "cannot commit - no transaction is active",
+        Control::Rollback => "cannot rollback - no transaction is active",
+        Control::Release(name) | Control::RollbackTo(name) => return no_savepoint(name),
+    };
+    Error::invalid("SQLITE_ERROR", message)
+}
+
+pub(crate) fn no_savepoint(name: &str) -> Error {
+    Error::invalid("SQLITE_ERROR", format!("no such savepoint: {name}"))
+}

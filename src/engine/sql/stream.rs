@@ -1,0 +1,224 @@
+//! What belongs to a client's stream and not to the connection it happens to run on.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::read_options::ReadOptions;
+use super::rights::{Caller, Rights};
+use crate::acknowledge::Level;
+use crate::change::{Position, Value};
+use crate::error::Result;
+use crate::store::sqlite::{Client, Context, Db, ResultColumn, StatementResult, text};
+
+/// Settings of a stream. SQLite keeps them per connection, and connections are shared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    pub foreign_keys: bool,
+    pub recursive_triggers: bool,
+    pub case_sensitive_like: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Settings { foreign_keys: true, recursive_triggers: false, case_sensitive_like: false }
+    }
+}
+
+impl Settings {
+    /// Sets them on a connection, outside any transaction.
+    pub fn apply(&self, db: Db, client: &mut Client) -> Result<()> {
+        let on = |on: bool| if on { "ON" } else { "OFF" };
+        let (keys, triggers) = (on(self.foreign_keys), on(self.recursive_triggers));
+        db.execute_batch(&format!(
+            "PRAGMA foreign_keys = {keys}; PRAGMA recursive_triggers = {triggers}"
+        ))?;
+        client.set_case_sensitive_like(self.case_sensitive_like)
+    }
+
+    fn field(&mut self, name: &str) -> Option<&mut bool> {
+        match name {
+            "foreign_keys" => Some(&mut self.foreign_keys),
+            "recursive_triggers" => Some(&mut self.recursive_triggers),
+            "case_sensitive_like" => Some(&mut self.case_sensitive_like),
+            _ => None,
+        }
+    }
+}
+
+/// What a stream's SQL did that its [`Caller`] is notified of.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct AuditEvents {
+    /// What needs the right to change the schema.
+    pub schema: bool,
+    /// Something that it had no right to.
+    pub denied: bool,
+}
+
+/// A stream between two of its requests.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Stream {
+    pub settings: Settings,
+    /// What its caller may do; set anew with each request.
+    pub rights: Rights,
+    /// The caller to notify, if any.
+    pub caller: Option<Arc<dyn Caller>>,
+    pub audit: AuditEvents,
+    /// `PRAGMA defer_foreign_keys` counts for the transaction that begins, or writes, next.
+    pub defer_next: bool,
+    pub last_insert_rowid: i64,
+    /// Rows of its last INSERT, UPDATE or DELETE.
+    pub changes: u64,
+    /// Rows that it has changed since it began.
+    pub total_changes: u64,
+    /// The receipt of its last write.
+    pub receipt: Option<Position>,
+    /// Set by `syncline_read('…')`.
+    pub read: Option<ReadOptions>,
+    /// Set by `syncline_acknowledge('…')`.
+    pub acknowledge: Option<Level>,
+}
+
+/// PRAGMAs that clients set out of habit. Their values are fixed.
+const FIXED_PRAGMAS: [(&str, &str); 5] = [
+    ("journal_mode", "wal"),
+    ("synchronous", "2"),
+    ("busy_timeout", "5000"),
+    ("cache_size", "-32000"),
+    ("read_uncommitted", "0"),
+];
+
+fn one(name: &str, value: Value) -> StatementResult {
+    StatementResult {
+        columns: vec![ResultColumn { name: name.to_owned(), decltype: None }],
+        rows: vec![vec![value]],
+        ..StatementResult::default()
+    }
+}
+
+/// `PRAGMA database_list`, without the file's path.
+fn database_list() -> StatementResult {
+    let column = |name: &str| ResultColumn { name: name.to_owned(), decltype: None };
+    StatementResult {
+        columns: ["seq", "name", "file"].map(column).into(),
+        rows: vec![vec![Value::Integer(0), Value::Text("main".into()), Value::Text("".into())]],
+        ..StatementResult::default()
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransactionKind {
+    Nothing,
+    /// A transaction that has read so far, and may yet become one that writes.
+    Reading,
+    Writing,
+}
+
+impl Stream {
+    /// Answers a PRAGMA that concerns the stream alone; none if SQLite has to.
+    pub fn pragma(&mut self, sql: &str, opened: TransactionKind) -> Option<StatementResult> {
+        let (name, value) = text::pragma(sql)?;
+        if let Some((name, settled)) = FIXED_PRAGMAS.iter().find(|(n, _)| *n == name) {
+            let settled = settled.parse().map_or(Value::Text((*settled).into()), Value::Integer);
+            return Some(one(name, settled));
+        }
+        if name == "database_list" {
+            return Some(database_list());
+        }
+        if name == "defer_foreign_keys" && opened != TransactionKind::Writing {
+            return Some(match value {
+                Some(value) => {
+                    self.defer_next = is_on(&value);
+                    StatementResult::default()
+                }
+                None => one(&name, Value::Integer(self.defer_next.into())),
+            });
+        }
+        let field = self.settings.field(&name)?;
+        match value {
+            // Inside a transaction SQLite ignores it silently, and so do clients expect.
+            Some(_) if opened != TransactionKind::Nothing && name == "foreign_keys" => {}
+            Some(value) => *field = is_on(&value),
+            None => return Some(one(&name, Value::Integer((*field).into()))),
+        }
+        Some(StatementResult::default())
+    }
+
+    /// Notifies the caller of the events since the last call.
+    pub fn notify_caller(&mut self) {
+        let AuditEvents { schema, denied } = std::mem::take(&mut self.audit);
+        let Some(caller) = &self.caller else { return };
+        if schema {
+            caller.changed_schema();
+        }
+        if denied {
+            caller.denied();
+        }
+    }
+
+    /// Whether it may share a transaction with others.
+    pub fn has_default_settings(&self) -> bool {
+        self.settings == Settings::default() && !self.defer_next
+    }
+
+    /// Gives Syncline's SQL functions this stream's values.
+    pub fn enter(&self, context: &Context, node: &str, position: Position) {
+        let mut stream = context.stream();
+        stream.receipt = self.receipt;
+        stream.changes = self.changes;
+        stream.total_changes = self.total_changes;
+        stream.position = position;
+        if stream.node != node {
+            node.clone_into(&mut stream.node);
+        }
+        stream.read = None;
+        stream.acknowledge = None;
+    }
+
+    /// Takes over what a statement asked through our SQL functions.
+    pub fn leave(&mut self, context: &Context) -> Result<()> {
+        let (read, acknowledge) = {
+            let mut stream = context.stream();
+            self.changes = stream.changes;
+            self.total_changes = stream.total_changes;
+            (stream.read.take(), stream.acknowledge.take())
+        };
+        if let Some(options) = read {
+            self.read = Some(options.parse()?);
+        }
+        if let Some(level) = acknowledge {
+            self.acknowledge = Some(level.parse()?);
+        }
+        Ok(())
+    }
+}
+
+fn is_on(value: &str) -> bool {
+    matches!(value, "1" | "on" | "true" | "yes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn foreign_keys_are_the_streams_own_and_fixed_inside_a_transaction() {
+        let mut stream = Stream::default();
+        assert!(stream.pragma("PRAGMA foreign_keys = off", TransactionKind::Reading).is_some());
+        assert!(stream.has_default_settings(), "ignored inside a transaction");
+        assert!(stream.pragma("PRAGMA foreign_keys = off", TransactionKind::Nothing).is_some());
+        assert!(!stream.has_default_settings());
+        let answer = stream.pragma("PRAGMA foreign_keys", TransactionKind::Nothing).unwrap();
+        assert_eq!(answer.rows, [[Value::Integer(0)]]);
+    }
+
+    #[test]
+    fn settled_pragmas_answer_what_is() {
+        let mut stream = Stream::default();
+        let answer =
+            stream.pragma("PRAGMA journal_mode = DELETE", TransactionKind::Nothing).unwrap();
+        assert_eq!(answer.rows, [[Value::Text("wal".into())]]);
+        assert!(stream.pragma("PRAGMA table_info(t)", TransactionKind::Nothing).is_none());
+        assert!(stream.pragma("SELECT 1", TransactionKind::Nothing).is_none());
+    }
+}

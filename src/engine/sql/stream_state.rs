@@ -1,0 +1,84 @@
+//! A stream's state, serialized for another node.
+//!
+//! A reader runs a stream's reads itself and forwards its writes. The client must not notice, so the settings and the
+//! facts about the last write travel with each forwarded request and its answer.
+
+use serde::{Deserialize, Serialize};
+
+use super::stream::{Settings, Stream};
+use crate::error::Result;
+
+/// The whole state of a stream outside a transaction.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct StreamState {
+    #[serde(flatten)]
+    settings: Settings,
+    defer_foreign_keys: bool,
+    last_insert_rowid: i64,
+    changes: u64,
+    #[serde(default)]
+    total_changes: u64,
+    receipt: Option<String>,
+    read: Option<String>,
+    acknowledge: Option<String>,
+}
+
+impl StreamState {
+    pub(crate) fn of(stream: &Stream) -> StreamState {
+        StreamState {
+            settings: stream.settings,
+            defer_foreign_keys: stream.defer_next,
+            last_insert_rowid: stream.last_insert_rowid,
+            changes: stream.changes,
+            total_changes: stream.total_changes,
+            receipt: stream.receipt.map(|receipt| receipt.to_string()),
+            read: stream.read.as_ref().map(ToString::to_string),
+            acknowledge: stream.acknowledge.map(|level| level.to_string()),
+        }
+    }
+
+    pub(crate) fn recall(&self, stream: &mut Stream) -> Result<()> {
+        stream.receipt = self.receipt.as_deref().map(str::parse).transpose()?;
+        stream.read = self.read.as_deref().map(str::parse).transpose()?;
+        stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
+        stream.settings = self.settings;
+        stream.defer_next = self.defer_foreign_keys;
+        stream.last_insert_rowid = self.last_insert_rowid;
+        stream.changes = self.changes;
+        stream.total_changes = self.total_changes;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::acknowledge::Level;
+
+    #[test]
+    fn a_stream_is_the_same_elsewhere() {
+        let receipt = "7.1042.000102030405060708090a0b0c0d0e0f";
+        let read = format!("writer,linearizable,after={receipt},max-stale=1500ms");
+        let stream = Stream {
+            settings: Settings {
+                foreign_keys: false,
+                recursive_triggers: true,
+                case_sensitive_like: true,
+            },
+            defer_next: true,
+            last_insert_rowid: -9,
+            changes: 3,
+            total_changes: 40,
+            receipt: Some(receipt.parse().unwrap()),
+            read: Some(read.parse().unwrap()),
+            acknowledge: Some(Level::Memory),
+            ..Stream::default()
+        };
+        for stream in [stream, Stream::default()] {
+            let sent = serde_json::to_string(&StreamState::of(&stream)).unwrap();
+            let mut there = Stream::default();
+            serde_json::from_str::<StreamState>(&sent).unwrap().recall(&mut there).unwrap();
+            assert_eq!(format!("{there:?}"), format!("{stream:?}"));
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! What a database's threads and handles share. Nothing here waits for a writer or a follower.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `health` | the states of a database |
+//! | `serving` | which file serves reads |
+//! | `task` | work for another thread |
+//! | `meters`, `commit_times` | what is counted for metrics and for the console |
+
+pub(super) mod commit_times;
+pub(super) mod health;
+mod meters;
+pub(super) mod serving;
+pub(super) mod task;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::time::Instant;
+
+use tokio::sync::watch;
+
+use crate::change::{Epoch, Lineage, Position, Timestamp, Version};
+use crate::engine::options::{DatabaseOptions, Role, WorkingCopy};
+use crate::error::Error;
+use crate::ship::registry::Registry;
+use crate::ship::{Report, report_signature};
+use crate::store::Standing;
+use commit_times::CommitTimes;
+use health::{Health, State};
+use meters::Meters;
+use serving::Serving;
+
+/// What the threads and handles of one database share.
+pub(crate) struct Shared {
+    pub options: DatabaseOptions,
+    /// The random id of the data directory.
+    pub directory: String,
+    pub position: watch::Sender<Position>,
+    pub lineage: Mutex<Lineage>,
+    /// The last version that is durable here; never above the position.
+    durable: AtomicU64,
+    /// The highest epoch that this node has seen. It never falls, even if a restore makes the database forget it.
+    highest_epoch: AtomicU64,
+    /// The first epoch of which no commit may be missing. A resolved restore or a power loss explains earlier gaps.
+    pub intact_since: AtomicU64,
+    pub serving: Serving,
+    health: Mutex<Health>,
+    role: Mutex<Role>,
+    /// What the last recount found wrong with the stored rows; none if they agreed.
+    difference: Mutex<Option<String>>,
+    /// Where this copy stood before it last undid commits.
+    pub undone: Mutex<Option<Position>>,
+    pub source: SourceView,
+    pub readers: Mutex<Registry>,
+    pub counters: Counters,
+    pub meters: Meters,
+    /// The exit code and reason, once the process must stop.
+    pub stop: watch::Sender<Option<(u8, String)>>,
+}
+
+/// What a copy last saw of its source.
+#[derive(Default)]
+pub(crate) struct SourceView {
+    pub version: AtomicU64,
+    /// When this copy last had everything; 0 if never.
+    pub fresh_at: AtomicU64,
+    pub unreachable: AtomicBool,
+    /// The address that the current writer advertises.
+    writer_url: Mutex<Option<String>>,
+    /// The name of the last known writer.
+    pub writer: Mutex<Option<String>>,
+}
+
+/// Figures for status and metrics. Moments are [`Timestamp`]s, and 0 means "not since start".
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub verified: AtomicU64,
+    pub verified_when: AtomicU64,
+    /// By rung.
+    pub healed: [AtomicU64; 4],
+    pub healed_when: [AtomicU64; 4],
+    pub mismatches: AtomicU64,
+    /// Commits in the held store.
+    pub held: AtomicU64,
+    /// Bytes of the write-ahead log that wait for a checkpoint.
+    pub wal_bytes: AtomicU64,
+    pub commits: CommitTimes,
+    /// When the open interactive write transaction began.
+    pub writing_since: Mutex<Option<Instant>>,
+}
+
+/// Locks, and goes on after a panic elsewhere: what these mutexes guard is replaced whole.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+}
+
+impl Shared {
+    pub fn new(options: DatabaseOptions, directory: String) -> Shared {
+        let state = if options.role == Role::Reader { State::Loading } else { State::Ok };
+        Shared {
+            role: Mutex::new(options.role),
+            meters: Meters::new(&options.name),
+            options,
+            directory,
+            position: watch::Sender::default(),
+            lineage: Mutex::default(),
+            durable: AtomicU64::new(0),
+            highest_epoch: AtomicU64::new(0),
+            intact_since: AtomicU64::new(0),
+            serving: Serving::default(),
+            health: Mutex::new(Health { state, note: String::new() }),
+            difference: Mutex::default(),
+            undone: Mutex::default(),
+            source: SourceView::default(),
+            readers: Mutex::default(),
+            counters: Counters::default(),
+            stop: watch::Sender::default(),
+        }
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.options.clock.now()
+    }
+
+    pub fn role(&self) -> Role {
+        *lock(&self.role)
+    }
+
+    pub fn set_role(&self, role: Role) {
+        *lock(&self.role) = role;
+    }
+
+    pub fn position(&self) -> Position {
+        *self.position.borrow()
+    }
+
+    pub fn durable(&self) -> Version {
+        Version(self.durable.load(Ordering::Acquire))
+    }
+
+    /// Announces the position that reads see from now on, and how much of it is durable.
+    pub fn publish(&self, position: Position, durable: Version) {
+        assert!(durable <= position.version, "version {durable} is durable, beyond {position}");
+        self.durable.store(durable.0, Ordering::Release);
+        self.position.send_if_modified(|old| std::mem::replace(old, position) != position);
+    }
+
+    /// Remembers the epochs of a lineage, so that none of their numbers is used again.
+    pub fn note_epochs(&self, lineage: &Lineage) {
+        let highest = lineage.0.iter().map(|entry| entry.epoch.0).max();
+        self.highest_epoch.fetch_max(highest.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    pub fn highest_epoch(&self) -> Epoch {
+        Epoch(self.highest_epoch.load(Ordering::Relaxed))
+    }
+
+    pub fn state(&self) -> State {
+        lock(&self.health).state
+    }
+
+    pub fn health(&self) -> Health {
+        lock(&self.health).clone()
+    }
+
+    /// The health that operators see. It includes rows that failed a recount, although work goes on with them.
+    pub fn reported_health(&self) -> Health {
+        let health = self.health();
+        match lock(&self.difference).clone() {
+            Some(note) if health.state == State::Ok => Health { state: State::SourceDamaged, note },
+            _ => health,
+        }
+    }
+
+    /// [`State::Failed`] is final: a thread that has not seen the failure cannot take it back.
+    pub fn set_health(&self, state: State, note: impl Into<String>) {
+        let note = note.into();
+        let mut health = lock(&self.health);
+        if health.state == State::Failed {
+            return;
+        }
+        let old = std::mem::replace(&mut *health, Health { state, note: note.clone() });
+        drop(health);
+        if old.state != state {
+            tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
+        }
+    }
+
+    /// Records the result of a recount. A difference is reported until a later recount finds none.
+    pub fn record_recount(&self, difference: Option<String>) {
+        if difference.is_some() {
+            self.count_mismatch();
+        }
+        *lock(&self.difference) = difference;
+    }
+
+    pub fn count_mismatch(&self) {
+        self.counters.mismatches.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records where the source stands, and how its writer is reached.
+    pub fn observe_source(&self, standing: &Standing) {
+        self.source.version.store(standing.position.version.0, Ordering::Relaxed);
+        let url = standing.holder.as_ref().map(|holder| holder.advertise.clone());
+        *lock(&self.source.writer_url) = url.filter(|url| !url.is_empty());
+        if let Some(holder) = &standing.holder {
+            *lock(&self.source.writer) = Some(holder.node.clone());
+        }
+    }
+
+    /// Where writes go, if not here.
+    pub fn writer_url(&self) -> Option<String> {
+        match self.role() {
+            Role::Writer => None,
+            Role::Reader => {
+                self.options.writer.clone().or_else(|| lock(&self.source.writer_url).clone())
+            }
+        }
+    }
+
+    /// The signed report for the writer.
+    pub fn report(&self) -> Report {
+        let undone = *lock(&self.undone);
+        let report = report_signature::report(
+            &lock(&self.lineage),
+            &self.options.node,
+            self.position(),
+            undone,
+        );
+        Report { on_disk: self.is_on_disk(), ..report }
+    }
+
+    /// Whether the copy outlives its process.
+    pub fn is_on_disk(&self) -> bool {
+        self.options.working_copy == WorkingCopy::Disk
+    }
+
+    /// Asks the process to exit: see [`Database::stopped`](super::Database::stopped).
+    pub fn stop(&self, code: u8, reason: impl Into<String>) {
+        let reason = reason.into();
+        tracing::error!(database = %self.options.name, code, reason, "must stop");
+        self.stop.send_if_modified(|old| {
+            let first = old.is_none();
+            if first {
+                *old = Some((code, reason));
+            }
+            first
+        });
+    }
+
+    /// The storage failed: nothing more is acknowledged, the process stops.
+    pub fn storage_failed(&self, error: &Error) {
+        self.set_health(State::Failed, error.to_string());
+        self.stop(5, error.to_string());
+    }
+
+    /// Stops the process if `work` panics: a panic on the log's path leaves the copy in an unknown state.
+    pub fn stop_on_panic(&self, actor: &str, work: impl FnOnce()) -> bool {
+        let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).is_err();
+        if panicked {
+            self.stop(5, format!("the {actor} panicked; a restart recovers"));
+        }
+        panicked
+    }
+}

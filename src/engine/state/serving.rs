@@ -1,0 +1,62 @@
+//! Which file serves reads. A rebuild switches it while reads go on.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, RwLock};
+
+use crate::error::{Error, Result};
+use crate::store::disk::{Disk, FileId};
+
+/// Opens a connection of some kind to a file.
+type Connect<T> = fn(&Arc<dyn Disk>, &Path) -> Result<T>;
+
+pub(crate) struct ServedFile {
+    pub disk: Arc<dyn Disk>,
+    pub path: PathBuf,
+    identity: Option<FileId>,
+    /// Grows with each switch; connections of an older generation are dropped.
+    pub generation: u64,
+}
+
+impl ServedFile {
+    /// Refuses a file that was moved to the path: SQLite would read it through the old file's write-ahead log.
+    fn open<T>(&self, connect: Connect<T>) -> Result<T> {
+        let opened = connect(&self.disk, &self.path)?;
+        if self.disk.identity(&self.path).ok() == Some(self.identity) {
+            return Ok(opened);
+        }
+        Err(Error::unavailable("RESTORED", "the database file was replaced while it was open")
+            .hint("try again in a moment; `syncline status` shows what to decide"))
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Serving(RwLock<Option<Arc<ServedFile>>>);
+
+impl Serving {
+    /// Fails with `NOT_READY` while the first copy is loading.
+    pub fn file(&self) -> Result<Arc<ServedFile>> {
+        self.0.read().unwrap_or_else(|e| e.into_inner()).clone().ok_or_else(|| {
+            Error::unavailable("NOT_READY", "this node is still loading its first copy").hint(
+                "try again in a moment, or ask another node; `syncline status` shows how far it is",
+            )
+        })
+    }
+
+    /// A connection with its generation. Retries if a rebuild removed the file in the meantime.
+    pub fn open<T>(&self, connect: Connect<T>) -> Result<(u64, T)> {
+        loop {
+            let file = self.file()?;
+            match file.open(connect) {
+                Err(_) if self.file()?.generation != file.generation => {}
+                opened => return Ok((file.generation, opened?)),
+            }
+        }
+    }
+
+    pub fn switch_to(&self, disk: Arc<dyn Disk>, path: PathBuf) {
+        let mut file = self.0.write().unwrap_or_else(|e| e.into_inner());
+        let generation = file.as_ref().map_or(1, |file| file.generation + 1);
+        let identity = disk.identity(&path).ok().flatten();
+        *file = Some(Arc::new(ServedFile { disk, path, identity, generation }));
+    }
+}

@@ -1,0 +1,179 @@
+//! The writer's end of the queue: what it has received and not yet done, and how long a group waits for more.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::Receiver;
+use std::time::{Duration, Instant};
+
+use super::job::{JobReply, JobResult, WriteJob, WriterMessage};
+use super::leader::Leader;
+use crate::engine::state::task::{Task, closing};
+use crate::error::{Error, Result};
+
+/// A group waits for expected clients at most this fraction of a sync's time, …
+const LINGER: u32 = 4;
+
+/// … this fraction for each next one, …
+const GAP: u32 = 16;
+
+/// … and polls at this fraction, sleeping in between if that is worth it.
+const NAP: u32 = 64;
+
+const SHORTEST_NAP: Duration = Duration::from_micros(20);
+
+/// Counts what was sent and is not yet answered, or not yet begun.
+#[derive(Debug, Default)]
+pub(super) struct QueueDepth {
+    pub programs: AtomicUsize,
+    pub tasks: AtomicUsize,
+}
+
+impl QueueDepth {
+    pub fn program_answered(&self) {
+        self.programs.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.programs.load(Ordering::Relaxed) == 0 && self.tasks.load(Ordering::Relaxed) == 0
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Intake {
+    pub waiting: Arc<QueueDepth>,
+    /// Programs that wait for the writer, in order of arrival.
+    pub queue: VecDeque<Box<WriteJob>>,
+    /// Programs of a transaction that has the writer.
+    pub continued: VecDeque<Box<WriteJob>>,
+    /// Transactions whose streams are gone.
+    pub abandoned: Vec<u64>,
+    /// Work within open transactions.
+    pub within: Vec<(u64, Task<dyn Leader>)>,
+    urgent: Vec<Task<dyn Leader>>,
+    deferred: Vec<Task<dyn Leader>>,
+    pub closing: bool,
+    /// How many shared the last sync, or waited for it to end.
+    expected: usize,
+    /// How long it took.
+    sync: Duration,
+}
+
+impl Intake {
+    pub fn take(&mut self, message: WriterMessage) {
+        match message {
+            WriterMessage::Run(job) if job.transaction.is_some() => self.continued.push_back(job),
+            WriterMessage::Run(job) => self.queue.push_back(job),
+            WriterMessage::Abandon(id) => self.abandoned.push(id),
+            WriterMessage::Within(id, work) => self.within.push((id, work)),
+            WriterMessage::Urgent(task) => self.urgent.push(task),
+            WriterMessage::Deferred(task) => self.deferred.push(task),
+            WriterMessage::Close => self.closing = true,
+        }
+    }
+
+    pub fn take_all(&mut self, receiver: &Receiver<WriterMessage>) {
+        while let Ok(message) = receiver.try_recv() {
+            self.take(message);
+        }
+    }
+
+    /// All tasks that run between groups.
+    pub fn take_tasks(&mut self) -> Vec<Task<dyn Leader>> {
+        let mut all = std::mem::take(&mut self.urgent);
+        all.append(&mut self.deferred);
+        self.waiting.tasks.fetch_sub(all.len(), Ordering::Relaxed);
+        all
+    }
+
+    /// Whether a write or an urgent task waits for the open transaction to end.
+    pub fn is_contended(&self) -> bool {
+        !self.queue.is_empty() || !self.urgent.is_empty()
+    }
+
+    /// Whether work was received during a group and can be done now. New programs and tasks wait for an `open`
+    /// transaction.
+    pub fn is_due(&self, open: bool) -> bool {
+        let waits = self.is_contended() || !self.deferred.is_empty();
+        let continues = !self.continued.is_empty() || !self.within.is_empty();
+        let now = self.closing || continues || !self.abandoned.is_empty();
+        now || (waits && !open)
+    }
+
+    /// Whether nothing waits, and the last sync was not shared.
+    pub fn is_alone(&self) -> bool {
+        !self.is_contended() && self.expected <= 1 && !self.closing
+    }
+
+    /// The first of those that wait, if `fits`.
+    pub fn next_if(&mut self, fits: impl FnOnce(&WriteJob) -> bool) -> Option<Box<WriteJob>> {
+        if self.queue.front().is_some_and(|job| fits(job)) { self.queue.pop_front() } else { None }
+    }
+
+    /// A group of so many was committed, and is about to be answered.
+    pub fn committed(&mut self, members: usize, sync: Duration) {
+        self.expected = members + self.queue.len();
+        self.sync = sync;
+    }
+
+    /// Whether a job waits to join a group of `members`. A group that is smaller than expected lingers for a fraction
+    /// of a sync, until `end` at most. Otherwise two halves of the clients would wait for each other's syncs for ever.
+    pub fn more(
+        &mut self,
+        receiver: &Receiver<WriterMessage>,
+        members: usize,
+        end: &mut Option<Instant>,
+    ) -> bool {
+        let mut gap_ends = None;
+        loop {
+            self.take_all(receiver);
+            if !self.queue.is_empty() {
+                return true;
+            }
+            if members >= self.expected || self.closing || self.is_contended() {
+                return false;
+            }
+            let now = Instant::now();
+            let end = *end.get_or_insert(now + self.sync / LINGER);
+            if now >= end.min(*gap_ends.get_or_insert(now + self.sync / GAP)) {
+                return false;
+            }
+            match self.sync / NAP {
+                nap if nap < SHORTEST_NAP => std::hint::spin_loop(),
+                nap => std::thread::sleep(nap),
+            }
+        }
+    }
+
+    /// Answers a program. Its [`Caller`](crate::engine::Caller) is notified here, for the client may have gone.
+    pub fn answer(&self, job: Box<WriteJob>, mut ran: Result<JobResult>) {
+        if let Ok(ran) = &mut ran {
+            ran.stream.notify_caller();
+        }
+        self.waiting.program_answered();
+        let _ = job.reply.send(JobReply { ran, _program: job.program });
+    }
+
+    /// Refuses what has waited for too long.
+    pub fn refuse_late(&mut self, now: Instant) {
+        let late = |job: &WriteJob| job.options.deadline <= now;
+        if !self.queue.iter().any(|job| late(job)) {
+            return;
+        }
+        let (late, rest): (VecDeque<_>, VecDeque<_>) =
+            std::mem::take(&mut self.queue).into_iter().partition(|job| late(job));
+        self.queue = rest;
+        late.into_iter().for_each(|job| self.answer(job, Err(busy())));
+    }
+
+    pub fn refuse_all(&mut self) {
+        let all = std::mem::take(&mut self.queue).into_iter();
+        let all = all.chain(std::mem::take(&mut self.continued));
+        all.for_each(|job| self.answer(job, Err(closing())));
+    }
+}
+
+fn busy() -> Error {
+    Error::retry("SQLITE_BUSY", "the writer was busy for the whole time this write could wait")
+        .hint("try again; keep transactions short, or raise limits.busy_timeout")
+}

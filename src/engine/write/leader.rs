@@ -1,0 +1,75 @@
+//! The seam between running SQL and making it count.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use crate::acknowledge::Level;
+use crate::change::{Position, Version};
+use crate::engine::replica::Replica;
+use crate::engine::state::Shared;
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::SqliteStore;
+
+/// A replica in an epoch of its own. It decides whether this node may write, and makes commits durable.
+pub(crate) trait Leader: Any + Send {
+    fn shared(&self) -> &Arc<Shared>;
+
+    fn replica(&mut self) -> &mut Replica;
+
+    fn into_replica(self: Box<Self>) -> Replica;
+
+    /// Fails if this node is known to have lost the right to write. Does no I/O.
+    fn ensure_leader(&self) -> Result<()>;
+
+    /// Fails unless the epoch is still this node's, checked now.
+    fn confirm(&mut self) -> Result<()>;
+
+    /// Keeps the epoch alive; called three times in each `lease`.
+    fn renew(&mut self) -> Result<()>;
+
+    /// Begins a group that will commit at `level`.
+    fn begin(&mut self, level: Level) -> Result<()>;
+
+    /// Commits the open group, as durably as `level` says, and publishes its position.
+    ///
+    /// After `DISK_FULL` nothing is kept and writing may resume. Any other storage error stops the database, and the
+    /// outcome is unknown.
+    fn commit(&mut self, level: Level) -> Result<Position>;
+
+    /// Whether one member may have caused this error of [`commit`](Self::commit), so that the others can succeed.
+    fn is_member_error(&self, error: &Error) -> bool;
+
+    /// Whether commits were acknowledged from memory and are not durable yet.
+    fn has_unflushed(&self) -> bool;
+
+    /// Makes them durable. Called between groups.
+    fn flush(&mut self) -> Result<()>;
+
+    /// The position of the commit at `version`, if a log still has it.
+    fn position_at(&mut self, version: Version) -> Result<Option<Position>>;
+
+    /// Sets the database's health after an error of the storage, and returns the error.
+    fn failed(&mut self, error: Error) -> Error;
+
+    /// Makes a commit of the rows that were changed outside Syncline.
+    fn adopt(&mut self) -> Result<()>;
+
+    /// Makes everything durable, and gives up the epoch.
+    fn close(&mut self) -> Result<()>;
+}
+
+impl dyn Leader {
+    pub fn store(&mut self) -> &mut SqliteStore {
+        &mut self.replica().store
+    }
+}
+
+/// The error of a write that a failing storage may or may not have kept.
+pub(crate) fn outcome_unknown(cause: &Error) -> Error {
+    Error::new(
+        Kind::Unknown,
+        "OUTCOME_UNKNOWN",
+        format!("the storage failed while this write was being made durable: {}", cause.message()),
+    )
+    .hint("restart the node, then ask with the receipt or repeat with the same Idempotency-Key")
+}

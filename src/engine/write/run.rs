@@ -1,0 +1,433 @@
+//! Running a program on the writer: its steps, its transactions, and what each failure takes with it.
+//!
+//! | mode | a transaction of the client's is | its end |
+//! | --- | --- | --- |
+//! | grouped | a unit of the group, beside others' | shares the group's sync |
+//! | alone | a group of its own | its own sync |
+//!
+//! Programs that end their own transactions are grouped. A transaction that stays open, a stream with settings of its
+//! own, and a program that broke a group run alone.
+
+use std::time::Instant;
+
+use super::idempotency::{IdempotentRequest, StoredAnswers};
+use super::leader::Leader;
+use crate::acknowledge::Level;
+use crate::change::{Position, quoted};
+use crate::engine::sql::program::{
+    Program, Step, StepOutcome, misplaced, no_savepoint, write_in_readonly,
+};
+use crate::engine::sql::rights::Rights;
+use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::text::{self, Begin, Control};
+use crate::store::sqlite::{
+    Budget, Failed, Point, Room, Statement, StatementResult, broken_key, check_name,
+};
+
+/// Why a program could not go on in its group.
+#[derive(Debug)]
+pub(crate) enum GroupAbort {
+    /// SQLite ended the transaction of the whole group at this member.
+    Lost(Error),
+    /// Something must be undone that only a savepoint could undo: run the group with savepoints.
+    Savepoints,
+    /// The storage failed: the process stops.
+    Stop(Error),
+}
+
+/// How units are opened and closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RunMode {
+    Grouped { savepoints: bool },
+    Alone,
+}
+
+/// The client's open transaction.
+#[derive(Default)]
+pub(crate) struct WriteTransaction {
+    savepoints: Vec<(String, Point)>,
+    /// SAVEPOINT outside a transaction opens one, and its RELEASE commits it.
+    opened_by_savepoint: bool,
+    /// BEGIN TRANSACTION READONLY: SQLite would let it write.
+    readonly: bool,
+}
+
+/// One program on its way.
+pub(crate) struct Runner<'a> {
+    pub leader: &'a mut dyn Leader,
+    pub stream: &'a mut Stream,
+    pub transaction: &'a mut Option<WriteTransaction>,
+    pub mode: RunMode,
+    pub level: Level,
+    pub request: Option<&'a IdempotentRequest>,
+    /// The position of the last commit made.
+    pub receipt: Option<Position>,
+    /// Transactions ended well or badly so far.
+    pub units: usize,
+    /// Where rows go.
+    pub room: Room,
+    /// What the steps so far gave, for a retry of a write that brought its own id.
+    pub answers: StoredAnswers,
+}
+
+type Stepped = Result<StatementResult, Stop>;
+
+/// Why a step gave no result.
+enum Stop {
+    Step(Error),
+    Group(GroupAbort),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        match error.kind() {
+            Kind::Storage | Kind::Corrupt => Stop::Group(GroupAbort::Stop(error)),
+            _ => Stop::Step(error),
+        }
+    }
+}
+
+impl<'a> Runner<'a> {
+    pub fn new(
+        leader: &'a mut dyn Leader,
+        stream: &'a mut Stream,
+        transaction: &'a mut Option<WriteTransaction>,
+        mode: RunMode,
+        level: Level,
+        request: Option<&'a IdempotentRequest>,
+    ) -> Self {
+        let (room, answers) = (leader.shared().options.limits.room(), StoredAnswers::to(request));
+        Runner {
+            leader,
+            stream,
+            transaction,
+            mode,
+            level,
+            request,
+            receipt: None,
+            units: 0,
+            room,
+            answers,
+        }
+    }
+
+    /// Runs the steps whose conditions hold.
+    pub fn program(&mut self, program: &Program) -> Result<Vec<StepOutcome>, GroupAbort> {
+        let context = self.leader.store().context.clone();
+        let position = self.leader.store().position();
+        self.stream.enter(&context, &self.leader.shared().options.node, position);
+        let mut outcomes: Vec<StepOutcome> = Vec::with_capacity(program.steps.len());
+        for step in &program.steps {
+            let mut outcome = self.conditional(step, &outcomes)?;
+            if let Err(error) = self.stream.leave(&context) {
+                outcome = StepOutcome::Failed(error);
+            }
+            if self.request.is_some() {
+                self.answers.push(&outcome);
+            }
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
+    }
+
+    fn conditional(
+        &mut self,
+        step: &Step,
+        outcomes: &[StepOutcome],
+    ) -> Result<StepOutcome, GroupAbort> {
+        if !step.runs(outcomes, self.transaction.is_none()) {
+            return Ok(StepOutcome::Skipped);
+        }
+        match self.step(&step.statement) {
+            Ok(result) => Ok(StepOutcome::Done(result)),
+            Err(Stop::Step(error)) => Ok(StepOutcome::Failed(error)),
+            Err(Stop::Group(interrupt)) => Err(interrupt),
+        }
+    }
+
+    fn step(&mut self, statement: &Statement) -> Stepped {
+        if let Some(control) = text::control(&statement.sql) {
+            return self.control(&control);
+        }
+        let opened = if self.transaction.is_some() {
+            TransactionKind::Writing
+        } else {
+            TransactionKind::Nothing
+        };
+        if let Some(answer) = self.stream.pragma(&statement.sql, opened) {
+            return Ok(answer);
+        }
+        self.leader.replica().deferred_keys |= is_deferral(&statement.sql);
+        let is_schema = self.authorize(statement)?;
+        let ran = match self.transaction {
+            Some(_) => self.in_transaction(statement),
+            None => self.autocommit(statement),
+        };
+        self.stream.audit.schema |= ran.is_ok() && is_schema;
+        ran
+    }
+
+    /// Refuses a statement beyond the stream's rights, and returns whether it changes the schema.
+    fn authorize(&mut self, statement: &Statement) -> Result<bool> {
+        // With all rights and no caller to notify, the answer is not needed.
+        if self.stream.rights == Rights::Schema && self.stream.caller.is_none() {
+            return Ok(false);
+        }
+        let prepared = self.leader.store().client.prepared(&statement.sql)?;
+        let allowed = self.stream.rights.allow(prepared);
+        self.stream.audit.denied |= allowed.is_err();
+        allowed.map(|()| prepared.changes_schema())
+    }
+
+    /// Runs a statement in the open unit, within its limits.
+    fn bounded(&mut self, statement: &Statement) -> Result<StatementResult, Failed> {
+        let limits = &self.leader.shared().options.limits;
+        let time = if is_schema(statement) { limits.schema_statement } else { limits.statement };
+        let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
+        // Between statements the log's own rows are inserted.
+        let db = self.leader.store().db();
+        db.set_last_insert_rowid(self.stream.last_insert_rowid);
+        let ran = self.leader.store().run(statement, budget);
+        self.stream.last_insert_rowid = db.last_insert_rowid();
+        ran
+    }
+
+    fn open(&mut self, explicit: bool) -> Result<(), Stop> {
+        if self.mode == RunMode::Alone {
+            self.leader.replica().set_stream(self.stream.settings)?;
+            self.leader.begin(self.level)?;
+        }
+        let savepoints =
+            matches!(self.mode, RunMode::Grouped { savepoints } if savepoints || explicit);
+        self.leader.store().begin_unit(savepoints)?;
+        if std::mem::take(&mut self.stream.defer_next) {
+            self.leader.replica().deferred_keys = true;
+            self.leader.store().db().execute_batch("PRAGMA defer_foreign_keys = ON")?;
+        }
+        Ok(())
+    }
+
+    /// Commits the unit; a deferred key that is broken fails it, with the unit still open.
+    fn close(&mut self, last: &StatementResult) -> Result<(), Stop> {
+        let at = self.leader.shared().now();
+        let response = self.request.map(|_| self.answers.ending_with(last));
+        let request = self.request.map(|request| &request.id).zip(response.as_deref());
+        let position = self.leader.store().commit_unit(at, request)?;
+        self.units += 1;
+        // A program that defers keys by PRAGMA runs alone, and COMMIT ends that by itself: in a group
+        // nothing has to be set back. (It would also make SQLite prepare every statement anew.)
+        if self.mode == RunMode::Alone
+            && let Err(error) = self.leader.commit(self.level)
+        {
+            // The unit is over, so the client has no transaction to go on with.
+            *self.transaction = None;
+            self.leader.store().rollback()?;
+            return Err(error.into());
+        }
+        if position.is_some() {
+            self.receipt = position;
+            self.stream.receipt = position;
+        }
+        Ok(())
+    }
+
+    /// Undoes the unit.
+    fn abort(&mut self) -> Result<(), Stop> {
+        self.units += 1;
+        match self.mode {
+            RunMode::Alone => self.leader.store().rollback()?,
+            RunMode::Grouped { .. } if self.leader.store().has_savepoint() => {
+                self.leader.store().rollback_unit()?;
+            }
+            RunMode::Grouped { .. } => return Err(Stop::Group(GroupAbort::Savepoints)),
+        }
+        Ok(())
+    }
+
+    fn autocommit(&mut self, statement: &Statement) -> Stepped {
+        self.open(false)?;
+        match self.bounded(statement) {
+            Ok(result) => self.close_or_undo(&result).map(|()| result),
+            // SQLite goes on counting the broken deferred keys of rows that it undid: only a savepoint takes the count
+            // back, and it would refuse the whole group.
+            Err(Failed::Statement(error)) if self.leader.store().db().has_broken_keys() => {
+                self.leader.store().context.stream().changes = 0;
+                let keeps_rows = self.leader.store().unit_moved() && may_keep_rows(&error);
+                self.undo_for(if keeps_rows { broken_key() } else { error }.into())
+            }
+            Err(Failed::Statement(error)) if self.leader.store().unit_moved() => {
+                if !may_keep_rows(&error) {
+                    return self.undo_for(error.into());
+                }
+                self.close_or_undo(&StatementResult::default())?;
+                Err(error.into())
+            }
+            Err(Failed::Statement(error)) => {
+                self.leader.store().rollback_unit()?;
+                self.units += 1;
+                if self.mode == RunMode::Alone {
+                    self.leader.store().rollback()?;
+                }
+                Err(error.into())
+            }
+            Err(Failed::Unit(error)) => self.undo_for(error.into()),
+            Err(Failed::Transaction(error)) => self.lost(error),
+        }
+    }
+
+    /// Commits what a statement did alone, or undoes all of it.
+    fn close_or_undo(&mut self, last: &StatementResult) -> Result<(), Stop> {
+        self.close(last).or_else(|stop| {
+            self.leader.store().context.stream().changes = 0;
+            self.undo_for(stop).map(drop)
+        })
+    }
+
+    fn undo_for(&mut self, stop: Stop) -> Stepped {
+        if let Stop::Group(_) = stop {
+            return Err(stop);
+        }
+        self.abort()?;
+        Err(stop)
+    }
+
+    /// SQLite ended the transaction: the client's own, or the whole group's.
+    fn lost(&mut self, error: Error) -> Stepped {
+        self.units += 1;
+        *self.transaction = None;
+        match (Stop::from(error), self.mode) {
+            (Stop::Step(error), RunMode::Grouped { .. }) => {
+                Err(Stop::Group(GroupAbort::Lost(error)))
+            }
+            (stop, RunMode::Alone) => {
+                self.leader.store().rollback()?;
+                Err(stop)
+            }
+            (stop, _) => Err(stop),
+        }
+    }
+
+    fn in_transaction(&mut self, statement: &Statement) -> Stepped {
+        if self.open_transaction().readonly
+            && !self.leader.store().client.prepared(&statement.sql)?.readonly
+        {
+            return Err(write_in_readonly().into());
+        }
+        match self.bounded(statement) {
+            Ok(result) => Ok(result),
+            Err(Failed::Statement(error)) => Err(error.into()),
+            Err(Failed::Unit(error)) => {
+                *self.transaction = None;
+                self.undo_for(error.into())
+            }
+            Err(Failed::Transaction(error)) => self.lost(error),
+        }
+    }
+
+    fn control(&mut self, control: &Control) -> Stepped {
+        match (control, self.transaction.is_some()) {
+            (Control::Begin(begin), false) => {
+                self.open(true)?;
+                let readonly = *begin == Begin::ReadOnly;
+                *self.transaction =
+                    Some(WriteTransaction { readonly, ..WriteTransaction::default() });
+                Ok(StatementResult::default())
+            }
+            (Control::Commit, true) => self.commit_transaction(),
+            (Control::Rollback, true) => {
+                *self.transaction = None;
+                self.abort()?;
+                Ok(StatementResult::default())
+            }
+            (Control::Savepoint(name), open) => {
+                check_name(name)?;
+                if !open {
+                    self.open(true)?;
+                    let opened_by_savepoint = true;
+                    *self.transaction = Some(WriteTransaction {
+                        opened_by_savepoint,
+                        ..WriteTransaction::default()
+                    });
+                }
+                self.savepoint(name)
+            }
+            (Control::Release(name), true) => self.release(name),
+            (Control::RollbackTo(name), true) => self.rollback_to(name),
+            _ => Err(misplaced(control).into()),
+        }
+    }
+
+    fn commit_transaction(&mut self) -> Stepped {
+        self.close(&StatementResult::default())?;
+        *self.transaction = None;
+        Ok(StatementResult::default())
+    }
+
+    fn execute(&mut self, sql: &str) -> Result<(), Stop> {
+        Ok(self.leader.store().db().execute_batch(sql)?)
+    }
+
+    fn savepoint(&mut self, name: &str) -> Stepped {
+        self.execute(&format!("SAVEPOINT {}", quoted(name)))?;
+        let point = self.leader.store().point();
+        self.open_transaction().savepoints.push((name.to_owned(), point));
+        Ok(StatementResult::default())
+    }
+
+    fn open_transaction(&mut self) -> &mut WriteTransaction {
+        self.transaction.as_mut().expect("a transaction is open")
+    }
+
+    fn find(&mut self, name: &str) -> Result<usize, Stop> {
+        let savepoints = &self.open_transaction().savepoints;
+        let found = savepoints.iter().rposition(|(n, _)| n.eq_ignore_ascii_case(name));
+        found.ok_or_else(|| no_savepoint(name).into())
+    }
+
+    fn release(&mut self, name: &str) -> Stepped {
+        let i = self.find(name)?;
+        if i == 0 && self.open_transaction().opened_by_savepoint {
+            return self.commit_transaction();
+        }
+        self.execute(&format!("RELEASE {}", quoted(name)))?;
+        self.open_transaction().savepoints.truncate(i);
+        Ok(StatementResult::default())
+    }
+
+    fn rollback_to(&mut self, name: &str) -> Stepped {
+        let i = self.find(name)?;
+        self.execute(&format!("ROLLBACK TO {}", quoted(name)))?;
+        self.open_transaction().savepoints.truncate(i + 1);
+        let (name, point) = self.open_transaction().savepoints.pop().expect("found above");
+        let went = self.leader.store().went_back_to(&point);
+        self.open_transaction().savepoints.push((name, point));
+        went?;
+        Ok(StatementResult::default())
+    }
+}
+
+/// Whether a lone statement that fails so may keep the rows before: OR FAIL does, and RAISE(FAIL). After any other
+/// error SQLite undoes all of it, but within a transaction it sometimes forgets to.
+fn may_keep_rows(error: &Error) -> bool {
+    const CONSTRAINTS: [&str; 7] = [
+        "SQLITE_CONSTRAINT_CHECK",
+        "SQLITE_CONSTRAINT_NOTNULL",
+        "SQLITE_CONSTRAINT_PRIMARYKEY",
+        "SQLITE_CONSTRAINT_ROWID",
+        "SQLITE_CONSTRAINT_TRIGGER",
+        "SQLITE_CONSTRAINT_UNIQUE",
+        "SQLITE_CONSTRAINT_VTAB",
+    ];
+    CONSTRAINTS.contains(&error.extended())
+}
+
+/// Whether it changes the schema, or what is kept about it, by its first word.
+fn is_schema(statement: &Statement) -> bool {
+    text::begins_with(&statement.sql, &["CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE"])
+}
+
+/// Whether it is PRAGMA defer_foreign_keys.
+fn is_deferral(sql: &str) -> bool {
+    text::pragma(sql).is_some_and(|(name, _)| name == "defer_foreign_keys")
+}

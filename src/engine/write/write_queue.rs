@@ -1,0 +1,152 @@
+//! The bounded queue to the writer, and the thread that works it off.
+
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::intake::{Intake, QueueDepth};
+use super::job::{WriteJob, WriterMessage};
+use super::leader::Leader;
+use super::writer::Writer;
+use crate::background::Background;
+use crate::engine::state::lock;
+use crate::engine::state::task::{TaskResult, closing, new_task, no_thread};
+use crate::error::{Error, Result};
+
+/// How long the thread spins for more work before it sleeps.
+const SPIN: Duration = Duration::from_micros(30);
+
+/// The writer's thread. It returns the leader when its queue is closed, unless it panicked.
+pub(crate) type WriterThread = Background<Option<Box<dyn Leader>>>;
+
+#[derive(Clone)]
+pub(crate) struct WriteQueue {
+    sender: Sender<WriterMessage>,
+    waiting: Arc<QueueDepth>,
+    limit: usize,
+    writer: Arc<Mutex<Option<Writer>>>,
+}
+
+impl WriteQueue {
+    pub fn start(leader: Box<dyn Leader>) -> Result<(WriteQueue, WriterThread)> {
+        let (shared, intake) = (leader.shared().clone(), Intake::default());
+        let (waiting, limit) = (intake.waiting.clone(), shared.options.limits.queue);
+        let writer = Arc::new(Mutex::new(Some(Writer::new(leader, intake))));
+        let (sender, receiver) = channel();
+        let queue = WriteQueue { sender, waiting, limit, writer: writer.clone() };
+        let name = format!("syncline-writer-{}", shared.options.name);
+        let thread = Background::spawn(name, move |_| {
+            let panicked = shared.stop_on_panic("writer", || serve(&writer, &receiver));
+            // Clones of the queue may live on, and must not keep the files open.
+            lock(&writer).take().filter(|_| !panicked).map(|writer| writer.leader)
+        });
+        Ok((queue, thread.map_err(no_thread)?))
+    }
+
+    /// How many programs were sent and are not answered yet.
+    pub fn waiting(&self) -> usize {
+        self.waiting.programs.load(Ordering::Relaxed)
+    }
+
+    /// Sends a program to the writer; refused with `WRITER_BUSY` if too many wait.
+    pub fn run(&self, job: Box<WriteJob>) -> Result<()> {
+        if self.waiting.programs.fetch_add(1, Ordering::Relaxed) >= self.limit {
+            self.waiting.program_answered();
+            return Err(Error::retry("WRITER_BUSY", "too many writes wait already")
+                .hint("send fewer at once, or raise limits.queue"));
+        }
+        self.sender.send(WriterMessage::Run(job)).map_err(|_| closing())
+    }
+
+    /// Runs a program on the caller's thread if the writer has nothing else to do: that saves a lone
+    /// caller two switches between threads. Else sends it.
+    pub fn run_here(&self, job: Box<WriteJob>) -> Result<()> {
+        if self.waiting.is_empty()
+            && let Ok(mut writer) = self.writer.try_lock()
+            && let Some(writer) = writer.as_mut().filter(|writer| writer.may_run_inline(&job))
+        {
+            self.waiting.programs.fetch_add(1, Ordering::Relaxed);
+            writer.run_for_caller(job);
+            return Ok(());
+        }
+        self.run(job)
+    }
+
+    /// Gives up an open transaction.
+    pub fn abandon(&self, transaction: u64) {
+        let _ = self.sender.send(WriterMessage::Abandon(transaction));
+    }
+
+    /// Runs `work` inside an open transaction. The task is dropped if the transaction is over.
+    pub fn within<T: Send + 'static>(
+        &self,
+        transaction: u64,
+        work: impl FnOnce(&mut dyn Leader) -> Result<T> + Send + 'static,
+    ) -> TaskResult<T> {
+        let (task, result) = new_task::<dyn Leader, _>(work);
+        let _ = self.sender.send(WriterMessage::Within(transaction, task));
+        result
+    }
+
+    /// Runs `work` between two groups.
+    pub fn task<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut dyn Leader) -> Result<T> + Send + 'static,
+    ) -> TaskResult<T> {
+        self.send(new_task::<dyn Leader, _>(work), WriterMessage::Urgent)
+    }
+
+    /// The same for maintenance, for which no client's transaction is cut short.
+    pub fn deferred_task<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut dyn Leader) -> Result<T> + Send + 'static,
+    ) -> TaskResult<T> {
+        self.send(new_task::<dyn Leader, _>(work), WriterMessage::Deferred)
+    }
+
+    fn send<T, W>(&self, (task, result): (W, T), message: fn(W) -> WriterMessage) -> T {
+        self.waiting.tasks.fetch_add(1, Ordering::Relaxed);
+        let _ = self.sender.send(message(task));
+        result
+    }
+
+    pub fn close(&self) {
+        let _ = self.sender.send(WriterMessage::Close);
+    }
+}
+
+fn serve(writer: &Mutex<Option<Writer>>, receiver: &Receiver<WriterMessage>) {
+    let (mut until, mut spin_until) = (Instant::now(), Instant::now());
+    loop {
+        let first = match receive(receiver, spin_until, until) {
+            Err(RecvTimeoutError::Disconnected) => Some(WriterMessage::Close),
+            next => next.ok(),
+        };
+        let mut writer = lock(writer);
+        let writer = writer.as_mut().expect("only this thread takes it");
+        if !writer.turn(first, receiver) {
+            return writer.end(receiver);
+        }
+        until = writer.next_deadline();
+        spin_until = (writer.worked + SPIN).min(until);
+    }
+}
+
+/// A client that was just answered often writes again at once. Spinning for that costs less than sleeping and waking.
+fn receive(
+    receiver: &Receiver<WriterMessage>,
+    spin_until: Instant,
+    until: Instant,
+) -> Result<WriterMessage, RecvTimeoutError> {
+    loop {
+        if let Ok(message) = receiver.try_recv() {
+            return Ok(message);
+        }
+        let now = Instant::now();
+        if now >= spin_until {
+            return receiver.recv_timeout(until.saturating_duration_since(now));
+        }
+        std::hint::spin_loop();
+    }
+}

@@ -1,0 +1,52 @@
+//! Judges a recount: do the stored rows give the digests that the history claims?
+
+use crate::change::{DatabaseDigest, Position};
+use crate::store::Standing;
+
+/// What `verify` found.
+#[derive(Debug, Clone)]
+pub struct VerifyReport {
+    /// The position that was recounted.
+    pub position: Position,
+    /// Whether every table agreed.
+    pub equal: bool,
+    /// One line for each table that did not.
+    pub findings: Vec<String>,
+}
+
+impl VerifyReport {
+    /// Compares the digests that a copy claims with those that a recount found.
+    pub(crate) fn of(recount: (Standing, DatabaseDigest, DatabaseDigest)) -> VerifyReport {
+        let (Standing { position, .. }, claimed, found) = recount;
+        let findings = findings(&claimed, &found);
+        let equal = findings.is_empty() && found.total() == position.digest;
+        VerifyReport { position, equal, findings }
+    }
+
+    /// What was found, in one sentence; none if all agreed.
+    pub(crate) fn difference(&self) -> Option<String> {
+        let said = match self.findings.is_empty() {
+            true => "the rows do not give the digest".to_owned(),
+            false => self.findings.join("; "),
+        };
+        (!self.equal).then_some(said)
+    }
+}
+
+fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (name, table) in claimed.tables() {
+        match found.get(name) {
+            Some(there) if there == table => {}
+            Some(there) => lines.push(format!(
+                "table {name}: {} rows with digest {}, its history gives {} rows with digest {}",
+                there.rows, there.digest, table.rows, table.digest
+            )),
+            None => lines.push(format!("table {name}: it is gone")),
+        }
+    }
+    for (name, _) in found.tables().filter(|(name, _)| claimed.get(name).is_none()) {
+        lines.push(format!("table {name}: the history knows no such table"));
+    }
+    lines
+}

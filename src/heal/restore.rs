@@ -1,0 +1,31 @@
+//! Recognises a restore: a database lacks something that a node is known to have seen.
+//!
+//! `chain` is always the database's chain at the version in question, if its log reaches that far.
+
+use crate::change::{Chain, Lineage, Position, Version};
+use crate::store::Standing;
+
+/// Whether `seen` is in the history that ends at `head`. Beyond the log's reach the lineage decides.
+pub(crate) fn is_in_history(
+    seen: Position,
+    head: Version,
+    lineage: &Lineage,
+    chain: Option<Chain>,
+) -> bool {
+    chain.map_or_else(|| seen.version <= head && lineage.has(seen), |chain| chain == seen.chain)
+}
+
+/// Why the `stored` database is not the one in which this node saw `seen` under `lineage`; none if it is.
+pub(crate) fn restore_evidence(
+    seen: Position,
+    lineage: &Lineage,
+    stored: &Standing,
+    chain: Option<Chain>,
+) -> Option<String> {
+    let has_epochs = lineage.0.iter().all(|entry| stored.lineage.0.contains(entry));
+    if stored.position.version < seen.version || !has_epochs {
+        return Some(format!("it stands at {}, this node had seen {seen}", stored.position));
+    }
+    let differs = chain.is_some_and(|chain| chain != seen.chain);
+    differs.then(|| format!("version {} has another content", seen.version))
+}
