@@ -64,9 +64,9 @@ impl Ledger {
         }
     }
 
-    /// The tables changed since the last call: what has to be stored; there is no way back then.
-    pub fn settle(&mut self) -> BTreeSet<String> {
-        self.journal.drain(..).map(|(name, _)| name).collect()
+    /// Clears the journal once the transaction has committed.
+    pub fn settle(&mut self) {
+        self.journal.clear();
     }
 
     /// The tables changed so far.

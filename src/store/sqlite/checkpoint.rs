@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use rusqlite::{Connection, ffi};
 
-use super::SqliteStore;
 use super::codes::from_rusqlite;
+use super::meta::state;
 use super::raw::Db;
-use super::{connection, state};
+use super::{SqliteStore, connection};
 use crate::change::Position;
 use crate::error::Result;
 use crate::store::disk::Disk;
@@ -94,12 +94,8 @@ impl Checkpointer {
         }
         db.execute_batch("BEGIN")?;
         db.query_i64("SELECT count(*) FROM main.sqlite_schema", &[])?;
-        let mut copied = 0;
-        Db::of(&self.worker).query("PRAGMA wal_checkpoint(PASSIVE)", &[], |row| {
-            copied = row.i64(2);
-            Ok(())
-        })?;
-        Ok(copied)
+        let sql = "PRAGMA wal_checkpoint(PASSIVE)";
+        Ok(Db::of(&self.worker).query_row(sql, &[], |row| Ok(row.i64(2)))?.unwrap_or(0))
     }
 
     /// Lets the snapshot go.

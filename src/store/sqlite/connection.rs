@@ -2,23 +2,19 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use super::client::{Client, Deadline, Row};
+use super::client::Client;
+use super::client::authorizer::Guard;
+use super::client::functions::{self, Context};
+use super::client::like::PATTERN_LIMIT;
 use super::codes::from_rusqlite;
-use super::functions::{self, Context};
-use super::guard::Guard;
-use super::held::{self, HeldCommit};
-use super::like::PATTERN_LIMIT;
 use super::raw::Db;
-use super::{log, recount, schema, source, state};
-use crate::change::{Chain, Commit, DatabaseDigest, Object, Position, Timestamp, Value, Version};
 use crate::error::{Error, Result};
+use crate::store::Encoding;
 use crate::store::disk::Disk;
-use crate::store::{Encoding, SnapshotItem, Source, Standing};
 
 /// When a commit is on the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +30,7 @@ pub enum Sync {
 /// How long a connection waits for another process's lock.
 pub(crate) const BUSY: std::time::Duration = std::time::Duration::from_secs(5);
 /// No value may be larger: a row must fit the log's cells, before and after together.
-const VALUE_LIMIT: i32 = 256 << 20;
+pub(crate) const VALUE_LIMIT: i32 = 256 << 20;
 /// No value of our own, nor a part of the log, may be larger.
 pub(crate) const LOG_LIMIT: i32 = 1 << 30;
 
@@ -104,7 +100,7 @@ pub(crate) fn open_encoded(
         open(disk, path, OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE)?;
     let db = Db::of(&connection);
     db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    source::set_encoding(db, encoding)?;
+    set_encoding(db, encoding)?;
     use_log(db, path)?;
     // Checkpoints are the engine's business: they must stay off the commit path.
     db.execute_batch(
@@ -151,7 +147,7 @@ pub(crate) fn open_without_log(disk: &dyn Disk, path: &Path) -> Result<Connectio
 
 /// Keeps transactions whole by a write-ahead log.
 pub(crate) fn use_log(db: Db, path: &Path) -> Result<()> {
-    if set_journal(db, "wal")? == "wal" {
+    if db.query_text("PRAGMA journal_mode = wal", &[])? == "wal" {
         return Ok(());
     }
     Err(Error::invalid("WAL_REFUSED", format!("{} cannot use a write-ahead log", path.display()))
@@ -160,17 +156,7 @@ pub(crate) fn use_log(db: Db, path: &Path) -> Result<()> {
 
 /// Keeps them whole by a rollback journal, if nobody else has the file open.
 pub(crate) fn use_rollback_journal(db: Db) -> Result<()> {
-    set_journal(db, "delete").map(drop)
-}
-
-/// Which one it is then; outside any transaction.
-fn set_journal(db: Db, mode: &str) -> Result<String> {
-    let mut is = String::new();
-    db.query(&format!("PRAGMA journal_mode = {mode}"), &[], |row| {
-        is = row.text(0)?.to_owned();
-        Ok(())
-    })?;
-    Ok(is)
+    db.execute_batch("PRAGMA journal_mode = delete")
 }
 
 /// Sets when commits are synced; outside any transaction.
@@ -217,130 +203,20 @@ pub(crate) fn set_client_mode(db: Db, clients: bool) -> Result<()> {
     })
 }
 
-/// A copy that serves cannot be opened once more. Clients are told so: where it lies is not their affair.
-fn no_more(error: Error) -> Error {
-    Error::new(error.kind(), error.code(), "the database cannot be opened for another read now")
-        .hint("try again; if it stays so, look whether this node may open more files (ulimit -n)")
-        .source(error)
+const UTF_16: [(Encoding, &str); 2] =
+    [(Encoding::Utf16Le, "UTF-16le"), (Encoding::Utf16Be, "UTF-16be")];
+
+/// How a file stores its texts.
+pub(crate) fn encoding(db: Db) -> Result<Encoding> {
+    let name = db.query_text("PRAGMA main.encoding", &[])?;
+    let known = UTF_16.iter().find(|(_, known)| *known == name);
+    Ok(known.map_or(Encoding::Utf8, |(encoding, _)| *encoding))
 }
 
-/// A connection on which clients' reads run.
-pub(crate) struct Reader {
-    pub client: Client,
-    pub db: Db,
-    connection: Connection,
-    pub deadline: Box<Deadline>,
-    pub context: Context,
-}
-
-impl Reader {
-    /// Opens one on a copy that is there.
-    pub fn open(disk: &Arc<dyn Disk>, path: &Path) -> Result<Reader> {
-        let mut connection = open_readonly(disk.as_ref(), path).map_err(no_more)?;
-        let db = Db::of(&connection);
-        let (mut client, context) = equip(&mut connection)?;
-        client.watch_schema()?;
-        db.execute_batch("PRAGMA query_only = ON")?;
-        set_length_limit(db, VALUE_LIMIT);
-        let deadline = Deadline::install(db);
-        Ok(Reader { client, db, connection, deadline, context })
-    }
-
-    /// Stops all that runs on it as soon as `ended` says so, and at no deadline any more.
-    pub fn ends_with(&mut self, ended: Arc<AtomicBool>) -> Result<()> {
-        let has_ended = move || ended.load(Ordering::Relaxed);
-        self.connection.progress_handler(4000, Some(has_ended)).map_err(from_rusqlite)
-    }
-
-    /// Runs a query of the library's and hands over each row.
-    pub fn query(
-        &mut self,
-        sql: &str,
-        arguments: &[Value],
-        each: impl FnMut(&Row<'_>) -> Result<()>,
-    ) -> Result<()> {
-        self.client.query(sql, arguments, each)
-    }
-
-    /// How many things are held.
-    pub fn held_count(&self) -> Result<u64> {
-        held::count(self.db)
-    }
-
-    /// How many bytes the log keeps, and when its oldest commits were made.
-    pub fn log_extent(&self) -> Result<(u64, Option<Timestamp>)> {
-        log::extent(self.db)
-    }
-
-    /// Everything held, oldest first.
-    pub fn held(&self) -> Result<Vec<HeldCommit>> {
-        held::list(self.db)
-    }
-
-    /// The bodies of a held commit, part by part.
-    pub fn held_bodies(&self, held: &HeldCommit) -> Result<Vec<Vec<u8>>> {
-        held::bodies(self.db, held)
-    }
-
-    /// The schema's objects, and where they were read.
-    pub fn schema(&self) -> Result<(Position, Vec<Object>)> {
-        source::in_snapshot(self.db, || {
-            let entries = schema::entries(self.db)?;
-            Ok((self.position()?, entries.into_iter().map(|entry| entry.object).collect()))
-        })
-    }
-
-    /// Where the copy stands, and the digests at that place.
-    pub fn stands(&self) -> Result<(Standing, DatabaseDigest)> {
-        source::in_snapshot(self.db, || Ok((source::standing(self.db)?, source::digests(self.db)?)))
-    }
-
-    /// Recounts every row, beside what the copy claims.
-    pub fn recount(&self) -> Result<(Standing, DatabaseDigest, DatabaseDigest)> {
-        source::in_snapshot(self.db, || {
-            Ok((source::standing(self.db)?, source::digests(self.db)?, recount::database(self.db)?))
-        })
-    }
-
-    /// Where the snapshot stands that the next statement (or the open transaction) sees.
-    pub fn position(&self) -> Result<Position> {
-        Ok(state::position(self.db)?.position)
-    }
-}
-
-impl Source for Reader {
-    fn encoding(&mut self) -> Result<Encoding> {
-        source::encoding(self.db)
-    }
-
-    fn standing(&mut self) -> Result<Standing> {
-        source::standing(self.db)
-    }
-
-    fn digests(&mut self) -> Result<DatabaseDigest> {
-        source::digests(self.db)
-    }
-
-    fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>> {
-        log::after(self.db, version, bytes)
-    }
-
-    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
-        log::part(self.db, version, index)
-    }
-
-    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
-        source::chain_at(self.db, version)
-    }
-
-    fn oldest(&mut self) -> Result<Option<Version>> {
-        log::oldest(self.db)
-    }
-
-    fn snapshot(
-        &mut self,
-        each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
-    ) -> Result<Standing> {
-        source::snapshot(self.db, each)
+/// Sets it for a file that is new; one that is there keeps its own.
+pub(crate) fn set_encoding(db: Db, encoding: Encoding) -> Result<()> {
+    match UTF_16.iter().find(|(known, _)| *known == encoding) {
+        Some((_, name)) => db.execute_batch(&format!("PRAGMA encoding = '{name}'")),
+        None => Ok(()),
     }
 }

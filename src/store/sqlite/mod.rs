@@ -18,50 +18,26 @@
 //! Left out: SQLite's sessions (they cost more than the hook and silently replace it), ATTACH, and
 //! writing from more than one connection.
 
-mod appliers;
 mod apply;
 mod capture;
-mod carry;
-#[cfg(feature = "postgres")]
-mod catalogue;
 mod checkpoint;
 mod client;
 mod codes;
 mod connection;
-mod copy;
-mod decimals;
-mod difference;
-mod functions;
-mod group;
-mod guard;
-mod held;
-mod keys;
-mod like;
-mod log;
+mod meta;
+mod open;
 #[cfg(test)]
 mod power_loss;
 #[cfg(test)]
 mod random;
 mod raw;
-mod read_back;
 mod recount;
-mod replay;
-mod requests;
-mod restate;
-mod room;
-mod run;
 mod schema;
-mod sequences;
 mod source;
-mod spool;
-mod state;
-mod statement;
-mod steps;
 mod store;
 #[cfg(test)]
 mod tests;
-pub(crate) mod text;
-mod undo;
+mod write;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -69,35 +45,37 @@ use std::sync::Arc;
 use rusqlite::Connection;
 
 pub(crate) use checkpoint::{copy_without_log, position_without_log};
+pub use client::statement::{Arguments, Description, ResultColumn, Statement, StatementResult};
 pub use connection::Sync;
-pub use held::HeldCommit;
+pub use meta::held::HeldCommit;
 pub use source::{Files, SqliteSource};
-pub use statement::{Arguments, Description, ResultColumn, Statement, StatementResult};
 
 pub use client::Row;
 
-#[cfg(feature = "postgres")]
-pub(crate) use catalogue::Catalogue;
 pub(crate) use checkpoint::{Checkpointer, LogLength};
+pub(crate) use client::authorizer::{check_name, only_reads};
+pub(crate) use client::functions::Context;
+pub(crate) use client::quota::Room;
+pub(crate) use client::reader::Reader;
+pub(crate) use client::text;
 pub(crate) use client::{Budget, Client, Deadline, Prepared};
-pub(crate) use connection::{Reader, in_memory, open_for_others};
-pub(crate) use functions::Context;
-pub(crate) use group::{Point, broken_key};
-pub(crate) use guard::{check_name, only_reads};
-pub(crate) use room::Room;
-pub(crate) use run::Failed;
+pub(crate) use connection::{in_memory, open_for_others};
+#[cfg(feature = "postgres")]
+pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
+pub(crate) use write::group::{Point, broken_key};
+pub(crate) use write::run::Failed;
 
 use crate::change::{Lineage, Position, Tag};
 use crate::error::Result;
+use crate::store::Refusals;
 use crate::store::disk::Disk;
 use crate::store::ledger::Ledger;
-use crate::store::{Encoding, Refusals};
 use capture::Capture;
 pub(crate) use raw::Db;
 use raw::Stmt;
 use schema::Schema;
-use sequences::Sequences;
+use schema::sequences::Sequences;
 
 /// The statements that every group runs.
 struct Statements {
@@ -115,31 +93,12 @@ struct Statements {
     sequences: Option<Stmt>,
 }
 
-impl Statements {
-    fn new(db: Db) -> Result<Statements> {
-        Ok(Statements {
-            begin: db.prepare("BEGIN IMMEDIATE")?,
-            commit: db.prepare("COMMIT")?,
-            rollback: db.prepare("ROLLBACK")?,
-            savepoint: db.prepare("SAVEPOINT _syncline_unit")?,
-            release: db.prepare("RELEASE _syncline_unit")?,
-            rollback_to: db.prepare("ROLLBACK TO _syncline_unit")?,
-            position: db.prepare(state::READ_POSITION)?,
-            write_position: db.prepare(state::WRITE_POSITION)?,
-            write_table: db.prepare(state::WRITE_TABLE)?,
-            delete_table: db.prepare(state::DELETE_TABLE)?,
-            insert_log: log::prepare_insert(db)?,
-            sequences: None,
-        })
-    }
-}
-
 /// A copy of one database in SQLite, with the connection that writes it.
 pub struct SqliteStore {
     // Statements go before their connection, and the hooks' contexts after it: fields are dropped in
     // the order of their declaration.
     statements: Statements,
-    appliers: appliers::Appliers,
+    appliers: apply::appliers::Appliers,
     pub(crate) client: Client,
     db: Db,
     connection: Connection,
@@ -154,108 +113,13 @@ pub struct SqliteStore {
     lineage: Lineage,
     /// `sqlite_sequence` as of the last unit; none if it must be read again.
     sequences: Option<Sequences>,
-    group: Option<group::Group>,
-    unit: Option<group::Unit>,
+    group: Option<write::group::Group>,
+    unit: Option<write::group::Unit>,
     path: PathBuf,
     disk: Arc<dyn Disk>,
 }
 
 impl SqliteStore {
-    /// Opens (or makes) the copy in the file `path` of `disk`. `commit_limit` bounds the bytes of one
-    /// commit.
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        path: &Path,
-        sync: Sync,
-        commit_limit: u64,
-    ) -> Result<SqliteStore> {
-        SqliteStore::open_for(Encoding::Utf8, disk, path, sync, commit_limit)
-    }
-
-    /// The same; a new file stores its texts as the source does that is to fill it.
-    pub(crate) fn open_for(
-        encoding: Encoding,
-        disk: Arc<dyn Disk>,
-        path: &Path,
-        sync: Sync,
-        commit_limit: u64,
-    ) -> Result<SqliteStore> {
-        let mut connection = connection::open_encoded(disk.as_ref(), path, sync, encoding)?;
-        let db = Db::of(&connection);
-        db.execute_batch("BEGIN IMMEDIATE")?;
-        state::create(db)?;
-        db.execute_batch("COMMIT")?;
-        state::make_durable(db)?;
-        db.execute_batch(group::PROBE)?;
-        let (client, context) = connection::equip(&mut connection)?;
-        let mut store = SqliteStore {
-            statements: Statements::new(db)?,
-            appliers: appliers::Appliers::default(),
-            client,
-            capture: Capture::install(db, commit_limit),
-            deadline: Deadline::install(db),
-            log_length: LogLength::install(db),
-            context,
-            db,
-            connection,
-            schema: Schema::default(),
-            ledger: Ledger::default(),
-            position: Position::default(),
-            tag: Tag::default(),
-            lineage: Lineage::default(),
-            sequences: None,
-            group: None,
-            unit: None,
-            path: path.to_owned(),
-            disk,
-        };
-        store.load()?;
-        store.adopt_unlogged()?;
-        Ok(store)
-    }
-
-    /// Reads position, lineage, schema and digests from the file.
-    pub(crate) fn load(&mut self) -> Result<()> {
-        let db = self.db;
-        db.execute_batch("BEGIN")?;
-        let loaded = self.load_inside();
-        db.execute_batch("ROLLBACK")?;
-        loaded
-    }
-
-    fn load_inside(&mut self) -> Result<()> {
-        let row = state::position(self.db)?;
-        self.position = row.position;
-        self.tag = row.tag;
-        self.lineage = state::lineage(self.db)?;
-        self.reload_schema()?;
-        self.sequences = None;
-        self.ledger = Ledger::new(state::digests(self.db, &self.schema)?);
-        Ok(())
-    }
-
-    /// Tables that were in the file before Syncline was: counted once, before the first commit.
-    fn adopt_unlogged(&mut self) -> Result<()> {
-        let untouched = self.position == Position::default() && self.lineage.0.is_empty();
-        if !untouched || self.schema.shapes.is_empty() {
-            return Ok(());
-        }
-        self.db.execute_batch("BEGIN IMMEDIATE")?;
-        self.ledger = Ledger::new(recount::database(self.db)?);
-        for (name, table) in self.ledger.digest().tables() {
-            self.statements.write_table.execute(&[
-                crate::change::ValueRef::Text(name),
-                state::int(table.rows),
-                crate::change::ValueRef::Blob(&table.digest.to_bytes()),
-            ])?;
-        }
-        let position = Position { digest: self.ledger.total(), ..self.position };
-        self.write_position(position, self.tag, crate::change::Timestamp(0))?;
-        self.db.execute_batch("COMMIT")?;
-        self.position = position;
-        Ok(())
-    }
-
     /// Where the copy stands, as this handle last wrote or loaded it.
     pub fn position(&self) -> Position {
         self.position
@@ -304,7 +168,7 @@ impl SqliteStore {
 
     /// The last version at which the rows were recounted and agreed.
     pub(crate) fn verified(&self) -> Result<crate::change::Version> {
-        Ok(state::position(self.db)?.verified)
+        Ok(meta::state::position(self.db)?.verified)
     }
 
     /// Whether a commit is synced before it is reported.

@@ -74,7 +74,7 @@ impl Bystanders {
 /// A reader sees rows and position of one moment, whatever was committed or checkpointed since.
 fn whole_snapshot(reader: Db) {
     let counted = super::recount::database(reader);
-    let position = super::state::position(reader);
+    let position = super::meta::state::position(reader);
     if let (Ok(counted), Ok(row)) = (counted, position) {
         assert_eq!(counted.total(), row.position.digest, "a reader's snapshot");
     }

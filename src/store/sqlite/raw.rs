@@ -140,24 +140,40 @@ impl Db {
         self,
         sql: &str,
         args: &[ValueRef<'_>],
-        mut each: impl FnMut(&Stmt) -> Result<()>,
+        each: impl FnMut(&Stmt) -> Result<()>,
     ) -> Result<()> {
-        let mut stmt = self.prepare(sql)?;
-        stmt.bind_all(args)?;
-        while stmt.step()? {
-            each(&stmt)?;
-        }
-        Ok(())
+        self.prepare(sql)?.rows(args, each)
     }
 
-    /// Runs one statement and gives the integer in its first row and column.
+    /// Runs one statement and maps each row.
+    pub fn query_all<T>(
+        self,
+        sql: &str,
+        args: &[ValueRef<'_>],
+        map: impl Fn(&Stmt) -> Result<T>,
+    ) -> Result<Vec<T>> {
+        let mut rows = Vec::new();
+        self.query(sql, args, |row| map(row).map(|row| rows.push(row)))?;
+        Ok(rows)
+    }
+
+    /// Runs one statement to its end and returns its first row.
+    pub fn query_row<T>(
+        self,
+        sql: &str,
+        args: &[ValueRef<'_>],
+        map: impl Fn(&Stmt) -> Result<T>,
+    ) -> Result<Option<T>> {
+        Ok(self.query_all(sql, args, map)?.into_iter().next())
+    }
+
     pub fn query_i64(self, sql: &str, args: &[ValueRef<'_>]) -> Result<Option<i64>> {
-        let mut found = None;
-        self.query(sql, args, |row| {
-            found.get_or_insert(row.i64(0));
-            Ok(())
-        })?;
-        Ok(found)
+        self.query_row(sql, args, |row| Ok(row.i64(0)))
+    }
+
+    /// The text in the first row and column; empty if there is none.
+    pub fn query_text(self, sql: &str, args: &[ValueRef<'_>]) -> Result<String> {
+        Ok(self.query_row(sql, args, |row| Ok(row.text(0)?.to_owned()))?.unwrap_or_default())
     }
 
     /// Runs one statement that gives no rows.
@@ -264,12 +280,7 @@ impl Stmt {
 
     /// Binds, runs to the end, resets.
     pub fn execute(&mut self, args: &[ValueRef<'_>]) -> Result<()> {
-        let ran = self.bind_all(args).and_then(|()| {
-            while self.step()? {}
-            Ok(())
-        });
-        self.reset();
-        ran
+        self.rows(args, |_| Ok(()))
     }
 
     /// Binds and runs; hands over each row; resets.

@@ -2,7 +2,8 @@
 
 use super::raw::Db;
 use super::schema::Schema;
-use crate::change::{DatabaseDigest, RowHasher, TableDigest, TableShape, ValueRef, quoted};
+use super::schema::keys::key_condition;
+use crate::change::{DatabaseDigest, RowHasher, TableDigest, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
 
 /// The statement that reads every row of a table, in the order of the table itself.
@@ -68,4 +69,14 @@ pub(crate) fn database(db: Db) -> Result<DatabaseDigest> {
     let schema = Schema::load(db)?;
     let sum = |shape: &TableShape| Ok((shape.name.clone(), table(db, shape)?));
     schema.shapes.values().map(sum).collect()
+}
+
+/// Reads the stored columns of the row with this key.
+pub(crate) fn stored_row(db: Db, shape: &TableShape, key: &[Value]) -> Result<Option<Vec<Value>>> {
+    let sql = format!("{} WHERE {}", select(shape), key_condition(shape, 1));
+    let skip = usize::from(shape.keyed_by_rowid());
+    let args: Vec<ValueRef<'_>> = key.iter().map(Value::as_ref).collect();
+    db.query_row(&sql, &args, |row| {
+        (skip..row.columns()).map(|i| Ok(row.value(i)?.to_owned())).collect()
+    })
 }

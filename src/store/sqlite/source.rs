@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use rusqlite::Connection;
 
+use super::connection::encoding;
+use super::meta::{log, requests, state};
 use super::raw::Db;
+use super::schema::sequences::Sequences;
 use super::schema::{self, Entry, Schema};
-use super::sequences::Sequences;
-use super::{connection, group, log, recount, requests, state};
+use super::{Reader, SqliteStore, connection, recount};
 use crate::change::{Chain, Commit, DatabaseDigest, ObjectKind, Version};
 use crate::error::{Error, Result};
 use crate::store::answers::Answer;
@@ -170,82 +172,63 @@ pub(crate) fn snapshot(
         for (table, seq) in &Sequences::read(db)?.entries {
             each(SnapshotItem::Sequence(table, *seq))?;
         }
-        for (name, value) in group::SETTINGS.into_iter().zip(group::settings(db)?) {
+        for (name, value) in schema::SETTINGS.into_iter().zip(schema::settings(db)?) {
             each(SnapshotItem::Setting(name, value))?;
         }
         Ok(standing)
     })
 }
 
-impl Source for SqliteSource {
-    fn encoding(&mut self) -> Result<Encoding> {
-        encoding(self.db)
-    }
+/// Every SQLite connection is a source in the same way, through its field `db`.
+macro_rules! impl_source {
+    ($name:ty) => {
+        impl Source for $name {
+            fn encoding(&mut self) -> Result<Encoding> {
+                encoding(self.db)
+            }
 
-    fn standing(&mut self) -> Result<Standing> {
-        standing(self.db)
-    }
+            fn standing(&mut self) -> Result<Standing> {
+                standing(self.db)
+            }
 
-    fn digests(&mut self) -> Result<DatabaseDigest> {
-        digests(self.db)
-    }
+            fn digests(&mut self) -> Result<DatabaseDigest> {
+                digests(self.db)
+            }
 
-    fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>> {
-        log::after(self.db, version, bytes)
-    }
+            fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>> {
+                log::after(self.db, version, bytes)
+            }
 
-    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
-        log::part(self.db, version, index)
-    }
+            fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
+                log::part(self.db, version, index)
+            }
 
-    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
-        chain_at(self.db, version)
-    }
+            fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
+                chain_at(self.db, version)
+            }
 
-    fn oldest(&mut self) -> Result<Option<Version>> {
-        log::oldest(self.db)
-    }
+            fn oldest(&mut self) -> Result<Option<Version>> {
+                log::oldest(self.db)
+            }
 
-    fn snapshot(
-        &mut self,
-        each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
-    ) -> Result<Standing> {
-        snapshot(self.db, each)
-    }
+            fn snapshot(
+                &mut self,
+                each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
+            ) -> Result<Standing> {
+                snapshot(self.db, each)
+            }
 
-    fn answers(
-        &mut self,
-        end: Version,
-        each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
-    ) -> Result<()> {
-        requests::each(self.db, end, each)
-    }
+            fn answers(
+                &mut self,
+                end: Version,
+                each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+            ) -> Result<()> {
+                requests::each(self.db, end, each)
+            }
+        }
+    };
 }
 
-const UTF_16: [(Encoding, &str); 2] =
-    [(Encoding::Utf16Le, "UTF-16le"), (Encoding::Utf16Be, "UTF-16be")];
-
-/// How a file stores its texts.
-pub(crate) fn encoding(db: Db) -> Result<Encoding> {
-    let mut encoding = Encoding::Utf8;
-    db.query("PRAGMA main.encoding", &[], |row| {
-        let name = row.text(0)?;
-        let known = UTF_16.iter().find(|(_, known)| *known == name);
-        encoding = known.map_or(Encoding::Utf8, |(encoding, _)| *encoding);
-        Ok(())
-    })?;
-    Ok(encoding)
-}
-
-/// Sets it for a file that is new; one that is there keeps its own.
-pub(crate) fn set_encoding(db: Db, encoding: Encoding) -> Result<()> {
-    match UTF_16.iter().find(|(known, _)| *known == encoding) {
-        Some((_, name)) => db.execute_batch(&format!("PRAGMA encoding = '{name}'")),
-        None => Ok(()),
-    }
-}
-
-/// A schema object that is a table with rows of its own.
-pub(crate) fn has_rows(object: &crate::change::Object) -> bool {
-    object.kind == ObjectKind::Table && !schema::is_virtual_sql(object)
-}
+impl_source!(SqliteSource);
+impl_source!(SqliteStore);
+impl_source!(Reader);

@@ -1,61 +1,15 @@
 //! The store's seam, over SQLite.
 
-use super::SqliteStore;
-use super::state::{self, int};
-use super::{held, log, recount, requests, source};
+use super::meta::state::{self, int};
+use super::meta::{held, log};
+use super::{SqliteStore, recount, source};
 use crate::change::{
-    Chain, Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, ValueRef, Version,
+    Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, ValueRef, Version,
 };
-use crate::error::Result;
-use crate::store::answers::Answer;
+use crate::error::{Kind, Result};
 use crate::store::history::{self, unreachable_version};
 use crate::store::trim::{Trim, Trimmed};
-use crate::store::{Encoding, Holder, Parts, SnapshotItem, Source, Standing, Store};
-
-impl Source for SqliteStore {
-    fn encoding(&mut self) -> Result<Encoding> {
-        source::encoding(self.db)
-    }
-
-    fn standing(&mut self) -> Result<Standing> {
-        source::standing(self.db)
-    }
-
-    fn digests(&mut self) -> Result<DatabaseDigest> {
-        source::digests(self.db)
-    }
-
-    fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>> {
-        log::after(self.db, version, bytes)
-    }
-
-    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
-        log::part(self.db, version, index)
-    }
-
-    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
-        source::chain_at(self.db, version)
-    }
-
-    fn oldest(&mut self) -> Result<Option<Version>> {
-        log::oldest(self.db)
-    }
-
-    fn snapshot(
-        &mut self,
-        each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
-    ) -> Result<Standing> {
-        source::snapshot(self.db, each)
-    }
-
-    fn answers(
-        &mut self,
-        end: Version,
-        each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
-    ) -> Result<()> {
-        requests::each(self.db, end, each)
-    }
-}
+use crate::store::{Holder, Parts, Store};
 
 impl Store for SqliteStore {
     fn position(&self) -> Position {
@@ -87,7 +41,15 @@ impl Store for SqliteStore {
         commits: &[Commit],
         parts: Parts<'_>,
     ) -> Result<Position> {
-        self.apply_commits(lineage, commits, parts)
+        match self.try_apply(lineage, commits, parts) {
+            Ok(position) => Ok(position),
+            Err((0, error)) => Err(error),
+            Err((fitting, error)) if error.kind() == Kind::Diverged => {
+                self.try_apply(lineage, &commits[..fitting], parts).map_err(|(_, e)| e)?;
+                Err(error)
+            }
+            Err((_, error)) => Err(error),
+        }
     }
 
     fn append(
@@ -140,6 +102,11 @@ impl Store for SqliteStore {
 }
 
 impl SqliteStore {
+    /// The position of the commit at `version`, if the log has it.
+    pub fn position_at(&self, version: Version) -> Result<Option<Position>> {
+        Ok(log::commit_at(self.db, version)?.as_ref().map(Commit::position))
+    }
+
     /// Runs `work` in a transaction behind the fence.
     fn in_group(&mut self, work: impl FnOnce(&mut SqliteStore) -> Result<()>) -> Result<()> {
         self.begin()?;
@@ -154,6 +121,7 @@ impl SqliteStore {
         let row = state::position(self.db)?;
         let mut lineage = state::lineage(self.db)?;
         let reign = history::next_reign(&row.position, &lineage, floor, tag);
+        debug_assert!(reign.epoch > row.position.epoch, "a new epoch is above the stored one");
         lineage.begin(reign);
         state::write_lineage(self.db, &lineage)?;
         let position = Position { epoch: reign.epoch, ..row.position };
@@ -194,7 +162,7 @@ impl SqliteStore {
         log::delete_after(db, to)?;
         let (lineage, reign) = history::cut(&self.lineage, to)?;
         state::write_lineage(db, &lineage)?;
-        let (chain, digest) = (first.header().previous, self.ledger_total());
+        let (chain, digest) = (first.header().previous, self.ledger.total());
         self.set_head(Position { epoch: reign.epoch, version: to, chain, digest }, at);
         self.tag = reign.tag;
         self.lineage = lineage;

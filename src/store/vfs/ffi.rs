@@ -11,7 +11,6 @@
 //! holds the volume strongly, so a disk outlives its last `MemoryDisk` for as long as SQLite needs.
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::ptr::{null, null_mut};
 use std::sync::atomic::{Ordering, fence};
@@ -20,15 +19,15 @@ use std::sync::{Arc, RwLock, Weak};
 use rusqlite::ffi::*;
 
 use super::fault::Failure;
-use super::file::SECTOR;
+use super::file::{Loss, SECTOR};
 use super::handle::Handle;
 use super::host::{
     self, current_time, current_time_int64, dl_close, dl_error, dl_open, dl_sym, get_last_error,
-    randomness, sleep,
+    guard, randomness, sleep,
 };
 use super::lock::Level;
 use super::shm::slots;
-use super::volume::{Loss, Opening, Volume, name_of};
+use super::volume::{Opening, Volume, name_of};
 
 /// Longest name, its end included.
 const LONGEST: usize = 1024;
@@ -124,11 +123,6 @@ static METHODS: sqlite3_io_methods = sqlite3_io_methods {
     xFetch: None,
     xUnfetch: None,
 };
-
-/// Runs a callback; a panic in it becomes `on_panic`.
-pub(super) fn guard(on_panic: c_int, callback: impl FnOnce() -> c_int) -> c_int {
-    catch_unwind(AssertUnwindSafe(callback)).unwrap_or(on_panic)
-}
 
 /// The result code of a call that SQLite knows by its own kind of input/output error.
 fn code(result: Result<(), Failure>, io: c_int) -> c_int {

@@ -33,7 +33,6 @@ use super::chance::Chance;
 use super::fault::Failure;
 use super::lock::Locks;
 use super::shm::Shm;
-use super::volume::Loss;
 
 /// What is written or lost together.
 pub(super) const SECTOR: usize = 512;
@@ -413,4 +412,23 @@ fn torn(old: &Image, new: &Image, loss: Loss, chance: &mut Chance) -> Image {
     let mut image = *start;
     image[seam..].copy_from_slice(&end[seam..]);
     image
+}
+
+/// What a power loss does to sectors that were being written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// The power never goes.
+    Never,
+    /// They may be torn, but bytes that nobody wrote are as they were: "powersafe overwrite", on which
+    /// SQLite relies on the system's disks unless told otherwise.
+    Torn,
+    /// They may be anything.
+    Spoiled,
+}
+
+impl Loss {
+    /// Whether files remember what of them is not synced.
+    pub(super) fn forgets(self) -> bool {
+        self != Loss::Never
+    }
 }

@@ -2,14 +2,13 @@
 //! sorts, and extensions, of which a disk in memory has none.
 
 use std::ffi::{c_char, c_int, c_void};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::{null, null_mut};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rusqlite::ffi::{
     SQLITE_CANTOPEN, SQLITE_OK, sqlite3_file, sqlite3_int64, sqlite3_vfs, sqlite3_vfs_find,
 };
-
-use super::ffi::guard;
 
 /// 1970-01-01 as a Julian day, in milliseconds.
 const UNIX_EPOCH_JULIAN: i64 = 210_866_760_000_000;
@@ -116,4 +115,9 @@ pub(super) unsafe extern "C" fn get_last_error(
     _out: *mut c_char,
 ) -> c_int {
     0
+}
+
+/// Runs a callback; a panic in it becomes `on_panic`.
+pub(super) fn guard(on_panic: c_int, callback: impl FnOnce() -> c_int) -> c_int {
+    catch_unwind(AssertUnwindSafe(callback)).unwrap_or(on_panic)
 }

@@ -74,7 +74,8 @@ pub use fault::{Fault, FaultError, FaultOn, Times};
 use super::disk::{Disk, FileId};
 use chance::Chance;
 use fault::Failure;
-use volume::{Loss, Volume, name_of};
+use file::Loss;
+use volume::{Volume, name_of};
 
 /// A disk in this process's memory.
 ///

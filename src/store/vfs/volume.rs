@@ -8,7 +8,7 @@ use std::sync::{Arc, RwLock};
 use super::chance::Chance;
 use super::fault::{Failure, FaultOn, Gate};
 use super::ffi::Registration;
-use super::file::{Contents, File, Space};
+use super::file::{Contents, File, Loss, Space};
 use super::handle::Handle;
 
 /// Lives as long as anyone has the disk or a file of it open.
@@ -21,25 +21,6 @@ pub(super) struct Volume {
     pub(super) space: Arc<Space>,
     files: RwLock<BTreeMap<String, Arc<File>>>,
     _registration: Registration,
-}
-
-/// What a power loss does to sectors that were being written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loss {
-    /// The power never goes.
-    Never,
-    /// They may be torn, but bytes that nobody wrote are as they were: "powersafe overwrite", on which
-    /// SQLite relies on the system's disks unless told otherwise.
-    Torn,
-    /// They may be anything.
-    Spoiled,
-}
-
-impl Loss {
-    /// Whether files remember what of them is not synced.
-    pub(super) fn forgets(self) -> bool {
-        self != Loss::Never
-    }
 }
 
 /// How SQLite wants a file opened.

@@ -2,7 +2,7 @@
 
 use rusqlite::ffi;
 
-use super::super::log;
+use super::super::meta::log;
 use super::super::raw::Db;
 use super::{run_one, writer};
 use crate::change::{Timestamp, Version};

@@ -189,6 +189,6 @@ fn file_controls_answer_for_the_disk() {
 /// Unwinding into C would be undefined. The panic's message on the terminal belongs to this test.
 #[test]
 fn a_panic_in_a_callback_becomes_its_error() {
-    let code = super::super::ffi::guard(ffi::SQLITE_IOERR_READ, || panic!("on purpose"));
+    let code = super::super::host::guard(ffi::SQLITE_IOERR_READ, || panic!("on purpose"));
     assert_eq!(code, ffi::SQLITE_IOERR_READ);
 }

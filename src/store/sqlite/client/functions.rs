@@ -1,0 +1,118 @@
+//! SQL of our own, for clients that cannot set headers: functions and read-only views, never PRAGMAs
+//! or grammar, since client libraries parse SQL themselves.
+
+use std::sync::{Arc, Mutex};
+
+use rusqlite::functions::FunctionFlags;
+use rusqlite::{Connection, Error as SqliteError};
+
+use crate::change::Position;
+use crate::error::Result;
+use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::raw::Db;
+
+/// The catalogue without our own tables, and what we show of ourselves.
+pub(crate) const VIEWS: &str = r"
+CREATE TEMP VIEW syncline_schema AS
+    SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema
+    WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\'
+      AND tbl_name NOT LIKE '\_syncline\_%' ESCAPE '\';
+CREATE TEMP VIEW syncline_table_list AS
+    SELECT * FROM pragma_table_list
+    WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\' AND name NOT LIKE 'syncline\_%' ESCAPE '\';
+CREATE TEMP VIEW syncline_database_list AS
+    SELECT 0 AS seq, 'main' AS name, '' AS file;
+CREATE TEMP VIEW syncline_tables AS
+    SELECT name, rows, lower(hex(digest)) AS digest FROM main._syncline_state
+    WHERE rows IS NOT NULL AND name <> '_syncline_position';
+CREATE TEMP VIEW syncline_held AS
+    SELECT id, at, reason, bytes FROM main._syncline_held;
+";
+
+/// What the functions answer, and what they were asked: set before a stream's statements run, read
+/// after.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Context(Arc<Mutex<Stream>>);
+
+/// The stream on whose behalf the connection works now.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Stream {
+    /// The receipt of its last write.
+    pub receipt: Option<Position>,
+    /// Where the copy stands that it sees.
+    pub position: Position,
+    /// The node it talks to.
+    pub node: String,
+    /// What `changes()` answers: rows of its last INSERT, UPDATE or DELETE.
+    pub changes: u64,
+    /// What `total_changes()` answered before its statement: rows of all that it wrote, triggers included.
+    pub total_changes: u64,
+    /// Rows changed on the connection when its statement began.
+    pub changed_before: u64,
+    /// `syncline_read('…')` was called with this.
+    pub read: Option<String>,
+    /// `syncline_acknowledge('…')` was called with this.
+    pub acknowledge: Option<String>,
+}
+
+impl Context {
+    /// The stream, to be set or read.
+    pub fn stream(&self) -> std::sync::MutexGuard<'_, Stream> {
+        self.0.lock().unwrap_or_else(|e| e.into_inner())
+    }
+}
+
+/// Makes `changes()` and `total_changes()` the stream's own. SQLite's are the connection's, on which the log's rows and other streams' are
+/// written between two statements: `INSERT … WHERE changes() = 0` behind an UPDATE would not know what that did.
+fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
+    let (db, context, of_total) = (Db::of(connection), context.clone(), context.clone());
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
+    let answer = move |_: &rusqlite::functions::Context<'_>| {
+        let stream = context.stream();
+        // Within a trigger that has changed rows it is about those.
+        let changes = match db.total_changes() == stream.changed_before {
+            true => stream.changes,
+            false => db.changes(),
+        };
+        Ok(changes as i64)
+    };
+    connection.create_scalar_function("changes", 0, flags, answer).map_err(from_rusqlite)?;
+    let total = move |_: &rusqlite::functions::Context<'_>| {
+        let stream = of_total.stream();
+        Ok((stream.total_changes + db.total_changes().saturating_sub(stream.changed_before)) as i64)
+    };
+    connection.create_scalar_function("total_changes", 0, flags, total).map_err(from_rusqlite)
+}
+
+/// Registers the functions.
+pub(crate) fn install(connection: &Connection) -> Result<Context> {
+    let context = Context::default();
+    install_changes(connection, &context)?;
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
+    let getter = |name: &str, get: fn(&Stream) -> Option<String>| {
+        let context = context.clone();
+        connection
+            .create_scalar_function(name, 0, flags, move |_| Ok(get(&context.stream())))
+            .map_err(from_rusqlite)
+    };
+    getter("syncline_receipt", |s| s.receipt.map(|receipt| receipt.to_string()))?;
+    getter("syncline_position", |s| Some(s.position.to_string()))?;
+    getter("syncline_node", |s| Some(s.node.clone()))?;
+    let setter = |name: &str, set: fn(&mut Stream, String)| {
+        let context = context.clone();
+        connection
+            .create_scalar_function(name, 1, flags, move |call| {
+                let option: String = call.get(0).map_err(|_| wants_text())?;
+                set(&mut context.stream(), option.clone());
+                Ok(option)
+            })
+            .map_err(from_rusqlite)
+    };
+    setter("syncline_read", |s, option| s.read = Some(option))?;
+    setter("syncline_acknowledge", |s, option| s.acknowledge = Some(option))?;
+    Ok(context)
+}
+
+fn wants_text() -> SqliteError {
+    SqliteError::UserFunctionError("the option is a text, such as 'max-stale=2s'".into())
+}

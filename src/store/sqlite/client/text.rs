@@ -1,0 +1,488 @@
+//! Just enough of SQL's text: where statements end, how one begins, which names it uses.
+//!
+//! What a statement *does* is learned from SQLite's authorizer; this is for the three things that must
+//! be known before SQLite sees it.
+
+use std::borrow::Cow;
+use std::iter::Peekable;
+
+/// A token and where it stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Token<'a> {
+    kind: Kind,
+    text: &'a str,
+    start: usize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// A bare word: keyword, name, number.
+    Word,
+    /// A quoted name: "…", […] or `…`.
+    Quoted,
+    /// A string.
+    String,
+    /// One byte of anything else.
+    Punctuation,
+}
+
+/// Walks over the tokens; white space and comments are passed over.
+struct Tokens<'a> {
+    sql: &'a str,
+    at: usize,
+}
+
+impl<'a> Tokens<'a> {
+    fn skip_space(&mut self) {
+        loop {
+            let rest = &self.sql[self.at..];
+            if rest.starts_with("--") {
+                self.at += rest.find('\n').map_or(rest.len(), |i| i + 1);
+            } else if let Some(comment) = rest.strip_prefix("/*") {
+                self.at += comment.find("*/").map_or(rest.len(), |i| i + 4);
+            } else if let Some(c) =
+                rest.chars().next().filter(|c| c.is_whitespace() || *c == '\u{feff}')
+            {
+                self.at += c.len_utf8();
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// The length of a token that ends with `end`, which stands for itself when doubled.
+    fn delimited(rest: &str, end: char, doubles: bool) -> usize {
+        let mut chars = rest.char_indices().skip(1).peekable();
+        while let Some((i, c)) = chars.next() {
+            if c == end {
+                if doubles && chars.peek().is_some_and(|(_, next)| *next == end) {
+                    chars.next();
+                } else {
+                    return i + c.len_utf8();
+                }
+            }
+        }
+        rest.len()
+    }
+}
+
+impl<'a> Iterator for Tokens<'a> {
+    type Item = Token<'a>;
+
+    fn next(&mut self) -> Option<Token<'a>> {
+        self.skip_space();
+        let rest = &self.sql[self.at..];
+        let first = rest.chars().next()?;
+        let word = |c: char| c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
+        let (kind, length) = match first {
+            '\'' => (Kind::String, Self::delimited(rest, '\'', true)),
+            '"' => (Kind::Quoted, Self::delimited(rest, '"', true)),
+            '`' => (Kind::Quoted, Self::delimited(rest, '`', true)),
+            '[' => (Kind::Quoted, Self::delimited(rest, ']', false)),
+            c if word(c) => (Kind::Word, rest.find(|c| !word(c)).unwrap_or(rest.len())),
+            c => (Kind::Punctuation, c.len_utf8()),
+        };
+        let start = self.at;
+        self.at += length;
+        Some(Token { kind, text: &rest[..length], start })
+    }
+}
+
+fn tokens(sql: &str) -> Tokens<'_> {
+    Tokens { sql, at: 0 }
+}
+
+impl<'a> Token<'a> {
+    fn is(&self, word: &str) -> bool {
+        self.kind == Kind::Word && self.text.eq_ignore_ascii_case(word)
+    }
+
+    /// The name it spells, without quotes.
+    fn name(&self) -> Option<&'a str> {
+        match self.kind {
+            Kind::Word => Some(self.text),
+            Kind::Quoted if self.text.len() >= 2 => Some(&self.text[1..self.text.len() - 1]),
+            _ => None,
+        }
+    }
+}
+
+/// What a statement is, as far as its text tells. Classify it once and pass the result on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum StatementKind {
+    /// Only white space, comments and semicolons.
+    Empty,
+    /// SELECT, VALUES, EXPLAIN or WITH. A WITH may still write: only preparing it tells.
+    Query,
+    /// Transaction control, which the engine executes itself.
+    Control(Control),
+    /// Begins like transaction control, but is malformed or followed by more statements.
+    UnparsedControl,
+    /// A single PRAGMA, in lower case.
+    Pragma {
+        name: String,
+        value: Option<String>,
+    },
+    /// Begins with PRAGMA, but has no plain name or is followed by more statements.
+    UnparsedPragma,
+    /// CREATE, DROP, ALTER, REINDEX or ANALYZE.
+    Schema,
+    Vacuum,
+    /// INSERT, UPDATE, DELETE, REPLACE, or not SQL at all.
+    Other,
+}
+
+impl StatementKind {
+    /// Reads only the first word and allocates nothing, except for transaction control and PRAGMAs.
+    pub fn of(sql: &str) -> Self {
+        let Some(first) = tokens(sql).find(|token| token.text != ";") else { return Self::Empty };
+        let is_any = |words: &[&str]| words.iter().any(|word| first.is(word));
+        if is_any(&["SELECT", "VALUES", "EXPLAIN", "WITH"]) {
+            Self::Query
+        } else if is_any(&CONTROL) {
+            parse_control(sql).map_or(Self::UnparsedControl, Self::Control)
+        } else if first.is("PRAGMA") {
+            parse_pragma(sql).unwrap_or(Self::UnparsedPragma)
+        } else if is_any(&["CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE"]) {
+            Self::Schema
+        } else if first.is("VACUUM") {
+            Self::Vacuum
+        } else {
+            Self::Other
+        }
+    }
+}
+
+/// Shorthand for a caller that only needs [`StatementKind::Control`].
+pub(crate) fn control(sql: &str) -> Option<Control> {
+    let StatementKind::Control(control) = StatementKind::of(sql) else { return None };
+    Some(control)
+}
+
+/// Shorthand for a caller that only needs [`StatementKind::Pragma`].
+pub(crate) fn pragma(sql: &str) -> Option<(String, Option<String>)> {
+    let StatementKind::Pragma { name, value } = StatementKind::of(sql) else { return None };
+    Some((name, value))
+}
+
+/// How a statement begins, as far as transactions go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Control {
+    /// BEGIN; DEFERRED unless it says more.
+    Begin(Begin),
+    /// COMMIT or END.
+    Commit,
+    /// ROLLBACK of the whole transaction.
+    Rollback,
+    /// SAVEPOINT name.
+    Savepoint(String),
+    /// RELEASE name.
+    Release(String),
+    /// ROLLBACK TO name.
+    RollbackTo(String),
+}
+
+/// The kinds of BEGIN.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Begin {
+    /// Takes the writer at its first write.
+    Deferred,
+    /// Takes it at once (IMMEDIATE or EXCLUSIVE).
+    Immediate,
+    /// Never writes: BEGIN TRANSACTION READONLY of the JavaScript client.
+    ReadOnly,
+}
+
+/// The first words of transaction control.
+const CONTROL: [&str; 6] = ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"];
+
+/// Recognises transaction control; none for every other text, also where more follows: what is taken for control
+/// is carried out without SQLite reading it.
+fn parse_control(sql: &str) -> Option<Control> {
+    let [statement] = split(sql)[..] else { return None };
+    let mut words = Words(tokens(statement).peekable());
+    let control = words.control()?;
+    words.0.next().is_none().then_some(control)
+}
+
+/// The words of a statement, taken one after the other.
+struct Words<'a>(Peekable<Tokens<'a>>);
+
+impl Words<'_> {
+    /// Takes the next word if it is this one.
+    fn take(&mut self, word: &str) -> bool {
+        self.0.next_if(|token| token.is(word)).is_some()
+    }
+
+    fn name(&mut self) -> Option<String> {
+        self.0.next()?.name().map(str::to_owned)
+    }
+
+    /// `TRANSACTION`, and the name that SQLite lets stand behind it.
+    fn transaction(&mut self) -> Option<String> {
+        let named = |token: &Token<'_>| token.name().is_some() && !token.is("TO");
+        let name = self.take("TRANSACTION").then(|| self.0.next_if(named)).flatten();
+        name.and_then(|token| token.name()).map(str::to_owned)
+    }
+
+    fn control(&mut self) -> Option<Control> {
+        if self.take("BEGIN") {
+            return Some(Control::Begin(self.begin()));
+        }
+        if self.take("COMMIT") || self.take("END") {
+            self.transaction();
+            return Some(Control::Commit);
+        }
+        if self.take("SAVEPOINT") {
+            return self.name().map(Control::Savepoint);
+        }
+        if self.take("RELEASE") {
+            self.take("SAVEPOINT");
+            return self.name().map(Control::Release);
+        }
+        self.0.next();
+        self.transaction();
+        if !self.take("TO") {
+            return Some(Control::Rollback);
+        }
+        self.take("SAVEPOINT");
+        self.name().map(Control::RollbackTo)
+    }
+
+    fn begin(&mut self) -> Begin {
+        let immediate = self.take("IMMEDIATE") || self.take("EXCLUSIVE");
+        // Clients of libSQL know two kinds more. CONCURRENT also finds out at its first write whether it may.
+        let readonly = !immediate && self.take("READONLY");
+        let _ = self.take("DEFERRED") || self.take("CONCURRENT");
+        let name = self.transaction();
+        match (immediate, readonly || name.is_some_and(|n| n.eq_ignore_ascii_case("READONLY"))) {
+            (true, _) => Begin::Immediate,
+            (false, true) => Begin::ReadOnly,
+            (false, false) => Begin::Deferred,
+        }
+    }
+}
+
+/// Whether a bare word or a name stands somewhere in the text.
+pub(crate) fn has_word(sql: &str, word: &str) -> bool {
+    tokens(sql).any(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(word)))
+}
+
+/// Whether the first word is one of these (in upper case).
+pub(crate) fn begins_with(sql: &str, words: &[&str]) -> bool {
+    let first = tokens(sql).find(|t| t.text != ";");
+    first.is_some_and(|first| words.iter().any(|word| first.is(word)))
+}
+
+/// Whether there is nothing but white space and comments.
+pub(crate) fn is_empty(sql: &str) -> bool {
+    tokens(sql).all(|t| t.text == ";")
+}
+
+/// The first tokens, names without their quotes.
+pub(crate) fn names(sql: &str, most: usize) -> Vec<&str> {
+    tokens(sql).take(most).map(|token| token.name().unwrap_or(token.text)).collect()
+}
+
+/// Whether the text is one statement, and no semicolon ends it. In a trigger there are some; the first END behind
+/// one of them is its last word.
+pub(crate) fn is_single(sql: &str, trigger: bool) -> bool {
+    let (mut begins, mut ended) = (false, false);
+    for token in tokens(sql) {
+        if ended || token.text == ";" && !trigger {
+            return false;
+        }
+        ended = trigger && begins && token.is("END");
+        begins = token.text == ";";
+    }
+    ended == trigger
+}
+
+/// `PRAGMA name` or `PRAGMA name = value` (or `(value)`), in lower case; none for other texts.
+fn parse_pragma(sql: &str) -> Option<StatementKind> {
+    let [statement] = split(sql)[..] else { return None };
+    let mut words = tokens(statement).skip(1);
+    let mut name = words.next()?.name()?.to_ascii_lowercase();
+    let mut rest: Vec<Token<'_>> = words.collect();
+    if rest.len() > 1 && rest[0].text == "." {
+        name = rest[1].name()?.to_ascii_lowercase();
+        rest.drain(..2);
+    }
+    let value: String = rest
+        .iter()
+        .filter(|t| !matches!(t.text, "=" | "(" | ")"))
+        .map(|t| t.text.trim_matches(['\'', '"']).to_ascii_lowercase())
+        .collect();
+    Some(StatementKind::Pragma { name, value: (!value.is_empty()).then_some(value) })
+}
+
+/// The statements of a text, in order, without empty ones.
+pub(crate) fn split(sql: &str) -> Vec<&str> {
+    let mut statements = Vec::new();
+    let mut start = None;
+    let mut head: Vec<&str> = Vec::new();
+    // In a trigger, END ends it only where a statement could begin: CASE has one, too.
+    let (mut begins, mut ended) = (false, false);
+    for token in tokens(sql) {
+        if token.text == ";" {
+            if ended || !makes_trigger(&head) {
+                statements.extend(start.take().map(|start| &sql[start..token.start]));
+                head.clear();
+            }
+            begins = true;
+            continue;
+        }
+        ended = begins && token.is("END");
+        begins = false;
+        start.get_or_insert(token.start);
+        if head.len() < 3 {
+            head.push(token.text);
+        }
+    }
+    statements.extend(start.map(|start| &sql[start..]));
+    statements
+}
+
+/// Whether the first three words are those of CREATE TRIGGER, TEMP or not.
+fn makes_trigger(head: &[&str]) -> bool {
+    let is = |i: usize, word: &str| head.get(i).is_some_and(|w| w.eq_ignore_ascii_case(word));
+    is(0, "CREATE") && (is(1, "TRIGGER") || is(2, "TRIGGER"))
+}
+
+/// What clients read instead of a catalogue that shows our own tables.
+const VIEWS: [(&str, &str); 4] = [
+    ("sqlite_master", "syncline_schema"),
+    ("sqlite_schema", "syncline_schema"),
+    ("pragma_table_list", "syncline_table_list"),
+    ("pragma_database_list", "syncline_database_list"),
+];
+
+/// Makes a statement read the catalogue through views that leave Syncline's own tables out: an ORM
+/// that saw them would propose to drop them.
+pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
+    let lower = sql.to_ascii_lowercase();
+    // What is created is stored as it was written, and must mean the same everywhere.
+    if begins_with(sql, &["CREATE"]) {
+        return Cow::Borrowed(sql);
+    }
+    if !VIEWS.iter().any(|(name, _)| lower.contains(name)) && !lower.contains("table_list") {
+        return Cow::Borrowed(sql);
+    }
+    if pragma(sql).is_some_and(|(name, value)| name == "table_list" && value.is_none()) {
+        return Cow::Borrowed("SELECT * FROM syncline_table_list");
+    }
+    let all: Vec<Token<'_>> = tokens(sql).collect();
+    let mut out = String::with_capacity(sql.len() + 16);
+    let mut copied = 0;
+    for (i, token) in all.iter().enumerate() {
+        let name = token.name().unwrap_or_default();
+        let Some((_, view)) = VIEWS.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)) else {
+            continue;
+        };
+        let qualified = i >= 2
+            && all[i - 1].text == "."
+            && all[i - 2].name().is_some_and(|n| n.eq_ignore_ascii_case("main"));
+        let from = if qualified { all[i - 2].start } else { token.start };
+        out.push_str(&sql[copied..from]);
+        out.push_str(view);
+        copied = token.start + token.text.len();
+    }
+    out.push_str(&sql[copied..]);
+    Cow::Owned(out)
+}
+
+/// Whether a name begins with `prefix`, ignoring case.
+pub(crate) fn has_prefix(name: &str, prefix: &str) -> bool {
+    name.get(..prefix.len()).is_some_and(|p| p.eq_ignore_ascii_case(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_are_classified_by_their_first_word() {
+        use StatementKind::*;
+        let cases = [
+            (" ; -- nothing", Empty),
+            ("/* x */ with a AS (SELECT 1) SELECT 2", Query),
+            ("BEGIN; SELECT 1", UnparsedControl),
+            ("PRAGMA a; PRAGMA b", UnparsedPragma),
+            ("; reindex", Schema),
+            ("VACUUM", Vacuum),
+            ("INSERT INTO t SELECT 1", Other),
+            ("'SELECT'", Other),
+        ];
+        for (sql, expected) in cases {
+            assert_eq!(StatementKind::of(sql), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn control_statements_are_recognised_in_every_spelling() {
+        use Control::*;
+        let cases = [
+            ("begin", Some(Begin(super::Begin::Deferred))),
+            ("/* x */ BEGIN -- y\n IMMEDIATE;", Some(Begin(super::Begin::Immediate))),
+            ("BEGIN TRANSACTION READONLY", Some(Begin(super::Begin::ReadOnly))),
+            ("end transaction", Some(Commit)),
+            ("ROLLBACK", Some(Rollback)),
+            ("rollback transaction to savepoint \"a\"", Some(RollbackTo("a".into()))),
+            ("ROLLBACK TO b;", Some(RollbackTo("b".into()))),
+            ("SAVEPOINT c", Some(Savepoint("c".into()))),
+            ("RELEASE SAVEPOINT c", Some(Release("c".into()))),
+            ("BEGIN CONCURRENT", Some(Begin(super::Begin::Deferred))),
+            ("BEGIN EXCLUSIVE TRANSACTION", Some(Begin(super::Begin::Immediate))),
+            ("ROLLBACK TRANSACTION x TO y", Some(RollbackTo("y".into()))),
+            ("; COMMIT TRANSACTION x ; ;", Some(Commit)),
+            ("SELECT 'BEGIN'", None),
+            // Nothing may be passed over in silence.
+            ("BEGIN; INSERT INTO t VALUES (1); COMMIT", None),
+            ("COMMIT; ;;;;;;;; DROP TABLE t", None),
+            ("BEGIN nonsense", None),
+            ("COMMIT foo bar", None),
+            ("SAVEPOINT a b", None),
+            ("RELEASE", None),
+            ("-- BEGIN\nSELECT 1", None),
+        ];
+        for (sql, expected) in cases {
+            assert_eq!(control(sql), expected, "{sql}");
+        }
+    }
+
+    #[test]
+    fn texts_are_split_where_sqlite_splits_them() {
+        let trigger = "CREATE TRIGGER t AFTER INSERT ON a BEGIN \
+                       UPDATE b SET x = CASE WHEN 1 THEN 2 END; SELECT ';'; END";
+        let sql = format!(";; SELECT ';' -- ; \n; {trigger};\n/* ; */ SELECT [a;b], \"c;\"");
+        let expected = vec!["SELECT ';' -- ; \n", trigger, "SELECT [a;b], \"c;\""];
+        assert_eq!(split(&sql), expected);
+        assert!(split(" ; -- nothing\n").is_empty());
+    }
+
+    #[test]
+    fn the_catalogue_is_read_through_views() {
+        let sql = "SELECT m.name, 'sqlite_master' FROM main.sqlite_master m, \"SQLITE_SCHEMA\" s";
+        assert_eq!(
+            hide_internals(sql),
+            "SELECT m.name, 'sqlite_master' FROM syncline_schema m, syncline_schema s"
+        );
+        assert_eq!(hide_internals("PRAGMA table_list"), "SELECT * FROM syncline_table_list");
+        assert!(matches!(hide_internals("SELECT 1"), Cow::Borrowed(_)));
+    }
+
+    #[test]
+    fn pragmas_are_read_with_and_without_a_value() {
+        assert_eq!(pragma("PRAGMA foreign_keys"), Some(("foreign_keys".into(), None)));
+        assert_eq!(
+            pragma("pragma main.Foreign_Keys = OFF;"),
+            Some(("foreign_keys".into(), Some("off".into())))
+        );
+        assert_eq!(
+            pragma("PRAGMA user_version(7)"),
+            Some(("user_version".into(), Some("7".into())))
+        );
+        assert_eq!(pragma("SELECT 1"), None);
+        assert_eq!(pragma("PRAGMA foreign_keys = off; DELETE FROM t"), None);
+    }
+}

@@ -1,0 +1,135 @@
+//! The log: commits in order, written in the transaction of their rows.
+//!
+//! Its rows are those of [`frames`]; the body of a large commit lies in `_syncline_part`.
+
+use super::state::{self, int};
+use crate::change::{Chain, Commit, Position, Timestamp, ValueRef, Version};
+use crate::error::Result;
+use crate::store::frames;
+use crate::store::sqlite::connection;
+use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::trim::Trim;
+
+/// The commits after `after`, at most about `bytes` of them, but at least one if there is one.
+pub(crate) fn after(db: Db, after: Version, bytes: usize) -> Result<Vec<Commit>> {
+    let mut commits: Vec<Commit> = Vec::new();
+    let mut stmt = db.prepare(
+        "SELECT frames, size FROM main._syncline_log WHERE version > ?1 ORDER BY version",
+    )?;
+    stmt.bind(1, int(after.0))?;
+    let mut size = 0;
+    while size < bytes && stmt.step()? {
+        commits.extend(frames::read(stmt.blob(0)?)?.into_iter().filter(|c| c.version() > after));
+        size += stmt.i64(1) as usize;
+    }
+    Ok(commits)
+}
+
+/// A part of a large commit's body, from 0.
+pub(crate) fn part(db: Db, version: Version, index: u32) -> Result<Vec<u8>> {
+    let sql =
+        "SELECT body FROM main._syncline_part WHERE version = ?1 ORDER BY id LIMIT 1 OFFSET ?2";
+    let args = [int(version.0), int(index.into())];
+    let found = db.query_row(sql, &args, |row| Ok(row.blob(0)?.to_vec()))?;
+    found.ok_or_else(|| frames::damaged(version))
+}
+
+/// The chain at `version`, if the log reaches it.
+pub(crate) fn chain_at(db: Db, head: &Position, version: Version) -> Result<Option<Chain>> {
+    if version == head.version {
+        return Ok(Some(head.chain));
+    }
+    Ok(commit_at(db, version.next())?.map(|next| next.header().previous))
+}
+
+pub(crate) fn commit_at(db: Db, version: Version) -> Result<Option<Commit>> {
+    let sql = "SELECT frames FROM main._syncline_log WHERE version >= ?1 ORDER BY version LIMIT 1";
+    let commits = db.query_row(sql, &[int(version.0)], |row| frames::read(row.blob(0)?))?;
+    Ok(commits.into_iter().flatten().find(|commit| commit.version() == version))
+}
+
+/// When the commit at `version` was made, if the log still has it: else the beginning of time.
+pub(crate) fn at(db: Db, version: Version) -> Result<Timestamp> {
+    Ok(commit_at(db, version)?.map_or(Timestamp(0), |c| c.header().at))
+}
+
+/// The first version whose commit the log still has; none if it is empty.
+pub(crate) fn oldest(db: Db) -> Result<Option<Version>> {
+    let sql = "SELECT first FROM main._syncline_log ORDER BY version LIMIT 1";
+    Ok(db.query_i64(sql, &[])?.map(|v| Version(v as u64)))
+}
+
+/// How many bytes the log keeps, and when its oldest commits were made.
+pub(crate) fn extent(db: Db) -> Result<(u64, Option<Timestamp>)> {
+    let oldest = db.query_i64("SELECT at FROM main._syncline_log ORDER BY version LIMIT 1", &[])?;
+    Ok((state::log_bytes(db)?, oldest.map(|at| Timestamp(at as u64))))
+}
+
+/// Asks about each row, from the oldest on, until one stays.
+pub(crate) fn look_through(db: Db, trim: &mut Trim) -> Result<()> {
+    let mut stmt =
+        db.prepare("SELECT version, at, size FROM main._syncline_log ORDER BY version")?;
+    while stmt.step()? && trim.takes(Version(stmt.u64(0)), Timestamp(stmt.u64(1)), stmt.u64(2)) {}
+    Ok(())
+}
+
+/// Deletes the rows up to `version`.
+pub(crate) fn delete_to(db: Db, version: Version) -> Result<()> {
+    delete(db, "version <= ?1", version)
+}
+
+/// Deletes rows, and takes them off the log's size.
+fn delete(db: Db, which: &str, version: Version) -> Result<()> {
+    let args = [int(version.0)];
+    let sum = format!("SELECT sum(size) FROM main._syncline_log WHERE {which}");
+    let bytes = db.query_i64(&sum, &args)?.unwrap_or(0);
+    db.execute(&format!("DELETE FROM main._syncline_part WHERE {which}"), &args)?;
+    db.execute(&format!("DELETE FROM main._syncline_log WHERE {which}"), &args)?;
+    state::grow_log(db, -bytes)
+}
+
+/// Deletes the commits after `version`; a row that holds both sides of it is written again.
+pub(crate) fn delete_after(db: Db, version: Version) -> Result<()> {
+    let sql = "SELECT frames FROM main._syncline_log WHERE version > ?1 AND first <= ?1";
+    let row = db.query_row(sql, &[int(version.0)], |row| frames::read(row.blob(0)?))?;
+    let kept: Vec<Commit> = row.into_iter().flatten().filter(|c| c.version() <= version).collect();
+    delete(db, "version > ?1", version)?;
+    if kept.is_empty() {
+        return Ok(());
+    }
+    let bytes = insert(&mut prepare_insert(db)?, &kept, 0)?;
+    state::grow_log(db, bytes as i64)
+}
+
+pub(crate) fn prepare_insert(db: Db) -> Result<Stmt> {
+    db.prepare(
+        "INSERT INTO main._syncline_log (version, first, chain, at, size, frames) \
+         VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
+    )
+}
+
+/// Stores a row, and gives its size.
+pub(crate) fn insert(stmt: &mut Stmt, commits: &[Commit], in_parts: u64) -> Result<u64> {
+    let (first, last) = (&commits[0], &commits[commits.len() - 1]);
+    let frames = frames::write(commits);
+    let size = frames.len() as u64 + in_parts;
+    stmt.execute(&[
+        int(last.version().0),
+        int(first.version().0),
+        ValueRef::Blob(&last.chain().to_bytes()),
+        int(last.header().at.0),
+        int(size),
+        ValueRef::Blob(&frames),
+    ])?;
+    Ok(size)
+}
+
+/// Stores one part of a large commit.
+pub(crate) fn append_part(db: Db, version: Version, body: &[u8]) -> Result<()> {
+    let sql = "INSERT INTO main._syncline_part (version, body) VALUES (?1, ?2)";
+    // One entry may be a row before and after, each as large as a client's value may be.
+    let limit = connection::set_length_limit(db, connection::LOG_LIMIT);
+    let stored = db.execute(sql, &[int(version.0), ValueRef::Blob(body)]);
+    connection::set_length_limit(db, limit);
+    stored
+}

@@ -1,0 +1,128 @@
+//! Opens a store and loads its state from the file.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use super::apply::appliers::Appliers;
+use super::capture::Capture;
+use super::meta::{log, state};
+use super::schema::Schema;
+use super::write::group;
+use super::{Db, Deadline, LogLength, SqliteStore, Statements, Sync, connection, recount};
+use crate::change::{Lineage, Position, Tag, Timestamp};
+use crate::error::Result;
+use crate::store::Encoding;
+use crate::store::disk::Disk;
+use crate::store::ledger::Ledger;
+
+impl Statements {
+    fn new(db: Db) -> Result<Statements> {
+        Ok(Statements {
+            begin: db.prepare("BEGIN IMMEDIATE")?,
+            commit: db.prepare("COMMIT")?,
+            rollback: db.prepare("ROLLBACK")?,
+            savepoint: db.prepare("SAVEPOINT _syncline_unit")?,
+            release: db.prepare("RELEASE _syncline_unit")?,
+            rollback_to: db.prepare("ROLLBACK TO _syncline_unit")?,
+            position: db.prepare(state::READ_POSITION)?,
+            write_position: db.prepare(state::WRITE_POSITION)?,
+            write_table: db.prepare(state::WRITE_TABLE)?,
+            delete_table: db.prepare(state::DELETE_TABLE)?,
+            insert_log: log::prepare_insert(db)?,
+            sequences: None,
+        })
+    }
+}
+
+impl SqliteStore {
+    /// Opens (or makes) the copy in the file `path` of `disk`. `commit_limit` bounds the bytes of one
+    /// commit.
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        sync: Sync,
+        commit_limit: u64,
+    ) -> Result<SqliteStore> {
+        SqliteStore::open_for(Encoding::Utf8, disk, path, sync, commit_limit)
+    }
+
+    /// The same; a new file stores its texts as the source does that is to fill it.
+    pub(crate) fn open_for(
+        encoding: Encoding,
+        disk: Arc<dyn Disk>,
+        path: &Path,
+        sync: Sync,
+        commit_limit: u64,
+    ) -> Result<SqliteStore> {
+        let mut connection = connection::open_encoded(disk.as_ref(), path, sync, encoding)?;
+        let db = Db::of(&connection);
+        db.execute_batch("BEGIN IMMEDIATE")?;
+        state::create(db)?;
+        db.execute_batch("COMMIT")?;
+        state::make_durable(db)?;
+        db.execute_batch(group::PROBE)?;
+        let (client, context) = connection::equip(&mut connection)?;
+        let mut store = SqliteStore {
+            statements: Statements::new(db)?,
+            appliers: Appliers::default(),
+            client,
+            capture: Capture::install(db, commit_limit),
+            deadline: Deadline::install(db),
+            log_length: LogLength::install(db),
+            context,
+            db,
+            connection,
+            schema: Schema::default(),
+            ledger: Ledger::default(),
+            position: Position::default(),
+            tag: Tag::default(),
+            lineage: Lineage::default(),
+            sequences: None,
+            group: None,
+            unit: None,
+            path: path.to_owned(),
+            disk,
+        };
+        store.load()?;
+        store.adopt_unlogged()?;
+        Ok(store)
+    }
+
+    /// Reads position, lineage, schema and digests from the file.
+    pub(crate) fn load(&mut self) -> Result<()> {
+        let db = self.db;
+        db.execute_batch("BEGIN")?;
+        let loaded = self.load_inside();
+        db.execute_batch("ROLLBACK")?;
+        loaded
+    }
+
+    fn load_inside(&mut self) -> Result<()> {
+        let row = state::position(self.db)?;
+        self.position = row.position;
+        self.tag = row.tag;
+        self.lineage = state::lineage(self.db)?;
+        self.reload_schema()?;
+        self.sequences = None;
+        self.ledger = Ledger::new(state::digests(self.db, &self.schema)?);
+        Ok(())
+    }
+
+    /// Tables that were in the file before Syncline was: counted once, before the first commit.
+    fn adopt_unlogged(&mut self) -> Result<()> {
+        let untouched = self.position == Position::default() && self.lineage.0.is_empty();
+        if !untouched || self.schema.shapes.is_empty() {
+            return Ok(());
+        }
+        self.db.execute_batch("BEGIN IMMEDIATE")?;
+        self.ledger = Ledger::new(recount::database(self.db)?);
+        for (name, table) in self.ledger.digest().tables() {
+            state::write_table(&mut self.statements.write_table, name, table)?;
+        }
+        let position = Position { digest: self.ledger.total(), ..self.position };
+        self.write_position(position, self.tag, Timestamp(0))?;
+        self.db.execute_batch("COMMIT")?;
+        self.position = position;
+        Ok(())
+    }
+}

@@ -1,0 +1,254 @@
+//! Carrying out a schema step on a copy: what the step says, and nothing else.
+//!
+//! | step | carried out as |
+//! | --- | --- |
+//! | an object came | its stored text (a virtual table: its entry alone, the shadow tables come as tables) |
+//! | an object went | DROP (a virtual table: its entry alone) |
+//! | its name or text changed | the new entry in the old one's place, as ALTER itself does it |
+//! | … and a stored column went | ALTER TABLE DROP COLUMN, the only alteration that rewrites rows |
+//!
+//! A step's text comes from elsewhere: a backing database, another node, a held commit. It is not trusted:
+//!
+//! - The text is one statement, which makes an object of the step's kind; when it runs, SQLite asks the guard
+//!   about everything it touches, and the guard allows the making of that object alone.
+//! - An entry that is written is parsed by SQLite with its own checks on: the text must give that kind and name.
+//! - Afterwards the schema is the one before with the step made ([`check_outcome`]).
+//!
+//! What fails is `STEP_REFUSED`, and the transaction goes with it.
+//!
+//! Left out: whether an index that was altered holds what its new text says. Its rows are in no digest.
+
+use super::{Schema, is_internal, is_virtual_sql, sequences};
+use crate::change::{Object, ObjectKind, SchemaStep, ValueRef, quoted};
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::client::authorizer::{Guard, is_module};
+use crate::store::sqlite::client::text::{is_single, names};
+use crate::store::sqlite::connection::in_memory;
+use crate::store::sqlite::raw::{Db, Stmt};
+
+fn refused(object: &Object, why: &str) -> Error {
+    let (kind, name) = (object.kind.as_str(), &object.name);
+    Error::diverged("STEP_REFUSED", format!("the schema step of the {kind} {name:?} {why}"))
+        .hint("no node writes such a step: find out who wrote to the database it came from")
+}
+
+/// Carries out a step. The caller reads the schema afterwards, and asks [`check_outcome`].
+pub(crate) fn carry_out(db: Db, guard: &Guard, step: &SchemaStep) -> Result<()> {
+    match step {
+        SchemaStep::Create(object) => {
+            check(object)?;
+            if is_virtual_sql(object) { enter(db, object) } else { create(db, guard, object) }
+        }
+        SchemaStep::Drop(object) => {
+            check_names(object)?;
+            if is_virtual_sql(object) { take_out(db, object) } else { drop_object(db, object) }
+        }
+        SchemaStep::Alter { objects, dropped_column } => {
+            objects.iter().try_for_each(|(was, is)| check_alteration(was, is))?;
+            alter(db, objects, dropped_column.as_deref())
+        }
+    }
+}
+
+fn check_names(object: &Object) -> Result<()> {
+    match is_internal(&object.name) || is_internal(&object.table) {
+        true => Err(refused(object, "names what is not replicated")),
+        false => Ok(()),
+    }
+}
+
+/// Whether its text is one statement that makes an object of its kind, as SQLite stores it.
+fn check(object: &Object) -> Result<()> {
+    check_names(object)?;
+    let words = names(&object.sql, 6);
+    let word = |i: usize, is: &str| words.get(i).is_some_and(|w| w.eq_ignore_ascii_case(is));
+    let fits = match object.kind {
+        ObjectKind::Table if is_virtual_sql(object) => {
+            let module = words.get(5).is_some_and(|module| is_module(module));
+            word(2, "TABLE") && word(4, "USING") && module
+        }
+        ObjectKind::Index => word(1, "INDEX") || word(1, "UNIQUE") && word(2, "INDEX"),
+        kind => word(1, kind.as_str()),
+    };
+    let whole = is_single(&object.sql, object.kind == ObjectKind::Trigger);
+    match word(0, "CREATE") && fits && whole {
+        true => Ok(()),
+        false => Err(refused(object, "has a text that makes something else, or more")),
+    }
+}
+
+fn check_alteration(was: &Object, is: &Object) -> Result<()> {
+    check_names(was)?;
+    check(is)?;
+    match was.kind == is.kind && is_virtual_sql(was) == is_virtual_sql(is) {
+        true => Ok(()),
+        false => Err(refused(was, "makes another kind of object of it")),
+    }
+}
+
+fn create(db: Db, guard: &Guard, object: &Object) -> Result<()> {
+    let made = guard.making(object, || match Stmt::prepare(db, &object.sql, false)? {
+        (Some(mut stmt), used) if used == object.sql.len() => {
+            while stmt.step()? {}
+            Ok(())
+        }
+        _ => Err(refused(object, "has a text that is not one statement")),
+    });
+    made.map_err(|error| match error.kind() {
+        Kind::Forbidden => refused(object, "does more than make it").source(error),
+        _ => error,
+    })
+}
+
+fn drop_object(db: Db, object: &Object) -> Result<()> {
+    // Older histories name a view's triggers behind it: they are gone already.
+    let exists = if object.kind == ObjectKind::Trigger { "IF EXISTS " } else { "" };
+    db.execute_batch(&format!("DROP {} {exists}{}", object.kind.as_str(), quoted(&object.name)))
+}
+
+fn text(text: &str) -> ValueRef<'_> {
+    ValueRef::Text(text)
+}
+
+fn enter(db: Db, object: &Object) -> Result<()> {
+    with_writable_schema(db, object, || {
+        let sql = "INSERT INTO main.sqlite_schema(type, name, tbl_name, rootpage, sql) \
+                   VALUES ('table', ?1, ?2, 0, ?3)";
+        db.execute(sql, &[text(&object.name), text(&object.table), text(&object.sql)])
+    })
+}
+
+fn take_out(db: Db, object: &Object) -> Result<()> {
+    with_writable_schema(db, object, || {
+        let sql = "DELETE FROM main.sqlite_schema WHERE type = 'table' AND name = ?1";
+        db.execute(sql, &[text(&object.name)])
+    })
+}
+
+fn alter(db: Db, objects: &[(Object, Object)], dropped_column: Option<&str>) -> Result<()> {
+    if let Some(column) = dropped_column {
+        let (table, column) = (quoted(&table_without(objects, column)?.name), quoted(column));
+        db.execute_batch(&format!("ALTER TABLE {table} DROP COLUMN {column}"))?;
+    }
+    let Some((first, _)) = objects.first() else { return Ok(()) };
+    with_writable_schema(db, first, || {
+        objects.iter().try_for_each(|(before, after)| replace_entry(db, before, after))
+    })
+}
+
+/// The table that lost `column`. Others may be altered with it: SQLite corrects double-quoted texts everywhere.
+fn table_without<'a>(objects: &'a [(Object, Object)], column: &str) -> Result<&'a Object> {
+    for (was, is) in objects.iter().filter(|(was, _)| was.kind == ObjectKind::Table) {
+        if has_column(was, column)? && !has_column(is, column)? {
+            return Ok(was);
+        }
+    }
+    let (first, _) = objects.first().ok_or_else(nothing_named)?;
+    Err(refused(first, "drops a column that no table had"))
+}
+
+fn has_column(table: &Object, column: &str) -> Result<bool> {
+    let mut aside = in_memory()?;
+    let db = Db::of(&aside);
+    create(db, &Guard::install(&mut aside)?, table)?;
+    let sql = "SELECT 1 FROM pragma_table_xinfo(?1, 'main') WHERE name = ?2";
+    Ok(db.query_i64(sql, &[text(&table.name), text(column)])?.is_some())
+}
+
+fn replace_entry(db: Db, before: &Object, after: &Object) -> Result<()> {
+    let args = [
+        text(&after.name),
+        text(&after.table),
+        text(&after.sql),
+        text(before.kind.as_str()),
+        text(&before.name),
+    ];
+    let sql = "UPDATE main.sqlite_schema SET name = ?1, tbl_name = ?2, sql = ?3 \
+               WHERE type = ?4 AND name = ?5";
+    db.execute(sql, &args)?;
+    if before.kind == ObjectKind::Table && before.name != after.name {
+        // Indexes without a text of their own carry the table's name in theirs.
+        let sql = "UPDATE main.sqlite_schema SET tbl_name = ?1, name = \
+                   CASE WHEN sql IS NULL THEN 'sqlite_autoindex_' || ?1 || substr(name, length(?2) + 18) \
+                   ELSE name END WHERE type = 'index' AND tbl_name = ?2";
+        db.execute(sql, &[text(&after.name), text(&before.name)])?;
+        if sequences::exists(db)? {
+            let sql = "UPDATE main.sqlite_sequence SET name = ?1 WHERE name = ?2";
+            db.execute(sql, &[text(&after.name), text(&before.name)])?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs `work` with a schema that may be written, and has this connection, and by the schema cookie every
+/// other one, read it again: with SQLite's own checks, which a writable schema would switch off.
+fn with_writable_schema(db: Db, object: &Object, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    db.execute_batch("PRAGMA writable_schema = ON")?;
+    let done = work().and_then(|()| {
+        let cookie = db.query_i64("PRAGMA main.schema_version", &[])?.unwrap_or(0);
+        db.execute_batch(&format!("PRAGMA main.schema_version = {}", cookie + 1))
+    });
+    db.execute_batch("PRAGMA writable_schema = RESET")?;
+    done?;
+    db.query_i64("SELECT 1 FROM main.sqlite_schema LIMIT 1", &[]).map(drop).map_err(|error| {
+        match error.kind() {
+            Kind::Corrupt => refused(object, "has a text that is none of it").source(error),
+            _ => error,
+        }
+    })
+}
+
+/// Whether a step led from one state of the schema to the other: what it names came, went or is another,
+/// and nothing else.
+pub(crate) fn check_outcome(step: &SchemaStep, before: &Schema, after: &Schema) -> Result<()> {
+    let mut expected: Vec<&Object> = before.entries.iter().map(|entry| &entry.object).collect();
+    let named = match step {
+        SchemaStep::Create(object) => {
+            expected.push(object);
+            Some(object)
+        }
+        SchemaStep::Drop(object) => {
+            expected.retain(|other| *other != object && !goes_with(object, other));
+            Some(object)
+        }
+        SchemaStep::Alter { objects, .. } => {
+            expected.retain(|other| !objects.iter().any(|(was, _)| was == *other));
+            expected.extend(objects.iter().map(|(_, is)| is));
+            objects.first().map(|(was, _)| was)
+        }
+    };
+    match is_made_of(after, expected) && before.ours == after.ours {
+        true => Ok(()),
+        false => Err(named.map_or_else(nothing_named, |o| refused(o, "did something else"))),
+    }
+}
+
+fn nothing_named() -> Error {
+    Error::diverged("STEP_REFUSED", "a schema step names nothing, and did something")
+}
+
+/// An index or trigger goes with its table, a trigger with its view.
+fn goes_with(gone: &Object, other: &Object) -> bool {
+    matches!(gone.kind, ObjectKind::Table | ObjectKind::View)
+        && matches!(other.kind, ObjectKind::Index | ObjectKind::Trigger)
+        && other.table == gone.name
+}
+
+/// Fails if a copy that was filled has another schema than its source gave.
+pub(crate) fn check_made_of(schema: &Schema, objects: &[Object]) -> Result<()> {
+    match is_made_of(schema, objects.iter().collect()) {
+        true => Ok(()),
+        false => {
+            Err(Error::diverged("STEP_REFUSED", "the schema that was copied made something else"))
+        }
+    }
+}
+
+/// Whether a schema has these objects, and no others.
+fn is_made_of(schema: &Schema, mut objects: Vec<&Object>) -> bool {
+    let mut entries: Vec<&Object> = schema.entries.iter().map(|entry| &entry.object).collect();
+    let key = |object: &&Object| (object.kind, object.name.clone());
+    objects.sort_by_cached_key(key);
+    entries.sort_by_cached_key(key);
+    objects == entries
+}

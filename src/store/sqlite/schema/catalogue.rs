@@ -1,0 +1,163 @@
+//! A schema without rows: what a store on another engine asks about SQLite's tables.
+//!
+//! The texts of `sqlite_schema` are carried out in an empty database in memory, which then knows what no
+//! reading of the texts would: shapes, keys, indexes, and what a default comes to. A schema step is
+//! carried out here first, and the store compares the shapes before and after.
+//!
+//! Left out: virtual tables. They have an entry here, and nothing behind it.
+
+use rusqlite::Connection;
+
+use super::keys::unique_keys;
+use super::{Schema, apply_schema, keeps_values};
+use crate::change::{Object, SchemaStep, TableShape, Value, ValueRef, quoted};
+use crate::error::Result;
+use crate::store::sqlite::client::authorizer::Guard;
+use crate::store::sqlite::connection::in_memory;
+use crate::store::sqlite::raw::Db;
+
+/// A schema, and a database in memory that has it.
+pub(crate) struct Catalogue {
+    db: Db,
+    _connection: Connection,
+    guard: Guard,
+    schema: Schema,
+}
+
+impl Catalogue {
+    /// Carries out the texts of a schema, in order.
+    pub fn of<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Result<Catalogue> {
+        let mut connection = in_memory()?;
+        let db = Db::of(&connection);
+        db.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON")?;
+        let guard = Guard::install(&mut connection)?;
+        for object in objects {
+            apply_schema::carry_out(db, &guard, &SchemaStep::Create(object.clone()))?;
+        }
+        Ok(Catalogue { db, _connection: connection, guard, schema: Schema::load(db)? })
+    }
+
+    /// Carries out a step.
+    pub fn carry_out(&mut self, step: &SchemaStep) -> Result<()> {
+        apply_schema::carry_out(self.db, &self.guard, step)?;
+        let after = Schema::load(self.db)?;
+        let before = std::mem::replace(&mut self.schema, after);
+        apply_schema::check_outcome(step, &before, &self.schema)
+    }
+
+    /// All objects, in the order in which they make the schema.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.schema.entries.iter().map(|entry| &entry.object)
+    }
+
+    /// Every table that has rows of its own.
+    pub fn shapes(&self) -> impl Iterator<Item = &TableShape> {
+        self.schema.shapes.values()
+    }
+
+    /// A table's shape.
+    pub fn shape(&self, table: &str) -> Option<&TableShape> {
+        self.schema.shapes.get(table)
+    }
+
+    /// Its unique keys beside its own.
+    pub fn unique_keys(&self, shape: &TableShape) -> Result<Vec<Vec<usize>>> {
+        unique_keys(self.db, shape)
+    }
+
+    /// Whether an alteration leaves every stored value as it was, and adds none but NULL.
+    pub fn keeps_values(&self, old: &TableShape, new: &TableShape) -> Result<bool> {
+        keeps_values(self.db, old, new)
+    }
+
+    /// What a column that was added reads as in the rows that were there before. A default that only an
+    /// empty table may get is NULL: there are no such rows.
+    pub fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
+        let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
+        let args = [ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)];
+        let default = self.db.query_text(sql, &args)?;
+        if default.is_empty() {
+            return Ok(Value::Null);
+        }
+        // A word in double quotes is a text only without the brackets.
+        // A comment may end the text: the bracket stands on the next line.
+        let default = if default.starts_with('"') { default } else { format!("({default}\n)") };
+        let aside = in_memory()?;
+        let db = Db::of(&aside);
+        db.execute_batch("CREATE TABLE t (a); INSERT INTO t VALUES (0)")?;
+        let (name, decltype) = (quoted("b"), &shape.columns[column].decltype);
+        let added = format!("ALTER TABLE t ADD COLUMN {name} {decltype} DEFAULT {default}");
+        if db.execute_batch(&added).is_err() {
+            return Ok(Value::Null);
+        }
+        let value = db.query_row("SELECT b FROM t", &[], |row| Ok(row.value(0)?.to_owned()))?;
+        Ok(value.unwrap_or(Value::Null))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::ObjectKind;
+
+    fn table(name: &str, sql: &str) -> Object {
+        Object { kind: ObjectKind::Table, name: name.into(), table: name.into(), sql: sql.into() }
+    }
+
+    #[test]
+    fn unique_keys_are_those_that_every_row_has() {
+        let sql = "CREATE TABLE t(a INTEGER PRIMARY KEY, b TEXT UNIQUE, c TEXT, d AS (c) UNIQUE, UNIQUE(c, b))";
+        let mut catalogue = Catalogue::of([&table("t", sql)]).unwrap();
+        let index = |name: &str, sql: &str| {
+            SchemaStep::Create(Object {
+                kind: ObjectKind::Index,
+                name: name.into(),
+                table: "t".into(),
+                sql: sql.into(),
+            })
+        };
+        for (name, sql) in [
+            ("i", "CREATE UNIQUE INDEX i ON t(c)"),
+            ("j", "CREATE UNIQUE INDEX j ON t(lower(c))"),
+            ("k", "CREATE UNIQUE INDEX k ON t(c) WHERE b > 'x'"),
+            ("l", "CREATE INDEX l ON t(c, b)"),
+        ] {
+            catalogue.carry_out(&index(name, sql)).unwrap();
+        }
+        let shape = catalogue.shape("t").unwrap();
+        assert_eq!(catalogue.unique_keys(shape).unwrap(), [vec![1], vec![2], vec![2, 1]]);
+        let keyless =
+            Catalogue::of([&table("t", "CREATE TABLE t(a, b TEXT PRIMARY KEY)")]).unwrap();
+        let keys = keyless.unique_keys(keyless.shape("t").unwrap()).unwrap();
+        assert_eq!(keys, [vec![1]], "its primary key addresses no row");
+        let keyed = Catalogue::of([&table("t", "CREATE TABLE t(b TEXT PRIMARY KEY NOT NULL)")]);
+        let keyed = keyed.unwrap();
+        assert!(keyed.unique_keys(keyed.shape("t").unwrap()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_default_is_what_sqlite_makes_of_it() {
+        let sql = "CREATE TABLE t(a, b TEXT DEFAULT 5, c INTEGER DEFAULT '7', d REAL DEFAULT 1, \
+                   e NUMERIC(4, 2) DEFAULT 0.50, f DATE DEFAULT CURRENT_DATE, g TEXT DEFAULT \"word\", \
+                   h BLOB DEFAULT x'00', i INT DEFAULT -3, j TEXT DEFAULT 'it''s', k INT DEFAULT NULL)";
+        let catalogue = Catalogue::of([&table("t", sql)]).unwrap();
+        let shape = catalogue.shape("t").unwrap();
+        let text = |text: &str| Value::Text(text.to_owned());
+        let expected = [
+            Value::Null,
+            text("5"),
+            Value::Integer(7),
+            Value::Real(1.0),
+            Value::Real(0.5),
+            Value::Null,
+            text("word"),
+            Value::Blob(vec![0]),
+            Value::Integer(-3),
+            text("it's"),
+            Value::Null,
+        ];
+        for (column, expected) in expected.into_iter().enumerate() {
+            assert_eq!(catalogue.default_of(shape, column).unwrap(), expected, "column {column}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Capturing what a statement did to the schema, which no hook reports.
+//!
+//! The schema is read before and after; the difference goes into the body as steps, and what they mean
+//! for the digests is followed. Rows that come with a step (CREATE TABLE AS, a virtual table's own
+//! tables) are read back. Left out: whatever `sqlite_*` objects do.
+
+use crate::change::{Column, ObjectKind, SchemaStep, TableShape, quoted};
+use crate::error::Result;
+use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::capture::Mode;
+use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::{self, Schema, keys};
+
+impl SqliteStore {
+    /// Captures what a statement did to the schema: `before` is what it was, `altered` whether the
+    /// statement was ALTER TABLE.
+    pub(crate) fn capture_schema(&mut self, altered: bool) -> Result<()> {
+        let (before, after) = (&self.schema, Schema::load(self.db)?);
+        let mut steps = schema::difference(&before.entries, &after.entries, altered);
+        for step in &mut steps {
+            name_dropped_column(step, before, &after);
+        }
+        schema::check_names(&steps, before, &after)?;
+        keys::check(self.db, &steps, before, &after)?;
+        self.capture.check_steps(self.db, &steps, &after)?;
+        let before = std::mem::replace(&mut self.schema, after);
+        if steps.is_empty() {
+            return Ok(());
+        }
+        self.unit().schema_changed = true;
+        self.group_schema_changes();
+        self.capture.settle(&mut self.ledger);
+        self.schema_is_new();
+        for step in &steps {
+            self.capture.record_step(step);
+        }
+        self.capture.spool.entry_ended()?;
+        self.follow_steps(&steps, &before)?;
+        self.read_back_created(&steps)
+    }
+
+    /// CREATE TABLE AS and a virtual table's own tables come with rows that no hook reports.
+    fn read_back_created(&mut self, steps: &[SchemaStep]) -> Result<()> {
+        self.capture.mode = Mode::Off;
+        let mut created = steps.iter().filter_map(|step| match step {
+            SchemaStep::Create(object) if object.kind == ObjectKind::Table => Some(&object.name),
+            _ => None,
+        });
+        created
+            .clone()
+            .filter_map(|name| self.schema.shapes.get(name))
+            .try_for_each(|shape| store_under_affinity(self.db, shape))?;
+        self.capture.mode = Mode::Record;
+        created.try_for_each(|name| self.capture.record_table(self.db, name))
+    }
+}
+
+/// CREATE TABLE AS stores 7.0 in a NUM column as it came. No INSERT can do that, so no copy could hold it: the
+/// column's affinity makes an integer of it.
+fn store_under_affinity(db: Db, shape: &TableShape) -> Result<()> {
+    // A CREATE TABLE AS has no generated columns.
+    let is_numeric =
+        |column: &&Column| column.hidden == 0 && ["NUM", "INT"].contains(&column.decltype.as_str());
+    for column in shape.columns.iter().filter(is_numeric) {
+        let (table, name) = (quoted(&shape.name), quoted(&column.name));
+        db.execute_batch(&format!(
+            "UPDATE main.{table} SET {name} = {name} WHERE typeof({name}) = 'real' AND {name} = round({name})"
+        ))?;
+    }
+    Ok(())
+}
+
+/// Says which stored column an ALTER dropped.
+fn name_dropped_column(step: &mut SchemaStep, before: &Schema, after: &Schema) {
+    let SchemaStep::Alter { objects, dropped_column } = step else { return };
+    for (was, is) in objects.iter().filter(|(was, _)| was.kind == ObjectKind::Table) {
+        let (Some(old), Some(new)) = (before.shapes.get(&was.name), after.shapes.get(&is.name))
+        else {
+            continue;
+        };
+        if new.columns.len() < old.columns.len() {
+            let kept = |name: &str| new.columns.iter().any(|c| c.name == name);
+            *dropped_column = old.columns.iter().find(|c| !kept(&c.name)).map(|c| c.name.clone());
+        }
+    }
+}
