@@ -309,7 +309,7 @@ impl Comparison<'_> {
                 }
             }
             Some(_) => {
-                self.remade.insert(table.name.clone());
+                self.remade.insert(table.name.to_ascii_lowercase());
                 all_rows(self.here.db, table, &shape, &mut self.contested, self.hold)
             }
         }
@@ -382,7 +382,7 @@ impl Comparison<'_> {
         for entry in entries.iter().filter(is_virtual).chain(others) {
             let object = &entry.object;
             let there = find(&self.there.schema, object);
-            if there == Some(object) || self.remade.contains(&object.table) {
+            if there == Some(object) || self.remade.contains(&object.table.to_ascii_lowercase()) {
                 continue;
             }
             if let Some(other) = there {

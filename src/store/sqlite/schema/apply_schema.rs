@@ -231,7 +231,7 @@ fn nothing_named() -> Error {
 fn goes_with(gone: &Object, other: &Object) -> bool {
     matches!(gone.kind, ObjectKind::Table | ObjectKind::View)
         && matches!(other.kind, ObjectKind::Index | ObjectKind::Trigger)
-        && other.table == gone.name
+        && other.table.eq_ignore_ascii_case(&gone.name)
 }
 
 /// Fails if a copy that was filled has another schema than its source gave.

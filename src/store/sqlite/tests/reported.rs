@@ -391,3 +391,14 @@ fn a_drop_that_counts_broken_keys_below_zero_fails_alone() {
     run_one(&mut store, "DROP TABLE other").unwrap();
     super::assert_replicates(&mut store);
 }
+
+/// SQLite stores a trigger's table as the trigger spells it, and drops the trigger with the table all the same.
+#[test]
+fn adopted_rows_keep_a_trigger_that_spells_its_table_in_another_case() {
+    let trigger = "CREATE TRIGGER g AFTER INSERT ON T BEGIN SELECT 1; END";
+    let mut store = captures(&["CREATE TABLE t(id INTEGER PRIMARY KEY)", trigger], &[]);
+    let behind = open_behind(&store);
+    Db::of(&behind).execute_batch("INSERT INTO t VALUES (1)").unwrap();
+    store.restated(Timestamp(1)).unwrap().expect("it is a commit");
+    super::assert_replicates(&mut store);
+}

@@ -43,7 +43,8 @@ impl SqliteStore {
                 .entries
                 .iter()
                 .map(|entry| entry.object.clone())
-                .filter(|object| object.table == name && object.kind != ObjectKind::View)
+                .filter(|object| object.table.eq_ignore_ascii_case(&name))
+                .filter(|object| object.kind != ObjectKind::View)
                 .collect();
             let table = of_table.iter().find(|object| object.kind == ObjectKind::Table);
             let Some(table) = table.cloned() else { continue };
