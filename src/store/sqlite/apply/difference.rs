@@ -30,7 +30,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use crate::change::{
     Column, Commit, Header, Object, ObjectKind, RequestId, SchemaStep, TableShape, ValueRef,
-    Version,
+    Version, quoted,
 };
 use crate::error::{Kind, Result};
 use crate::store::sqlite::capture::spool::Spool;
@@ -250,11 +250,25 @@ struct Lookup {
 
 impl Lookup {
     fn new(db: Db, shape: &TableShape) -> Result<Lookup> {
-        let (names, keys) = (key_names(shape), key_indexes(shape));
-        let is_it = |(i, name): (usize, &String)| format!("{name} = ?{}", i + 1);
-        let condition: Vec<String> = names.iter().enumerate().map(is_it).collect();
+        // The key's collations decide which rows are the same. They can differ from the columns'.
+        let sql = "SELECT i.name, i.coll \
+                   FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
+                   WHERE l.origin = 'pk' AND i.key";
+        let collations = db.query_all(sql, &[ValueRef::Text(&shape.name)], |row| {
+            Ok((quoted(row.text(0)?), quoted(row.text(1)?)))
+        })?;
+        let mut condition = Vec::new();
+        for (name, n) in key_names(shape).into_iter().zip(1..) {
+            let before = condition.len();
+            for (_, collation) in collations.iter().filter(|(column, _)| *column == name) {
+                condition.push(format!("{name} = ?{n} COLLATE {collation}"));
+            }
+            if condition.len() == before {
+                condition.push(format!("{name} = ?{n}"));
+            }
+        }
         let sql = format!("{} WHERE {}", recount::select(shape), condition.join(" AND "));
-        Ok(Lookup { stmt: db.prepare(&sql)?, keys })
+        Ok(Lookup { stmt: db.prepare(&sql)?, keys: key_indexes(shape) })
     }
 
     /// Hands over the row with the key of `row`, or none.

@@ -21,7 +21,7 @@ use super::{Capture, CapturedTable, Image};
 use crate::change::{ObjectKind, Value, ValueRef, decimal, quoted};
 use crate::error::Result;
 use crate::store::sqlite::raw::{Db, Stmt};
-use crate::store::sqlite::schema::keys::{key_names, key_of};
+use crate::store::sqlite::schema::keys::{key_condition, key_of};
 use crate::store::sqlite::schema::{Entry, Schema};
 
 /// A row that holds decimals otherwise than they were reported.
@@ -91,18 +91,15 @@ impl Follower {
             .filter(|(_, scale)| scale.is_some())
             .map(|((_, c), _)| quoted(&c.name))
             .collect();
-        let key = key_names(shape);
-        let condition = |first: usize| {
-            let equal =
-                key.iter().enumerate().map(|(i, column)| format!("{column} = ?{}", first + i));
-            equal.collect::<Vec<_>>().join(" AND ")
-        };
         let set = columns.iter().enumerate().map(|(i, column)| format!("{column} = ?{}", i + 1));
         let set = set.collect::<Vec<_>>().join(", ");
         let name = quoted(&shape.name);
-        let select =
-            format!("SELECT {} FROM main.{name} WHERE {}", columns.join(", "), condition(1));
-        let behind = condition(columns.len() + 1);
+        let select = format!(
+            "SELECT {} FROM main.{name} WHERE {}",
+            columns.join(", "),
+            key_condition(shape, 1)
+        );
+        let behind = key_condition(shape, columns.len() + 1);
         let update = format!("UPDATE OR ABORT main.{name} SET {set} WHERE {behind}");
         let (select, update) = (db.prepare(&select)?, db.prepare(&update)?);
         Ok(Follower { select, update, decimals: columns.len() })

@@ -3,8 +3,9 @@
 use super::super::raw::Db;
 use super::super::{Budget, Failed, SqliteStore, Statement, Sync, connection};
 use super::{captures, empty, rows, run_one, transaction, writer};
-use crate::change::{Tag, Timestamp, Value, Version};
-use crate::store::{Source, Store};
+use crate::change::{SchemaStep, TableShape, Tag, Timestamp, Value, Version};
+use crate::error::Result;
+use crate::store::{Refusals, RowCheck, Source, Store};
 
 /// Somebody else's connection to the same file.
 pub(super) fn open_behind(store: &SqliteStore) -> rusqlite::Connection {
@@ -400,5 +401,46 @@ fn adopted_rows_keep_a_trigger_that_spells_its_table_in_another_case() {
     let behind = open_behind(&store);
     Db::of(&behind).execute_batch("INSERT INTO t VALUES (1)").unwrap();
     store.restated(Timestamp(1)).unwrap().expect("it is a commit");
+    super::assert_replicates(&mut store);
+}
+
+/// `'a'` and `'A'` are two keys here, although the column takes them for equal.
+const CASED_KEYS: &str = "CREATE TABLE t(k TEXT NOT NULL COLLATE NOCASE, v DECIMAL(10,2), PRIMARY KEY(k COLLATE BINARY))";
+
+#[test]
+fn a_row_whose_key_differs_only_in_case_is_held() {
+    let shared = [CASED_KEYS, "INSERT INTO t VALUES ('a', 1)"];
+    let [mut here, mut other, mut log] = [(); 3].map(|()| captures(&shared, &[]));
+    run_one(&mut here, "INSERT INTO t VALUES ('A', 2)").unwrap();
+    let mut held = 0;
+    here.hold_only_here(&mut other, Some(Version(2)), &mut log, &mut |_, _, _| {
+        held += 1;
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(held, 1);
+}
+
+#[test]
+fn rounding_a_decimal_leaves_a_row_whose_key_differs_only_in_case() {
+    struct Cents;
+    impl Refusals for Cents {
+        fn step(&self, _: &SchemaStep) -> Result<()> {
+            Ok(())
+        }
+        fn table(&self, _: &TableShape, _: &[Vec<usize>]) -> Result<RowCheck> {
+            Ok(Box::new(|_| Ok(())))
+        }
+        fn scales(&self, _: &TableShape) -> Vec<Option<u32>> {
+            vec![None, Some(2)]
+        }
+    }
+    let mut store = captures(&[CASED_KEYS], &[]);
+    store.refuse_what(std::sync::Arc::new(Cents));
+    run_one(&mut store, "INSERT INTO t VALUES ('a', 1.5), ('A', 5.35 + 0.10)").unwrap();
+    assert_eq!(
+        rows(&store, "SELECT v FROM t ORDER BY v"),
+        [[Value::Real(1.5)], [Value::Real(5.45)]]
+    );
     super::assert_replicates(&mut store);
 }
