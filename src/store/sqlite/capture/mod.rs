@@ -18,7 +18,7 @@ mod decimals;
 mod read_back;
 pub(super) mod spool;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::Arc;
 use std::{fmt, ptr};
@@ -125,7 +125,7 @@ pub(crate) struct Capture {
     deltas: Vec<Delta>,
     hasher: RowHasher,
     /// Rows that the hook does not tell whole.
-    doubts: Vec<Doubt>,
+    doubts: BTreeMap<Vec<u8>, Doubt>,
     /// A statement that is no schema step made a table, as full-text modules do when an option needs one.
     pub has_new_tables: bool,
     failure: Option<Error>,
@@ -362,7 +362,7 @@ impl Capture {
         // SAFETY: plain getter, called from within the hook.
         let is_blob_write = unsafe { ffi::sqlite3_preupdate_blobwrite(db.0) } >= 0;
         if let (Some(stored), true) = (&before, is_blob_write) {
-            self.doubts.push(Doubt::new(&table, stored));
+            self.add_doubt(&table, stored);
             return Ok(());
         }
         if is_settled {
@@ -371,7 +371,7 @@ impl Capture {
         if let (Mode::Record, ffi::SQLITE_UPDATE, Some(after)) = (self.mode, op, &after)
             && table.may_hold_integers(&after.values)
         {
-            self.doubts.push(Doubt::new(&table, after));
+            self.add_doubt(&table, after);
         }
         self.row(&table, before.as_ref(), after.as_ref())
     }

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 
 use super::{Capture, CapturedTable, Image};
-use crate::change::{Value, ValueRef};
+use crate::change::{Encoder, Value, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::recount::stored_row;
@@ -30,35 +30,25 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
-    pub fn new(table: &Arc<CapturedTable>, image: &Image<'_>) -> Doubt {
-        let captured = image.values.iter().map(|value| ValueRef::to_owned(*value)).collect();
-        Doubt { table: table.clone(), rowid: image.rowid, captured }
-    }
-
-    /// Whether it is about the row that `stored` shows.
-    pub fn is_about(&self, table: &Arc<CapturedTable>, stored: &Image<'_>) -> bool {
-        let shape = &table.shape;
-        let captured: Vec<ValueRef<'_>> = self.captured.iter().map(Value::as_ref).collect();
-        let keys =
-            (key_of(shape, self.rowid, &captured), key_of(shape, stored.rowid, &stored.values));
-        Arc::ptr_eq(&self.table, table)
-            && keys.0.iter().zip(&keys.1).all(|(a, b)| is_same_key(a, b))
-    }
-
     /// The row as it was captured.
     pub fn image(&self) -> Image<'_> {
         Image { rowid: self.rowid, values: self.captured.iter().map(Value::as_ref).collect() }
     }
 }
 
-/// Whether two values are one key: the doubt may be about the key itself.
-fn is_same_key(a: &Value, b: &Value) -> bool {
-    match (a, b) {
-        (Value::Real(r), Value::Integer(i)) | (Value::Integer(i), Value::Real(r)) => {
-            *r == *i as f64
-        }
-        _ => a == b,
+/// Identifies a row by its table and key. A whole real counts as the integer: the key itself may be in doubt.
+fn row_id(table: &CapturedTable, image: &Image<'_>) -> Vec<u8> {
+    let mut id = Encoder::default();
+    id.bytes(table.shape.name.as_bytes());
+    for value in key_of(&table.shape, image.rowid, &image.values) {
+        id.value(match value.as_ref() {
+            value @ ValueRef::Real(real) if may_be_integer(value, false) => {
+                ValueRef::Integer(real as i64)
+            }
+            value => value,
+        });
     }
+    id.0
 }
 
 /// Whether SQLite may have stored an integer in place of this value of an UPDATE.
@@ -68,20 +58,21 @@ pub(crate) fn may_be_integer(value: ValueRef<'_>, is_real_column: bool) -> bool 
 }
 
 impl Capture {
+    /// Notes a row that has to be read back.
+    pub(super) fn add_doubt(&mut self, table: &Arc<CapturedTable>, image: &Image<'_>) {
+        let captured = image.values.iter().map(|value| ValueRef::to_owned(*value)).collect();
+        let doubt = Doubt { table: table.clone(), rowid: image.rowid, captured };
+        self.doubts.insert(row_id(table, image), doubt);
+    }
+
     /// The statement comes back to a row, and the hook shows how it was stored.
     pub(super) fn resolve_doubt(
         &mut self,
         table: &Arc<CapturedTable>,
         stored: &Image<'_>,
     ) -> Result<()> {
-        let found = self.doubts.iter().position(|doubt| doubt.is_about(table, stored));
-        match found {
-            Some(i) => {
-                let doubt = self.doubts.swap_remove(i);
-                self.correct(&doubt, stored)
-            }
-            None => Ok(()),
-        }
+        let doubt = self.doubts.remove(&row_id(table, stored));
+        doubt.map_or(Ok(()), |doubt| self.correct(&doubt, stored))
     }
 
     /// Captures that a row is stored otherwise than it was captured.
@@ -99,7 +90,7 @@ impl Capture {
         if crate::planted("trust-the-hook") {
             return Ok(());
         }
-        for doubt in std::mem::take(&mut self.doubts) {
+        for doubt in std::mem::take(&mut self.doubts).into_values() {
             let key = key_of(&doubt.table.shape, doubt.rowid, &doubt.image().values);
             // A row that is gone went with the statement, which failed.
             let Some(stored) = stored_row(db, &doubt.table.shape, &key)? else { continue };

@@ -444,3 +444,15 @@ fn rounding_a_decimal_leaves_a_row_whose_key_differs_only_in_case() {
     );
     super::assert_replicates(&mut store);
 }
+
+/// Each of these rows has to be read back. Searching all earlier ones for each would exceed the time limit.
+#[test]
+fn an_update_to_whole_reals_takes_linear_time() {
+    let fill = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) INSERT INTO t SELECT i, 0 FROM n";
+    let mut store = writer();
+    transaction(&mut store, &["CREATE TABLE t(id INTEGER PRIMARY KEY, v)", fill]).unwrap();
+    store.begin().unwrap();
+    store.begin_unit(true).unwrap();
+    let budget = Budget { time: Some(std::time::Duration::from_secs(20)), ..Budget::ample() };
+    store.run(&Statement::new("UPDATE t SET v = 2.0", []), budget).unwrap();
+}
