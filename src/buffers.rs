@@ -1,4 +1,4 @@
-//! Memory that a node gives to what is large: bodies of requests, results, answers.
+//! A node's memory budget for large request bodies, results and responses.
 //!
 //! ```text
 //!   limits.buffers ── Buffers ──▶ Share   a body while it is read
@@ -6,14 +6,13 @@
 //!                          ╰────▶ Share   an answer until its client has taken it
 //! ```
 //!
-//! Each may be as large as its own limit lets it; how many of them there are is up to the peers, and one that
-//! takes nothing keeps what it asked for. So all of them together are counted: whoever makes something large
-//! holds a [`Share`] that covers it, and gets an error where there is none left. What is small is not counted:
-//! for that there are limits on connections, streams and queues.
+//! Each of them has its own size limit, but peers decide how many exist at once, and a client that stops reading keeps
+//! its response in memory. So code that builds a large value holds a [`Share`] of one budget, and gets an error when
+//! the budget is exhausted. Small values are bounded by the limits on connections, streams and queues instead.
 //!
 //! # What is left out
 //!
-//! Sizes are those of the values, not of the allocator's blocks. Pages of SQLite are its cache's affair.
+//! Allocator overhead and SQLite's page cache are not counted.
 
 use std::sync::Arc;
 
@@ -25,21 +24,21 @@ use crate::error::{Error, Result};
 /// Up to this size nothing is counted.
 pub const SMALL: usize = 64 << 10;
 
-/// What one permit stands for.
+/// Bytes per semaphore permit.
 const UNIT: usize = 1 << 10;
 
-/// How much all large things of a node may take together. Clones are the same.
+/// The memory budget of a node. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Buffers(Option<Arc<Semaphore>>);
 
 impl Buffers {
-    /// So many bytes; the default is as many as there are.
+    /// A budget of `bytes`. The default is unlimited.
     pub fn new(bytes: usize) -> Buffers {
         let units = (bytes / UNIT).min(Semaphore::MAX_PERMITS);
         Buffers(Some(Arc::new(Semaphore::new(units))))
     }
 
-    /// A share of it, which covers nothing large yet.
+    /// An empty share of the budget.
     pub fn share(&self) -> Share {
         Share { buffers: self.clone(), held: None }
     }
@@ -58,11 +57,11 @@ pub struct Share {
 }
 
 impl Share {
-    /// Makes it as large as something of so many `bytes` needs; it never shrinks.
+    /// Grows the share to cover `bytes`. It never shrinks.
     ///
     /// # Errors
     ///
-    /// `BUFFERS_FULL` if there is not that much more. The share stays what it was.
+    /// `BUFFERS_FULL` if the budget is exhausted. The share is then unchanged.
     pub fn cover(&mut self, bytes: usize) -> Result<()> {
         let Some(units) = self.buffers.0.as_ref().filter(|_| bytes > SMALL) else { return Ok(()) };
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
@@ -84,25 +83,28 @@ impl Share {
         self.held.is_some()
     }
 
-    /// What it covered so far, to be kept elsewhere; this one begins anew.
+    /// Moves the reservation into a new share and leaves this one empty.
     #[must_use]
     pub fn take(&mut self) -> Share {
         Share { buffers: self.buffers.clone(), held: self.held.take() }
     }
 
-    /// `bytes` that hold it until the last of them is dropped.
+    /// Ties the share to `bytes`: it is released when their last clone is dropped.
     pub fn holding(self, bytes: Vec<u8>) -> Bytes {
-        if self.is_large() { Bytes::from_owner(Held { bytes, _share: self }) } else { bytes.into() }
+        if self.is_large() {
+            Bytes::from_owner(CountedBytes { bytes, _share: self })
+        } else {
+            bytes.into()
+        }
     }
 }
 
-/// Bytes with the memory that they hold.
-struct Held {
+struct CountedBytes {
     bytes: Vec<u8>,
     _share: Share,
 }
 
-impl AsRef<[u8]> for Held {
+impl AsRef<[u8]> for CountedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

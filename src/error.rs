@@ -17,11 +17,11 @@ pub enum Kind {
     Conflict,
     /// This copy has not got that far yet: wait, or ask the writer.
     Behind,
-    /// Two histories parted: HEAL's business, or a person's decision.
+    /// Two histories have diverged: the node heals itself, or an operator decides.
     Diverged,
     /// Stored bytes are not what was written: stop using this copy.
     Corrupt,
-    /// Something needed is away: it may come back by itself.
+    /// A dependency is unavailable and may recover by itself.
     Unavailable,
     /// It may or may not have happened: ask with the receipt or the idempotency key.
     Unknown,
@@ -67,9 +67,9 @@ impl Kind {
 /// An error with a stable code, a sentence and a hint.
 ///
 /// One pointer wide, so that `Result` stays small on hot paths.
-pub struct Error(Box<Inner>);
+pub struct Error(Box<ErrorDetails>);
 
-struct Inner {
+struct ErrorDetails {
     kind: Kind,
     code: &'static str,
     extended: Option<&'static str>,
@@ -84,7 +84,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 impl Error {
     /// An error of `kind` with a stable `code` (upper-case, `_`), and a sentence.
     pub fn new(kind: Kind, code: &'static str, message: impl Into<String>) -> Self {
-        Error(Box::new(Inner {
+        Error(Box::new(ErrorDetails {
             kind,
             code,
             extended: None,
@@ -122,7 +122,7 @@ impl Error {
         Error::new(Kind::Retry, code, message)
     }
 
-    /// Something needed is away.
+    /// A dependency is unavailable and may recover by itself.
     pub fn unavailable(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(Kind::Unavailable, code, message)
     }
@@ -132,7 +132,7 @@ impl Error {
         Error::new(Kind::Corrupt, code, message)
     }
 
-    /// Two histories that parted.
+    /// Two histories have diverged.
     pub fn diverged(code: &'static str, message: impl Into<String>) -> Self {
         Error::new(Kind::Diverged, code, message)
     }
@@ -157,7 +157,7 @@ impl Error {
         self.0.extended.unwrap_or(self.0.code)
     }
 
-    /// The sentence.
+    /// What failed, in one sentence.
     pub fn message(&self) -> &str {
         &self.0.message
     }

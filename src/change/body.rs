@@ -12,9 +12,9 @@
 //! image     count │ value …                            stored columns in declared order
 //! ```
 //!
-//! A table's name is written once a part of the history that shares a schema, and rows name it by
-//! index. An image that belongs to a table keyed by rowid carries the rowid. In the after-image of an
-//! update a value that did not change is one byte, [`SAME`]: an update costs what it changed.
+//! A table's name is written once between two schema steps, and rows name it by index. An image that belongs to a table
+//! keyed by rowid carries the rowid. In the after-image of an update a value that did not change is one byte, [`SAME`]:
+//! an update costs what it changed.
 //!
 //! A body has one form only. Numbers are in their shortest form, reals are normalised, a value that
 //! did not change is never written out; whatever else is refused as corrupt, so that equal changes
@@ -22,9 +22,9 @@
 //!
 //! # What is left out
 //!
-//! Column names and types: an image is read against the schema at its place in history. Whether an
-//! image fits that schema is for the store that applies it to find out. Statements: rows travel, so
-//! `random()` and triggers need not be repeated. Compression: the link's business.
+//! Column names and types: an image is read against the schema at its place in history. Whether an image fits that
+//! schema is for the store that applies it to find out. Statements: rows travel, so `random()` and triggers need not be
+//! repeated. Compression: the transport does it.
 
 use super::codec::{Decoder, Encoder, malformed};
 use super::{Object, ObjectKind, SchemaStep, ValueRef};
@@ -48,20 +48,20 @@ const ALTER: u8 = 2;
 /// What happened to a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Op {
-    /// It came.
+    /// The row was inserted.
     Insert,
-    /// It changed (its key too, perhaps).
+    /// The row was updated, possibly including its key.
     Update,
-    /// It went.
+    /// The row was deleted.
     Delete,
 }
 
-/// The id that a client brought for a write, so that a retry has no second effect.
+/// A client's idempotency key for a write.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RequestId {
-    /// Who.
+    /// Identifies the client.
     pub client: String,
-    /// Which of its writes.
+    /// Identifies the write among those of the client.
     pub sequence: u64,
 }
 
@@ -159,7 +159,7 @@ pub enum Change<'a> {
         /// After.
         after: i64,
     },
-    /// The client's id of this write and what it was answered.
+    /// The write's idempotency key and its response.
     Request {
         /// The id.
         id: RequestId,
@@ -208,19 +208,19 @@ impl BodyWriter {
         }
     }
 
-    /// A row that came.
+    /// Appends an insert.
     pub fn insert(&mut self, table: usize, rowid: Option<i64>, after: &[ValueRef<'_>]) {
         self.row(INSERT, table);
         self.image(rowid, after);
     }
 
-    /// A row that went.
+    /// Appends a delete.
     pub fn delete(&mut self, table: usize, rowid: Option<i64>, before: &[ValueRef<'_>]) {
         self.row(DELETE, table);
         self.image(rowid, before);
     }
 
-    /// A row that changed; equal values are written once.
+    /// Appends an update. Unchanged values are written once.
     pub fn update(
         &mut self,
         table: usize,
@@ -298,7 +298,7 @@ impl BodyWriter {
         self.0.zigzag(after);
     }
 
-    /// The client's id of this write and what it was answered.
+    /// The write's idempotency key and its response.
     pub fn request(&mut self, id: &RequestId, response: &[u8]) {
         self.0.u8(REQUEST);
         self.0.bytes(id.client.as_bytes());
@@ -314,7 +314,7 @@ pub struct BodyReader {
 }
 
 impl BodyReader {
-    /// Goes on where a body was cut, with the tables declared up to there.
+    /// Resumes in the middle of a body, given the tables declared before that point.
     pub fn resume(tables: Vec<DeclaredTable>) -> Self {
         BodyReader { tables }
     }
@@ -405,7 +405,7 @@ fn image<'a>(decoder: &mut Decoder<'a>, by_rowid: bool, unchanged: usize) -> Res
     let rowid = by_rowid.then(|| decoder.zigzag()).transpose()?;
     let count = decoder.varint()?;
     let start = decoder.0;
-    // A value is at least a byte, so that no count makes room for more than was sent.
+    // A value takes at least one byte, which bounds what a forged count can allocate.
     let count = usize::try_from(count).ok().filter(|n| *n <= start.len());
     let count = count.ok_or_else(|| malformed("an image has more values than bytes"))?;
     for i in 0..count {
@@ -436,7 +436,7 @@ fn object(decoder: &mut Decoder<'_>) -> Result<Object> {
 
 fn altered(decoder: &mut Decoder<'_>) -> Result<Vec<(Object, Object)>> {
     let count = decoder.varint()?;
-    // Grown as it is read, never by the count: that was not checked.
+    // The count is untrusted, so nothing is preallocated from it.
     (0..count).map(|_| Ok((object(decoder)?, object(decoder)?))).collect()
 }
 

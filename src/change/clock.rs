@@ -1,6 +1,6 @@
 //! Time is passed in: nothing below the program's edge asks the operating system for it.
 //!
-//! So that a whole node can run in a simulation, and a test can let a day pass in no time.
+//! This lets a whole node run in a simulation, and lets a test skip a day.
 //!
 //! # What is left out
 //!
@@ -61,7 +61,7 @@ impl std::str::FromStr for Timestamp {
     }
 }
 
-/// Three numbers of so many digits.
+/// Parses three numbers with exactly these digit counts.
 fn numbers(text: &str, between: char, digits: [usize; 3]) -> Result<[u64; 3], ()> {
     let mut parts = text.split(between);
     let mut found = [0; 3];

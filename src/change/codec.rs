@@ -8,9 +8,9 @@
 //! value     0 │ 1 zigzag │ 2 bits u64 │ 3 text │ 4 bytes
 //! ```
 //!
-//! A decoder believes nothing: a length is compared with what is there before it is used, nothing is
-//! allocated for a number, and bytes that our encoder would not have written are refused. So whatever
-//! is read can be written again, to the same bytes.
+//! A decoder does not trust its input: a length is compared with what is there before it is used, nothing is allocated
+//! for a number, and bytes that our encoder would not have written are refused. So whatever is read can be written
+//! again, to the same bytes.
 //!
 //! # What is left out
 //!
@@ -78,11 +78,10 @@ impl Encoder {
     }
 }
 
-/// Reads what [`Encoder`] wrote; every length is checked before it is believed.
+/// Reads what [`Encoder`] wrote, checking every length before using it.
 #[derive(Debug, Clone, Copy)]
 pub struct Decoder<'a>(pub &'a [u8]);
 
-/// The error for bytes that do not parse.
 pub(crate) fn malformed(what: &str) -> Error {
     Error::corrupt("FORMAT_CORRUPT", format!("a stored commit does not parse: {what}"))
         .hint("`syncline verify` names the damaged place; heal this copy from its source")

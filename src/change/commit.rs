@@ -1,4 +1,4 @@
-//! Commits: their place in history, their bytes, and the chain over them.
+//! Commits, their encoding, and the hash chain over them.
 //!
 //! ```text
 //! frame   length u32 │ checksum u64 │ format u8 │ parts u32 │ region
@@ -7,20 +7,20 @@
 //! chain   hash128(region)
 //! ```
 //!
-//! A commit is sealed once it has its place, and never changes: the frame is what is logged, shipped
-//! and applied. It names the chain before it, so that a gap or a stranger shows at once, and the
-//! digest after it, so that whoever applies it can tell whether its own rows agree.
+//! A commit is sealed once it has a version, and never changes: its frame is what is logged, shipped and applied. It
+//! carries the previous chain, which reveals a gap or a foreign commit, and the resulting digest, against which a
+//! replica checks its own rows.
 //!
-//! The body is a row of entries (see [`BodyReader`](super::BodyReader)). A commit whose body is too
-//! large for one frame travels in parts: each holds whole entries and continues the tables that the
-//! parts before it declared. The frame then holds the chain where the body would be, and the chain is
-//! hashed over the parts in its place: how a commit was cut is not part of history.
+//! The body is a sequence of entries (see [`BodyReader`](super::BodyReader)). A commit whose body is too large for one
+//! frame travels in parts: each holds whole entries and continues the tables that the parts before it declared. The
+//! frame then holds the chain where the body would be, and the chain is hashed over the parts in its place: how a
+//! commit was cut is not part of history.
 //!
 //! # What is left out
 //!
-//! Where parts lie and how large they are: the store's business. Reading a frame checks that its
-//! bytes are those that were written, not that the body makes sense: walking it does. Compression and
-//! encryption: the link's business. Signatures: a peer that may ship commits is trusted to.
+//! The store decides where parts are kept and how large they are. Reading a frame verifies its checksum; the body is
+//! validated when it is iterated. The transport compresses and encrypts. Commits are not signed: a peer that may ship
+//! them is trusted.
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128};
 
@@ -40,7 +40,7 @@ const REGION_HEADER: usize = 16 + 8 + 8 + 8 + 8;
 pub struct ChainHasher(Xxh3);
 
 impl ChainHasher {
-    /// Begins with what stands before the body.
+    /// Starts with the header fields that precede the body.
     pub fn new(previous: Chain, epoch: Epoch, tag: Tag, version: Version, at: Timestamp) -> Self {
         let mut hasher = Xxh3::new();
         hasher.update(&previous.to_bytes());
@@ -62,7 +62,7 @@ impl ChainHasher {
     }
 }
 
-/// What a transaction did, not yet given its place.
+/// A transaction's changes before they have a version.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Captured {
     /// When it was committed.
@@ -74,13 +74,13 @@ pub struct Captured {
 }
 
 impl Captured {
-    /// Gives it its place behind `previous`.
-    pub fn order(self, reign: &LineageEntry, version: Version, previous: Chain) -> Commit {
+    /// Seals it as the commit that follows `previous`.
+    pub fn order(self, entry: &LineageEntry, version: Version, previous: Chain) -> Commit {
         Commit::seal(
             Header {
                 previous,
-                epoch: reign.epoch,
-                tag: reign.tag,
+                epoch: entry.epoch,
+                tag: entry.tag,
                 version,
                 at: self.at,
                 digest: self.digest,
@@ -90,16 +90,16 @@ impl Captured {
     }
 }
 
-/// What a commit says of itself, without its body.
+/// The commit's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     /// The chain it continues: a gap shows at once.
     pub previous: Chain,
-    /// The reign that made it.
+    /// The epoch in which it was made.
     pub epoch: Epoch,
-    /// The reign's mark.
+    /// The epoch's random tag.
     pub tag: Tag,
-    /// Its place.
+    /// The commit's version.
     pub version: Version,
     /// When it was committed.
     pub at: Timestamp,
@@ -139,12 +139,12 @@ impl Commit {
         Commit { header, chain, parts, frame }
     }
 
-    /// What it says of itself.
+    /// The commit's metadata.
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// Its place.
+    /// The commit's version.
     pub fn version(&self) -> Version {
         self.header.version
     }
@@ -154,13 +154,13 @@ impl Commit {
         self.chain
     }
 
-    /// Where a copy stands that has applied it.
+    /// The position of a copy after applying it.
     pub fn position(&self) -> Position {
         let Header { epoch, version, digest, .. } = self.header;
         Position { epoch, version, chain: self.chain, digest }
     }
 
-    /// How many parts lie beside it; 0 if [`body`](Self::body) is all.
+    /// The number of separately stored parts; 0 if [`body`](Self::body) is complete.
     pub fn parts(&self) -> u32 {
         self.parts
     }
@@ -209,7 +209,7 @@ impl Commit {
     }
 }
 
-/// What stands in the next frame behind its checksum, which it matches.
+/// Reads the next frame's content and verifies its checksum.
 fn checked_content<'a>(decoder: &mut Decoder<'a>) -> Result<&'a [u8]> {
     let length = decoder.u32()? as usize;
     let checksum = decoder.u64()?;
@@ -220,7 +220,6 @@ fn checked_content<'a>(decoder: &mut Decoder<'a>) -> Result<&'a [u8]> {
     Ok(content)
 }
 
-/// Splits a region into what it says and its body.
 fn read_region(mut d: Decoder<'_>) -> Result<(Header, &[u8])> {
     let previous = Chain(d.u128()?);
     let (epoch, tag) = (Epoch(d.u64()?), Tag(d.u64()?));

@@ -16,8 +16,7 @@
 
 use super::value::ValueRef;
 
-/// What SQLite keeps of the decimal that a double stands for in a column with so many digits behind the
-/// point; none if it stands for none.
+/// Rounds away floating-point noise for a column of this scale. Returns `None` if the value really has more digits.
 pub(crate) fn meant(real: f64, scale: u32) -> Option<ValueRef<'static>> {
     let text = format!("{real:.*}", scale as usize);
     let nearest: f64 = text.parse().ok()?;

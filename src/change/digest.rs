@@ -91,7 +91,7 @@ impl SubAssign for Digest {
     }
 }
 
-/// As much of a buffer as a hasher keeps.
+/// The buffer capacity that a hasher retains between rows.
 const KEPT: usize = 1 << 20;
 
 /// Hashes one row: push the key (if the table is keyed by rowid) and the values, then finish.

@@ -1,4 +1,4 @@
-//! Where a copy stands, and by which road it came.
+//! A copy's position, and the lineage of epochs that led to it.
 //!
 //! ```text
 //! version    1  2  3  4  5  6  7  8
@@ -14,10 +14,10 @@
 //!
 //! # What is left out
 //!
-//! A lineage is believed, and it proves nothing. A backup that is restored and then written to without
-//! taking an epoch repeats the tag, and the fork found here is then above the true one: the chains
-//! disagree there, and HEAL searches below. A digest does not travel in a position's text: it can
-//! return to an earlier value, so histories are never compared by it.
+//! A lineage is trusted, not verified. A backup that is restored and then written to without taking an epoch repeats
+//! the tag, and the fork found here is then above the true one: the chains disagree there, and HEAL searches below. A
+//! digest does not travel in a position's text: it can return to an earlier value, so histories are never compared by
+//! it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use super::Digest;
 use crate::error::{Error, Result};
 
-/// One reign of one writer process; every start of a writer begins a new one.
+/// The term of one writer process. Every start of a writer begins a new epoch.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -37,14 +37,14 @@ pub struct Epoch(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Tag(pub u64);
 
-/// The commit's place: counted without gaps inside its epoch and onward from the last one.
+/// A commit's sequence number. Versions have no gaps, within an epoch or across epochs.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct Version(pub u64);
 
 impl Version {
-    /// The place after this one.
+    /// The following version.
     pub fn next(self) -> Version {
         Version(self.0 + 1)
     }
@@ -90,13 +90,13 @@ impl fmt::Debug for Chain {
     }
 }
 
-/// Where a copy stands.
+/// The point in history that a copy has reached.
 ///
 /// Its text form is `EPOCH.VERSION.CHAIN`; the digest does not travel in it, since histories are
 /// compared by chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Position {
-    /// The reign in which the last commit was made (or the epoch was taken).
+    /// The epoch of the last commit, or a later one that has no commit yet.
     pub epoch: Epoch,
     /// The last commit.
     pub version: Version,
@@ -136,15 +136,15 @@ impl FromStr for Position {
 /// One epoch of a lineage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LineageEntry {
-    /// The reign.
+    /// The epoch's number.
     pub epoch: Epoch,
-    /// Its random mark.
+    /// The epoch's random tag.
     pub tag: Tag,
     /// The version its first commit has (or would have).
     pub first: Version,
 }
 
-/// The epochs a copy has lived through, oldest first.
+/// The epochs in a copy's history, oldest first.
 ///
 /// Two copies fork at the last entry they share, at the smaller of the two ends: one message, no
 /// search.
@@ -173,8 +173,8 @@ impl Lineage {
         self.0.iter().rev().find(|entry| entry.first <= version)
     }
 
-    /// Whether a copy that stands there, or a commit that was made there, is of these epochs. A version alone says
-    /// nothing: another history may have as many. Equal chains prove it, where a log still has them.
+    /// Whether `position` belongs to this lineage. The version alone does not tell, since another history may be as
+    /// long. Only equal chains prove it.
     pub fn has(&self, position: Position) -> bool {
         let Some(place) = self.0.iter().position(|entry| entry.epoch == position.epoch) else {
             return false;

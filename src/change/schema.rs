@@ -65,14 +65,13 @@ pub struct Column {
 }
 
 impl AsRef<str> for Column {
-    /// Its name.
     fn as_ref(&self) -> &str {
         &self.name
     }
 }
 
 impl Column {
-    /// Whether its values are stored rows' own (generated columns are not hashed nor shipped).
+    /// Whether its values are hashed and shipped. Those of generated columns are not.
     pub fn is_stored(&self) -> bool {
         self.hidden == 0
     }
@@ -203,16 +202,16 @@ pub struct Object {
 /// One difference of `sqlite_schema`, never the client's text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaStep {
-    /// An object came.
+    /// An object was created.
     Create(Object),
-    /// An object went (a table: with its rows).
+    /// An object was dropped; a table with its rows.
     Drop(Object),
     /// Names or texts changed in place, all by one statement: a table's new column name stands in its
     /// indexes and triggers too, and none of them parses without the others.
     Alter {
         /// Each object as it was and as it is.
         objects: Vec<(Object, Object)>,
-        /// The stored column that went with it: the only alteration that rewrites rows.
+        /// The dropped column, if any. This is the only alteration that rewrites rows.
         dropped_column: Option<String>,
     },
 }

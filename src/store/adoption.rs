@@ -1,11 +1,11 @@
-//! What adopting and releasing a database would do, for people to read before it is done.
+//! The plans for adopting and releasing a database, which an operator reviews first.
 //!
 //! ```text
 //!   tables of a server ──survey──▶ [`Adoption`] ──a person agrees──▶ adopt ──▶ a backing database
 //!   a backing database ──traces──▶ [`Traces`]   ──a person agrees──▶ release ──▶ tables of a server
 //! ```
 //!
-//! Left out: how a server is asked. That is its store's.
+//! Left out: inspecting the server. Each store does that itself.
 
 use crate::change::{Object, Timestamp};
 use crate::store::Holder;
@@ -20,7 +20,7 @@ pub struct Adoption {
 }
 
 impl Adoption {
-    /// The tables that nobody excluded, and that cannot be adopted.
+    /// The tables that cannot be adopted and that the operator has not excluded.
     pub fn unnamed(&self) -> impl Iterator<Item = &LeftOut> {
         self.left_out.iter().filter(|table| !table.excluded)
     }
@@ -35,7 +35,7 @@ pub struct Adoptable {
     pub rows: u64,
     /// Its columns.
     pub columns: Vec<AdoptedColumn>,
-    /// What stays the server's business: defaults, CHECKs, foreign keys, triggers.
+    /// What remains on the server only: defaults, CHECKs, foreign keys, triggers.
     pub not_carried_over: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ pub struct LeftOut {
     pub table: String,
     /// Why it cannot be adopted; none if it could be.
     pub reason: Option<String>,
-    /// Whether it was named to be left out.
+    /// Whether the operator excluded it.
     pub excluded: bool,
 }
 
@@ -70,16 +70,16 @@ pub struct Traces {
     pub keyless: Vec<String>,
     /// Unique keys that Syncline has named: they stay, by other names.
     pub keys: Vec<(String, String)>,
-    /// Views, triggers and indexes that only the nodes' copies have: nobody will have them.
+    /// Views, triggers and indexes that exist only in the nodes' copies and would be lost.
     pub texts: Vec<String>,
     /// Commits that are held, and would be forgotten.
     pub held: u64,
-    /// Who holds the epoch.
+    /// The writer that holds the epoch, if any.
     pub holder: Option<Holder>,
 }
 
 impl Traces {
-    /// Whoever still writes here.
+    /// The writer whose lease has not expired, if any.
     pub fn alive(&self, now: Timestamp) -> Option<&Holder> {
         self.holder.as_ref().filter(|holder| holder.lease > now)
     }

@@ -1,34 +1,34 @@
-//! What clients' writes were answered, by the ids that the clients gave them (`Idempotency-Key`).
+//! Stored responses to clients' writes, by `Idempotency-Key`.
 //!
-//! A retry hears the kept answer and has no second effect. So the answers belong to the copy as its rows do: they
-//! come with each commit, go when it is undone, and travel with a full copy.
+//! A retry receives the stored response and has no second effect. Responses are therefore replicated like rows: they
+//! arrive with their commit, are removed when it is undone, and are part of a full copy.
 //!
-//! They are forgotten by the commit of a later write that brings an id, in its transaction:
+//! They expire in the transaction of a later write that has a key:
 //!
 //! ```text
 //! oldest ── … ── newest          each such commit adds one, and takes up to STEP from the old end that were made
 //!  └ gone        └ came          KEEP before it, or lie beyond MOST bytes
 //! ```
 //!
-//! Only the commit and the answers themselves decide, so every copy that applies it forgets the same ones, and no
-//! copy writes for this alone. Without such writes the answers stay; they cost nothing then.
+//! Expiry depends only on that commit and the stored responses, so every copy expires the same ones without a write of
+//! its own. Without such writes, responses stay.
 //!
-//! Left out: bringing back what an undone commit had forgotten. Such a copy lacks a few of the oldest answers.
+//! Left out: restoring responses that an undone commit had expired. Such a copy lacks a few of the oldest.
 
 use crate::change::{RequestId, Timestamp, Version};
 
-/// How long an answer is kept, in microseconds: a day.
+/// How long a response is retained, in microseconds: a day.
 pub(crate) const KEEP: u64 = 24 * 60 * 60 * 1_000_000;
-/// How many bytes of answers are kept (fewer in unit tests).
+/// How many bytes of responses are retained (fewer in unit tests).
 pub(crate) const MOST: u64 = if cfg!(test) { 1 << 20 } else { 128 << 20 };
-/// What each counts beside its bytes.
+/// The overhead counted for each response, in bytes.
 pub(crate) const EACH: u64 = 100;
-/// How many are forgotten at once: more than come, so that many old ones go in time, and few enough to go unnoticed.
+/// How many responses one commit expires at most: more than it adds, but too few to delay it.
 pub(crate) const STEP: u64 = 8;
 
-/// What a client's write was answered.
+/// The stored response to a client's write.
 #[derive(Debug, Clone, Copy)]
-pub struct Answer<'a> {
+pub struct StoredResponse<'a> {
     /// The id that the client gave it.
     pub id: &'a RequestId,
     /// The write's commit.
@@ -39,9 +39,13 @@ pub struct Answer<'a> {
     pub response: &'a [u8],
 }
 
-impl Answer<'_> {
-    /// What it counts.
+impl StoredResponse<'_> {
+    /// The bytes counted against [`MOST`].
     pub(crate) fn size(&self) -> u64 {
         EACH + self.response.len() as u64
     }
 }
+
+/// The same as [`StoredResponse`].
+#[deprecated(note = "renamed to `StoredResponse`")]
+pub type Answer<'a> = StoredResponse<'a>;

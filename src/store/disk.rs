@@ -1,21 +1,20 @@
-//! The disk seam: how everything but SQLite itself reaches files, and which VFS SQLite uses.
+//! The disk abstraction: file access for Syncline, and the VFS for SQLite.
 //!
 //! ```text
 //!   store, heal, raft log … ──▶ Disk ──▶ NativeDisk   the operating system, VFS "unix"
 //!   SQLite ──▶ Disk::vfs() ───────▶ MemoryDisk   memory, a VFS of its own (super::vfs)
 //! ```
 //!
-//! One value names both ways to a file, so that a database and the files beside it can never come
-//! to lie on two disks. What loses power in a test, loses it for SQLite and for us together.
+//! One value provides both, so a database and the files next to it are always on the same disk, and a simulated power
+//! loss hits both.
 //!
-//! **What an implementation owes.** [`Disk::write_atomic`] is durable when it returns, and at no
-//! moment, crash included, does a reader find anything but the whole old or the whole new content.
-//! [`Disk::remove`], [`Disk::rename`] and [`Disk::create_dir_all`] are durable when they return.
-//! [`Disk::identity`] differs between any two files that exist at the same time, survives a
-//! rename, and changes when another file takes the name: it is how a restore is noticed.
+//! **Required of an implementation.** [`Disk::write_atomic`] is durable when it returns, and at no moment, crash
+//! included, does a reader find anything but the whole old or the whole new content. [`Disk::remove`], [`Disk::rename`]
+//! and [`Disk::create_dir_all`] are durable when they return. [`Disk::identity`] differs between any two files that
+//! exist at the same time, survives a rename, and changes when another file takes the name: it is how a restore is
+//! noticed.
 //!
-//! **Left out**: appending, streaming and locking. What grows lies in SQLite, which has its own
-//! calls for all three; the files here are small and replaced as a whole.
+//! **Left out**: appending and streaming. Growing data is kept in SQLite; these files are small and replaced whole.
 
 use std::fmt;
 use std::fs;
@@ -24,7 +23,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Which file it is, whatever its name.
+/// A file's identity, independent of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FileId {
     /// The file system it lies on. In memory: 0.
@@ -63,7 +62,7 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
         Ok(Some(Box::new(())))
     }
 
-    /// Removes the name. No file there is no error: it is gone, as was asked.
+    /// Removes a file. A missing file is not an error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// Gives the file another name, in place of any file that had it.
@@ -72,8 +71,14 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Creates a directory and those above it, where missing.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Which run of the machine this is, if that can be told: what was not synced in an earlier one may be
-    /// gone.
+    /// Identifies the machine's current boot, if that is known. Unsynced writes of an earlier boot may be lost.
+    #[allow(deprecated, reason = "implementations may override either name")]
+    fn boot_id(&self) -> Option<String> {
+        self.run_of_the_machine()
+    }
+
+    /// The same as [`boot_id`](Self::boot_id).
+    #[deprecated(note = "renamed to `boot_id`")]
     fn run_of_the_machine(&self) -> Option<String> {
         fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
     }
@@ -91,9 +96,9 @@ impl Drop for Locked {
     }
 }
 
-/// Files that were read by parts, open until no name is left of them.
+/// The files opened by `read_at`. They stay open until they are unlinked.
 ///
-/// Who closes any descriptor of a file gives up all POSIX locks that the process has on it, those of SQLite's own
+/// Closing any descriptor of a file releases all POSIX locks that the process has on it, those of SQLite's own
 /// descriptors included (<https://www.sqlite.org/howtocorrupt.html>, 2.2). The next program that opened the database
 /// would find itself alone, and on closing it take the write-ahead log away that this process goes on writing to.
 static READ_BY_PARTS: Mutex<Vec<(FileId, Arc<fs::File>)>> = Mutex::new(Vec::new());
@@ -104,7 +109,7 @@ fn kept_open(path: &Path) -> io::Result<Arc<fs::File>> {
     if let Some((_, file)) = kept.iter().find(|(id, _)| *id == wanted) {
         return Ok(file.clone());
     }
-    // SQLite leaves the log of a file without a name alone.
+    // SQLite does not remove the WAL of an unlinked file.
     kept.retain(|(_, file)| file.metadata().is_ok_and(|file| file.nlink() > 0));
     let file = Arc::new(fs::File::open(path)?);
     kept.push((file.metadata().as_ref().map_or(wanted, id), file.clone()));

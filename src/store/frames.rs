@@ -1,4 +1,4 @@
-//! The log's rows: the frames of several commits one behind the other, as they were grouped.
+//! The format of a log row: the concatenated frames of several commits.
 //!
 //! One row holds the commits of one group, so that a group costs one insert. A commit whose body lies in
 //! parts has a row of its own. Every store writes the same bytes.
@@ -15,7 +15,6 @@ pub(crate) fn damaged(version: Version) -> Error {
         .hint("readers heal by a full copy; `syncline verify` checks the rows themselves")
 }
 
-/// The commits of one row.
 pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Commit>> {
     let mut decoder = Decoder(bytes);
     let mut commits = Vec::new();
@@ -25,7 +24,6 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Commit>> {
     Ok(commits)
 }
 
-/// The bytes of one row.
 pub(crate) fn write(commits: &[Commit]) -> Vec<u8> {
     commits.iter().map(Commit::frame).collect::<Vec<_>>().concat()
 }

@@ -1,10 +1,9 @@
-//! What continues a copy's history, and what does not: asked before a row is touched.
+//! Checks that commits continue a copy's history, before any row is touched.
 //!
-//! A commit fits if it names the chain where the copy stands, is the next version, and is of the epoch
-//! that its source's lineage has there. A lineage fits if all that the copy has lies on it. Stores ask the
-//! same questions, whatever they keep their rows in.
+//! A commit fits if it continues the copy's chain, has the next version, and has the epoch that the source's lineage
+//! gives that version. A lineage fits if it contains the copy's whole history. All stores share these checks.
 //!
-//! Left out: what to do about a commit that does not fit. That is HEAL's business.
+//! Left out: what to do about a commit that does not fit. `heal` decides that.
 
 use super::{Parts, Standing};
 use crate::change::{
@@ -13,7 +12,6 @@ use crate::change::{
 };
 use crate::error::{Error, Result};
 
-/// An error that names the commit at which the copy and its source parted.
 pub(crate) fn diverged(version: Version, what: impl std::fmt::Display) -> Error {
     Error::diverged(
         "DIVERGED",
@@ -56,22 +54,22 @@ pub(crate) fn each_part(
     Ok(())
 }
 
-/// A lineage may replace a copy's if all that the copy has lies on it.
+/// A lineage may replace a copy's if it contains the copy's whole history.
 pub(crate) fn check_lineage(mine: &Lineage, at: Version, theirs: &Lineage) -> Result<()> {
     let fork = mine.fork(at, theirs, Version(u64::MAX));
     if fork >= at {
         return Ok(());
     }
-    Err(diverged(fork.next(), "from there on its source has lived through other epochs"))
+    Err(diverged(fork.next(), "from there on its source has different epochs"))
 }
 
-/// Whether a commit is the next one behind `head`, and of its source's lineage.
+/// Checks that a commit directly follows `head` and belongs to the source's lineage.
 pub(crate) fn check_place(head: &Position, lineage: &Lineage, header: &Header) -> Result<()> {
     if header.version != head.version.next() || header.previous != head.chain {
         return Err(diverged(header.version, format_args!("the commit does not continue {head}")));
     }
-    let reign = lineage.at(header.version);
-    if reign.is_none_or(|r| (r.epoch, r.tag) != (header.epoch, header.tag)) {
+    let entry = lineage.at(header.version);
+    if entry.is_none_or(|r| (r.epoch, r.tag) != (header.epoch, header.tag)) {
         return Err(diverged(
             header.version,
             "the commit is of another epoch than its source's lineage",
@@ -89,9 +87,8 @@ pub(crate) fn check_digest(own: Digest, header: &Header) -> Result<()> {
     Err(diverged(header.version, what))
 }
 
-/// The reign that begins behind whatever is stored, with a number above `floor`: a restored database does
-/// not know of all.
-pub(crate) fn next_reign(
+/// The epoch after the stored ones and above `floor`. A restored database may not know the highest epoch.
+pub(crate) fn next_epoch(
     position: &Position,
     lineage: &Lineage,
     floor: Epoch,
@@ -101,22 +98,20 @@ pub(crate) fn next_reign(
     LineageEntry { epoch: Epoch(highest.max(floor).0 + 1), tag, first: position.version.next() }
 }
 
-/// The lineage of a copy that went back to `to`, and its last epoch: those that began behind it are
-/// forgotten.
+/// Truncates a lineage for a rewind to `to`. Also returns its last epoch.
 pub(crate) fn cut(lineage: &Lineage, to: Version) -> Result<(Lineage, LineageEntry)> {
     let mut lineage = lineage.clone();
     while lineage.0.last().is_some_and(|e| e.first > to) && lineage.0.len() > 1 {
         lineage.0.pop();
     }
-    let reign = lineage.last().copied().ok_or_else(|| unreachable_version(to))?;
-    Ok((lineage, reign))
+    let entry = lineage.last().copied().ok_or_else(|| unreachable_version(to))?;
+    Ok((lineage, entry))
 }
 
-/// Where a copy stands once it lives by `lineage` and has applied up to `head`: the epoch goes on even if
-/// no commit came.
+/// The position and tag of a copy at `head` under `lineage`. The epoch can advance without a commit.
 pub(crate) fn under(lineage: &Lineage, head: Position, tag: Tag) -> (Position, Tag) {
     match lineage.at(head.version.next()) {
-        Some(reign) => (Position { epoch: reign.epoch, ..head }, reign.tag),
+        Some(entry) => (Position { epoch: entry.epoch, ..head }, entry.tag),
         None => (head, tag),
     }
 }
@@ -143,9 +138,14 @@ pub(crate) fn source_damaged(
     .hint("run `syncline verify` on the writer: rows were changed behind its back, or rotted")
 }
 
-/// The error of rows that only somebody else can have written.
+/// The error for rows that violate the schema, which only an external write can produce.
 pub(crate) fn rows_invalid(what: &str) -> Error {
     let message = format!("rows in the backing database are not as the schema demands: {what}");
     Error::invalid("ROWS_INVALID", message)
         .hint("nothing was done: put those rows right in the backing database first")
+}
+
+#[deprecated(note = "renamed to `next_epoch` (temporary)")]
+pub(crate) fn next_reign(p: &Position, l: &Lineage, floor: Epoch, tag: Tag) -> LineageEntry {
+    next_epoch(p, l, floor, tag)
 }

@@ -1,4 +1,4 @@
-//! Turning a commit round: its entries in reverse order, each undone by another.
+//! Inverts a commit: the inverse of each entry, in reverse order.
 //!
 //! A step that destroyed rows cannot be undone from the log: the copy is then healed by another.
 
@@ -11,13 +11,13 @@ use crate::error::{Error, Result};
 use crate::store::Parts;
 
 /// An entry, with the table that it names.
-pub(crate) type Entry<'a> = (Change<'a>, Option<DeclaredTable>);
+pub(crate) type TableChange<'a> = (Change<'a>, Option<DeclaredTable>);
 
-/// Hands over the entries of a commit, the last one first.
+/// Visits the entries of a commit, the last one first.
 pub(crate) fn backwards(
     commit: &Commit,
     parts: Parts<'_>,
-    mut each: impl FnMut(Entry<'_>) -> Result<()>,
+    mut each: impl FnMut(TableChange<'_>) -> Result<()>,
 ) -> Result<()> {
     let mut bodies = Vec::new();
     if commit.parts() == 0 {
@@ -39,7 +39,7 @@ pub(crate) fn backwards(
 }
 
 /// The entries of a body with the tables they name, so that they can be walked backwards.
-fn collect<'a>(reader: &mut BodyReader, body: &'a [u8]) -> Result<Vec<Entry<'a>>> {
+fn collect<'a>(reader: &mut BodyReader, body: &'a [u8]) -> Result<Vec<TableChange<'a>>> {
     let mut decoder = Decoder(body);
     let mut changes = Vec::new();
     while let Some(change) = reader.next(&mut decoder)? {
@@ -52,7 +52,6 @@ fn collect<'a>(reader: &mut BodyReader, body: &'a [u8]) -> Result<Vec<Entry<'a>>
     Ok(changes)
 }
 
-/// The row change that takes `row` back.
 pub(crate) fn row<'a>(row: &RowChange<'a>) -> RowChange<'a> {
     let op = match row.op {
         Op::Insert => Op::Delete,
@@ -62,7 +61,6 @@ pub(crate) fn row<'a>(row: &RowChange<'a>) -> RowChange<'a> {
     RowChange { table: row.table, op, before: row.after, after: row.before }
 }
 
-/// The schema step that takes `step` back.
 pub(crate) fn step(step: SchemaStep, version: Version) -> Result<SchemaStep> {
     let destroyed = |name: &str| {
         Error::diverged("UNDO_IMPOSSIBLE", format!("version {version} destroyed rows of {name:?}"))
@@ -85,3 +83,7 @@ pub(crate) fn step(step: SchemaStep, version: Version) -> Result<SchemaStep> {
         }
     }
 }
+
+#[cfg(feature = "postgres")]
+#[deprecated(note = "renamed to `TableChange` (temporary)")]
+pub(crate) type Entry<'a> = TableChange<'a>;

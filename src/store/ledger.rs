@@ -1,12 +1,11 @@
-//! The digests of the open transaction, with a way back.
+//! The digests of the open transaction, with an undo journal.
 //!
-//! A group is undone, a member of it, a client's savepoint: all three go back by the same journal.
+//! Rollbacks of a group, of a unit and to a client's savepoint all use the same journal.
 
 use std::collections::BTreeSet;
 
 use crate::change::{DatabaseDigest, Digest, TableDigest};
 
-/// Digests with a journal of what they were.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     digest: DatabaseDigest,
@@ -14,33 +13,27 @@ pub(crate) struct Ledger {
 }
 
 impl Ledger {
-    /// With what was read from the store.
     pub fn new(digest: DatabaseDigest) -> Self {
         Ledger { digest, journal: Vec::new() }
     }
 
-    /// The database's digest.
     pub fn total(&self) -> Digest {
         self.digest.total()
     }
 
-    /// All of it.
     pub fn digest(&self) -> &DatabaseDigest {
         &self.digest
     }
 
-    /// One table.
     pub fn get(&self, name: &str) -> Option<&TableDigest> {
         self.digest.get(name)
     }
 
-    /// Puts a table in, or replaces it.
     pub fn set(&mut self, name: &str, table: TableDigest) {
         self.journal.push((name.to_owned(), self.digest.get(name).copied()));
         self.digest.set(name, table);
     }
 
-    /// Takes a table out.
     pub fn remove(&mut self, name: &str) {
         if let Some(old) = self.digest.remove(name) {
             self.journal.push((name.to_owned(), Some(old)));
@@ -52,7 +45,6 @@ impl Ledger {
         self.journal.len()
     }
 
-    /// Back to `mark`.
     pub fn undo_to(&mut self, mark: usize) {
         while self.journal.len() > mark {
             match self.journal.pop().expect("longer than the mark") {

@@ -1,8 +1,7 @@
 //! Where rows, log and position are kept.
 //!
-//! A store is a copy of one database: its rows, the log of its commits, and the position that says
-//! where it stands. All three move together or not at all, so a commit that is delivered twice has no
-//! second effect, and a copy never claims more than it has.
+//! A store is a copy of one database: its rows, the log of its commits, and its position. All three move together or
+//! not at all, so a commit that is delivered twice has no second effect, and a copy never claims more than it has.
 //!
 //! | store | rows and log live |
 //! | --- | --- |
@@ -38,10 +37,10 @@ use crate::change::{
 };
 use crate::error::Result;
 use adoption::{Adoption, Traces};
-use answers::Answer;
+use answers::StoredResponse;
 pub use trim::Trimmed;
 
-/// Who holds the epoch of a backing database.
+/// The writer that holds the epoch of a backing database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holder {
     /// The node's name.
@@ -50,29 +49,29 @@ pub struct Holder {
     pub directory: String,
     /// Its process.
     pub pid: u32,
-    /// Where others reach it.
+    /// The address at which other nodes reach it.
     pub advertise: String,
-    /// Until when it counts as alive, unless it renews.
+    /// When its lease expires.
     pub lease: Timestamp,
 }
 
 /// Gives a part of a large commit's body, from 0.
 pub type Parts<'a> = &'a mut dyn FnMut(&Commit, u32) -> Result<Vec<u8>>;
 
-/// What is stored beside the rows, read anew.
+/// A copy's stored metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Standing {
-    /// Where the copy stands.
+    /// The copy's position.
     pub position: Position,
-    /// The mark of its epoch.
+    /// The epoch's random tag.
     pub tag: Tag,
     /// When its last commit was made.
     pub at: Timestamp,
     /// The last version at which stored rows were recounted and agreed.
     pub verified: Version,
-    /// Who holds the epoch, if anyone does.
+    /// The writer that holds the epoch, if any.
     pub holder: Option<Holder>,
-    /// The epochs it has lived through.
+    /// The epochs in a copy's history, oldest first.
     pub lineage: Lineage,
 }
 
@@ -101,7 +100,7 @@ pub enum SnapshotItem<'a> {
 /// them alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Encoding {
-    /// What Syncline's own files have, and servers.
+    /// The encoding of files that Syncline creates, and of servers.
     #[default]
     Utf8,
     /// UTF-16, low byte first.
@@ -117,7 +116,7 @@ pub trait Source: Send {
         Ok(Encoding::Utf8)
     }
 
-    /// What is stored beside the rows, as it is now, even if another process wrote it.
+    /// Reads the current metadata, including changes by other processes.
     fn standing(&mut self) -> Result<Standing>;
 
     /// The digests as they are kept up to date by every commit.
@@ -135,18 +134,17 @@ pub trait Source: Send {
     /// The first version whose commit the log has.
     fn oldest(&mut self) -> Result<Option<Version>>;
 
-    /// Hands over everything in one read transaction, and what stands beside it.
+    /// Streams the schema and all rows in one read transaction, and returns the metadata as of that transaction.
     fn snapshot(
         &mut self,
         each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
     ) -> Result<Standing>;
 
-    /// Hands over what clients' writes up to `end` were answered, for a copy that was filled by a
-    /// [`snapshot`](Self::snapshot) which stands there. A source that keeps no answers has none.
+    /// Streams the stored responses up to `end`, the version of a [`snapshot`](Self::snapshot). The default has none.
     fn answers(
         &mut self,
         _end: Version,
-        _each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+        _each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
         Ok(())
     }
@@ -154,19 +152,18 @@ pub trait Source: Send {
 
 /// A copy of one database.
 ///
-/// The duties of an implementer stand at each method; the suite in `conformance` checks them, and
-/// a new store is done when it is green.
+/// Each method states what an implementation must guarantee. A new store must pass the suite in `conformance`.
 pub trait Store: Source {
-    /// Where the copy stands, as this handle last wrote or loaded it.
+    /// The position as this handle last wrote or loaded it.
     fn position(&self) -> Position;
 
-    /// The epochs, likewise.
+    /// The lineage as this handle last wrote or loaded it.
     fn lineage(&self) -> &Lineage;
 
     /// Fails with `FENCED` unless the stored position is the one this handle last saw.
     fn confirm(&mut self) -> Result<()>;
 
-    /// Recounts every stored row: the dumb twin of [`digests`](Source::digests).
+    /// Computes the digests from all stored rows, as an independent check of [`digests`](Source::digests).
     fn recount(&mut self) -> Result<DatabaseDigest>;
 
     /// Notes that the rows were recounted and agreed at `version`.
@@ -184,9 +181,9 @@ pub trait Store: Source {
         parts: Parts<'_>,
     ) -> Result<Position>;
 
-    /// The same for commits of a writer's open group: all of them, or none.
+    /// Like [`apply`](Self::apply), for a writer's open group: applies all commits or none.
     ///
-    /// Whoever is told that a group failed runs its members again: nothing of it may be there.
+    /// The writer reruns the members of a failed group, so nothing of it may remain.
     fn append(
         &mut self,
         lineage: &Lineage,
@@ -200,39 +197,36 @@ pub trait Store: Source {
     /// reach `to`.
     fn rewind(&mut self, to: Version, reason: &str, now: Timestamp) -> Result<Position>;
 
-    /// Begins a new epoch behind whatever is stored, and above `floor`, held by `holder`; gives the
-    /// position. A restored database may not know how high its epochs were.
+    /// Begins an epoch held by `holder`, above the stored epochs and above `floor`. A restored database may not know
+    /// its highest epoch.
     fn take_epoch_above(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<Position>;
 
-    /// The same behind whatever is stored.
+    /// Begins an epoch above the stored ones.
     fn take_epoch(&mut self, tag: Tag, holder: &Holder) -> Result<Position> {
         self.take_epoch_above(Epoch(0), tag, holder)
     }
 
-    /// Renews the holder's lease; `FENCED` if it is another's now.
+    /// Renews the lease. Fails with `FENCED` if another writer has taken over.
     fn renew(&mut self, lease: Timestamp) -> Result<()>;
 
-    /// Gives the epoch up: nobody holds it.
+    /// Releases the epoch, leaving it without a holder.
     fn release(&mut self) -> Result<()>;
 
-    /// Forgets commits made before `older_than` and, whatever their age, the oldest beyond `size` bytes
-    /// of log; but never one after `keep_after`, unless the size asks for it. Takes no longer than what it
-    /// forgets asks for, and does no more than a step of it at once.
+    /// Deletes commits made before `older_than`, up to `keep_after`, and in any case the oldest commits beyond `size`
+    /// bytes of log. One call deletes a bounded amount, in time proportional to that amount.
     fn trim(&mut self, older_than: Timestamp, size: u64, keep_after: Version) -> Result<Trimmed>;
 }
 
-/// What a store cannot give back exactly as it was given, and so refuses. A writer asks before it lets its
-/// own copy have it.
+/// Checks for what a store cannot return exactly as it was given. The writer runs them before its own copy commits.
 pub trait Refusals: Send + Sync {
     /// Fails if the store cannot follow such a step.
     fn step(&self, step: &SchemaStep) -> Result<()>;
 
-    /// Checks rows of a table of this shape, with these unique keys beside its own (places among its
-    /// columns). Fails, naming the column, if the store cannot hold the table.
+    /// Returns the row check for a table. `unique` lists its secondary unique keys as column indexes. Fails, naming the
+    /// column, if the store cannot hold the table.
     fn table(&self, shape: &TableShape, unique: &[Vec<usize>]) -> Result<RowCheck>;
 
-    /// For each stored column, how many digits behind the point it keeps, if it is a decimal of so many: a
-    /// writer then stores the decimal that a real stands for. Empty if there is none.
+    /// The scale of each stored column that is a decimal; the writer rounds reals to it. Empty if the table has none.
     fn scales(&self, _shape: &TableShape) -> Vec<Option<u32>> {
         Vec::new()
     }
@@ -251,15 +245,14 @@ pub trait ServerStore: Store {
         false
     }
 
-    /// Takes over everything that `source` has, rows and standing, in place of what is here, in one
-    /// transaction.
+    /// Replaces all rows and metadata with those of `source`, in one transaction.
     ///
     /// Fails with `SOURCE_DAMAGED`, nothing changed, if the source's rows do not give the digest that it
     /// claims.
     fn replace(&mut self, source: &mut dyn Source) -> Result<Position>;
 
-    /// Takes over a commit that says what others have written here: log, digests and position, and no rows,
-    /// which are here already. In one transaction, in which nobody else writes to the tables.
+    /// Logs a commit that describes external writes. Writes log, digests and position but no rows, which are already
+    /// here. Runs in one transaction that locks out other writers.
     ///
     /// Nothing is done if the rows do not give the digest that the commit claims (`BACKING_CHANGING`: others
     /// wrote again), or if a value would not come back exactly (`ROWS_INVALID`).
@@ -267,34 +260,33 @@ pub trait ServerStore: Store {
     -> Result<Position>;
 }
 
-/// A database on a server, as it is known before anyone has reached it. Shown without its password.
+/// The location of a database on a server. It is displayed without its password.
 pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
-    /// Opens it to be written, and makes what a copy needs there if it is new. A transaction that takes
-    /// longer than `limit`, the server ends by itself: whoever took over need not wait for it.
+    /// Opens it for writing, and creates Syncline's tables if needed. The server ends a transaction that exceeds
+    /// `limit`, so that a new writer need not wait for it.
     fn open(&self, limit: Duration) -> Result<Box<dyn ServerStore>>;
 
-    /// Opens what some writer has made, to be read.
+    /// Opens an initialised database for reading.
     fn source(&self) -> Result<Box<dyn Source>>;
 
-    /// Listens to whoever writes it.
+    /// Subscribes to commit notifications.
     fn listen(&self) -> Result<Box<dyn News>>;
 
     /// What adopting the tables that are there would do; `ADOPTED_ALREADY` if it was done.
     fn survey(&self, exclude: &[String]) -> Result<Adoption>;
 
-    /// Does it, in one transaction that changes no table of anybody else.
+    /// Adopts the tables in one transaction, without changing them.
     fn adopt(&self, plan: &Adoption) -> Result<Position>;
 
     /// What releasing it would remove; `NOT_ADOPTED` if there is nothing.
     fn traces(&self) -> Result<Traces>;
 
-    /// Removes it, in one transaction, unless somebody alive holds the epoch (`HOLDER_ALIVE`).
+    /// Removes Syncline's traces in one transaction. Fails with `HOLDER_ALIVE` while a writer holds the lease.
     fn release(&self, now: Timestamp) -> Result<Traces>;
 }
 
-/// Says when something was committed at a server.
+/// Commit notifications from a server.
 pub trait News: Send {
-    /// Waits for the next commit, but not for longer than `limit`; whether there was one. After an error
-    /// nobody listens any more.
+    /// Waits up to `limit` for a commit and returns whether one came. An error ends the subscription.
     fn wait(&mut self, limit: Duration) -> Result<bool>;
 }

@@ -1,46 +1,44 @@
-//! What a log forgets: its rows from the oldest on, as long as each has a reason to go.
+//! Decides which log rows to delete: the oldest, while they are too old or the log is too large.
 //!
-//! A store knows how large its log is (it keeps the sum beside the position, and moves it with every row), so
-//! that neither a trim nor a metric has to look at what is kept.
+//! A store keeps the log's total size next to the position, so neither trimming nor metrics scan the log.
 //!
-//! Left out: commits that are old behind one that is not, as after a clock that was ahead. They go with it.
+//! Left out: old commits after a newer one, as after a clock ran ahead. They are deleted with the newer one.
 
 use crate::change::{Timestamp, Version};
 
-/// Bytes that go at once: clients' groups wait meanwhile.
+/// The bytes deleted in one call. Clients' writes wait meanwhile.
 const STEP: u64 = 32 << 20;
 
-/// What a trim has left.
+/// The result of a trim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trimmed {
     /// The oldest version that is still there.
     pub oldest: Option<Version>,
-    /// Whether more is to go: ask again, but let others have their turn first.
+    /// Whether more remains to delete. Call again after letting other writes run.
     pub more: bool,
 }
 
-/// Decides which rows go.
 pub(crate) struct Trim {
     older_than: Timestamp,
     keep_after: Version,
     /// Bytes by which the log is too large.
     excess: u64,
-    /// Bytes that have gone.
+    /// Bytes selected for deletion.
     gone: u64,
-    /// The last version that goes.
+    /// The last version to delete.
     pub to: Option<Version>,
     /// Whether it stopped before the end.
     pub more: bool,
 }
 
 impl Trim {
-    /// Of a log of `bytes` bytes that may have `size`; the rest as in [`Store::trim`](super::Store::trim).
+    /// `bytes` is the log's current size. The other arguments are those of [`Store::trim`](super::Store::trim).
     pub fn new(older_than: Timestamp, keep_after: Version, bytes: u64, size: u64) -> Trim {
         let excess = bytes.saturating_sub(size);
         Trim { older_than, keep_after, excess, gone: 0, to: None, more: false }
     }
 
-    /// Whether the next row goes, too: the oldest is the first. After one that stays none is asked about.
+    /// Whether to delete the next row. Call it oldest first, and stop at the first `false`.
     pub fn takes(&mut self, version: Version, at: Timestamp, bytes: u64) -> bool {
         let is_old = at < self.older_than && version <= self.keep_after;
         let has_reason = is_old || self.gone < self.excess;

@@ -122,8 +122,8 @@ fn cut(script: &[Entry], cuts: &[prop::sample::Index; 3]) -> Vec<Vec<u8>> {
 
 fn sample() -> Commit {
     let captured = Captured { at: Timestamp(5), body: vec![7, 1, b'v', 0, 2], digest: Digest(9) };
-    let reign = LineageEntry { epoch: Epoch(2), tag: Tag(77), first: Version(10) };
-    captured.order(&reign, Version(12), Chain(1))
+    let entry = LineageEntry { epoch: Epoch(2), tag: Tag(77), first: Version(10) };
+    captured.order(&entry, Version(12), Chain(1))
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::change::RequestId;
-use crate::store::answers::{Answer, KEEP, MOST, STEP};
+use crate::store::answers::{KEEP, MOST, STEP, StoredResponse};
 
 on_every_place! {
     answers_come_along_when_a_copy_is_filled,
@@ -14,7 +14,7 @@ on_every_place! {
 /// The sequences that are answered, with the versions of their commits.
 fn answered(source: &mut dyn Source) -> Vec<(u64, u64)> {
     let mut all = Vec::new();
-    let mut each = |answer: Answer<'_>| {
+    let mut each = |answer: StoredResponse<'_>| {
         all.push((answer.id.sequence, answer.version.0));
         Ok(())
     };
@@ -55,7 +55,7 @@ fn answers_come_along_when_a_copy_is_filled(place: &Place) {
     assert_eq!(filled.answered(&id).unwrap(), Some((Version(3), b"done".to_vec())));
     // Those of later commits come with these.
     let mut early = Vec::new();
-    let mut each = |answer: Answer<'_>| {
+    let mut each = |answer: StoredResponse<'_>| {
         early.push(answer.version.0);
         Ok(())
     };

@@ -90,7 +90,7 @@ fn a_commit_of_another_lineage_is_refused(place: &Place) {
     author.bring(&mut copy, 2);
 }
 
-/// What somebody did behind its back, and the statement at whose commit it must show.
+/// An external change, and the statement at whose commit it must show.
 fn rows_that_differ_are_a_divergence_at_their_commit(place: &Place) {
     let cases = [
         ("missing", "DELETE FROM t WHERE id = 2", "UPDATE t SET v = 'x' WHERE id = 2"),
@@ -148,11 +148,7 @@ fn the_digest_comes_from_the_own_rows(place: &Place) {
     place.behind("copy", "UPDATE t SET b = 99 WHERE a = 2");
     author.group(&["UPDATE t SET b = b + 1 WHERE a = 1"]);
     author.bring(&mut copy, 2);
-    assert_ne!(
-        copy.recount().unwrap(),
-        copy.digests().unwrap(),
-        "a row nobody touched: by recount"
-    );
+    assert_ne!(copy.recount().unwrap(), copy.digests().unwrap(), "an untouched row: by recount");
     author.group(&["UPDATE t SET b = 7 WHERE a = 2"]);
     let commits = author.commits(3);
     assert_eq!(author.give(&mut copy, &commits).unwrap_err().code(), "DIVERGED");
@@ -177,7 +173,7 @@ fn a_store_whose_epoch_was_taken_writes_nothing(place: &Place) {
     assert_eq!(other.standing().unwrap().holder, Some(holder("other")));
 }
 
-/// Found when the store is opened again: nobody tells a store of another's schema step.
+/// Found when the store is opened again: a store is not notified of an external schema step.
 fn a_table_that_someone_altered_is_a_divergence(place: &Place) {
     for (name, behind) in [
         ("extra", "ALTER TABLE t ADD COLUMN mine TEXT"),

@@ -54,7 +54,7 @@ fn a_filled_copy_equals_its_source(place: &Place) {
     let (found, source) = (copy.standing().unwrap(), source.standing().unwrap());
     assert_eq!((found.position, found.tag), (source.position, source.tag));
     assert_eq!((found.lineage, found.at), (source.lineage, source.at));
-    assert_eq!(found.holder, None, "a copy is nobody's");
+    assert_eq!(found.holder, None, "a copy has no holder");
     assert_eq!(copy.oldest().unwrap(), None);
     author.group(&["INSERT INTO t(v) VALUES ('goes on')"]);
     author.bring(&mut copy, 8);

@@ -3,7 +3,7 @@
 //! ```text
 //!   Author ── commits ──▶ the store under test        SqliteStore on a disk of the system, and in memory;
 //!   (a SqliteStore that                 ▲             PostgresStore on a private server
-//!    serves clients' SQL)               └── Place::behind   somebody changes rows behind its back
+//!    serves clients' SQL)               └── Place::behind   a test changes rows behind its back
 //! ```
 //!
 //! Every case is a function of a [`Place`], where stores are opened by name, so that a case can open
@@ -24,11 +24,13 @@ use std::sync::Arc;
 
 use rusqlite::{Connection, OpenFlags};
 
-use super::answers::Answer;
+use super::answers::StoredResponse;
 use super::disk::{Disk, NativeDisk};
 #[cfg(feature = "postgres")]
 use super::postgres::{PostgresPlace, PostgresSource, PostgresStore};
-use super::sqlite::{Budget, Failed, HeldCommit, SqliteSource, SqliteStore, Statement, Sync};
+use super::sqlite::{
+    Budget, HeldCommit, SqliteSource, SqliteStore, Statement, StatementFailure, Sync,
+};
 use super::vfs::MemoryDisk;
 use super::{Holder, Parts, SnapshotItem, Source, Standing, Store, Trimmed};
 use crate::change::{
@@ -111,7 +113,7 @@ impl Place {
         }
     }
 
-    /// Somebody runs SQL on what the store keeps, and Syncline is not asked. ROWID stands for the key of a
+    /// Another program runs SQL on what the store keeps, and Syncline is not asked. ROWID stands for the key of a
     /// table that has no usable one.
     fn behind(&self, name: &str, sql: &str) {
         match self {
@@ -212,7 +214,7 @@ impl Source for AnyStore {
     fn answers(
         &mut self,
         end: Version,
-        each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+        each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
         with_store!(self, store => store.answers(end, each))
     }
@@ -361,7 +363,11 @@ impl Author {
             self.store.begin_unit(true).unwrap();
             match self.store.run(&Statement::new(*sql, []), Budget::ample()) {
                 Ok(_) => {}
-                Err(Failed::Statement(e) | Failed::Unit(e) | Failed::Transaction(e)) => {
+                Err(
+                    StatementFailure::Statement(e)
+                    | StatementFailure::Unit(e)
+                    | StatementFailure::Transaction(e),
+                ) => {
                     panic!("{sql}: {e}")
                 }
             }

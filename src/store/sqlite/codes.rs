@@ -13,7 +13,6 @@ macro_rules! names {
     };
 }
 
-/// The name of an extended result code.
 fn extended_name(code: i32) -> Option<&'static str> {
     names!(code;
         SQLITE_CONSTRAINT_CHECK, SQLITE_CONSTRAINT_COMMITHOOK, SQLITE_CONSTRAINT_FOREIGNKEY,
@@ -36,7 +35,6 @@ fn extended_name(code: i32) -> Option<&'static str> {
     )
 }
 
-/// The name of a primary result code.
 fn primary_name(code: i32) -> &'static str {
     names!(code & 0xff;
         SQLITE_ERROR, SQLITE_INTERNAL, SQLITE_PERM, SQLITE_ABORT, SQLITE_BUSY, SQLITE_LOCKED,
@@ -48,10 +46,9 @@ fn primary_name(code: i32) -> &'static str {
     .unwrap_or("SQLITE_UNKNOWN")
 }
 
-/// What the caller of a statement that ended with `code` does next.
 fn kind(code: i32) -> Kind {
     match code & 0xff {
-        // What a module finds wrong in a virtual table: the file is whole.
+        // A virtual table is inconsistent, but the file is intact.
         _ if code == ffi::SQLITE_CORRUPT_VTAB => Kind::Invalid,
         ffi::SQLITE_BUSY | ffi::SQLITE_LOCKED | ffi::SQLITE_NOMEM => Kind::Retry,
         ffi::SQLITE_FULL => Kind::Unavailable,
@@ -62,7 +59,7 @@ fn kind(code: i32) -> Kind {
     }
 }
 
-/// SQLite's error as ours: its own names as codes.
+/// Converts a SQLite error. The names of its result codes become the error codes.
 pub(crate) fn error(code: i32, message: &str) -> Error {
     let error = match code & 0xff {
         ffi::SQLITE_FULL => Error::new(Kind::Unavailable, "DISK_FULL", message)
@@ -81,7 +78,6 @@ pub(crate) fn error(code: i32, message: &str) -> Error {
     }
 }
 
-/// The error of a `rusqlite` call.
 pub(crate) fn from_rusqlite(error_: rusqlite::Error) -> Error {
     match error_ {
         rusqlite::Error::SqliteFailure(e, message) => {

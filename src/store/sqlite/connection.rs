@@ -1,4 +1,4 @@
-//! Connections: how they are opened, and what is set on them.
+//! Opens and configures connections.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use super::client::Client;
-use super::client::authorizer::Guard;
+use super::client::StatementRunner;
+use super::client::authorizer::Authorizer;
 use super::client::functions::{self, Context};
 use super::client::like::PATTERN_LIMIT;
 use super::codes::from_rusqlite;
@@ -23,30 +23,29 @@ pub enum Sync {
     Full,
     /// At the next checkpoint: power loss may take the last commits back, never a part of one.
     Normal,
-    /// Whenever the system likes: only for copies that can be made again.
+    /// When the operating system flushes it. Only for copies that can be rebuilt.
     Off,
 }
 
 /// How long a connection waits for another process's lock.
 pub(crate) const BUSY: std::time::Duration = std::time::Duration::from_secs(5);
-/// No value may be larger: a row must fit the log's cells, before and after together.
+/// The largest value of a client. A row's before- and after-image together must fit in a log cell.
 pub(crate) const VALUE_LIMIT: i32 = 256 << 20;
-/// No value of our own, nor a part of the log, may be larger.
+/// The largest internal value, such as a part of the log.
 pub(crate) const LOG_LIMIT: i32 = 1 << 30;
 
-/// Bounds the length of every value; gives what the bound was.
+/// Sets the maximum length of a value and returns the previous one.
 pub(crate) fn set_length_limit(db: Db, bytes: i32) -> i32 {
     // SAFETY: plain setter.
     unsafe { ffi::sqlite3_limit(db.0, ffi::SQLITE_LIMIT_LENGTH, bytes) }
 }
 
-/// No connection of ours attaches a file, and neither does what runs on it: ATTACH and VACUUM INTO would reach
-/// every file of this user.
+/// ATTACH and VACUUM INTO could reach every file of this user.
 fn never_attach(connection: &Connection) -> Result<()> {
     connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0).map(drop).map_err(from_rusqlite)
 }
 
-/// An empty database in memory, for texts that others wrote.
+/// An empty in-memory database for running untrusted SQL.
 pub(crate) fn in_memory() -> Result<Connection> {
     let connection = Connection::open_in_memory().map_err(from_rusqlite)?;
     never_attach(&connection)?;
@@ -83,12 +82,11 @@ fn open(disk: &dyn Disk, path: &Path, flags: OpenFlags) -> Result<Connection> {
     Ok(connection)
 }
 
-/// A connection that writes.
 pub(crate) fn open_writable(disk: &dyn Disk, path: &Path, sync: Sync) -> Result<Connection> {
     open_encoded(disk, path, sync, Encoding::Utf8)
 }
 
-/// The same; a new file stores its texts so.
+/// Opens a writable connection. `encoding` applies only to a new file.
 pub(crate) fn open_encoded(
     disk: &dyn Disk,
     path: &Path,
@@ -101,8 +99,8 @@ pub(crate) fn open_encoded(
     let db = Db::of(&connection);
     db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
     set_encoding(db, encoding)?;
-    use_log(db, path)?;
-    // Checkpoints are the engine's business: they must stay off the commit path.
+    use_wal(db, path)?;
+    // The engine runs checkpoints, to keep them off the commit path.
     db.execute_batch(
         "PRAGMA wal_autocheckpoint = 0; PRAGMA temp_store = MEMORY; PRAGMA cache_size = -32000",
     )?;
@@ -110,17 +108,16 @@ pub(crate) fn open_encoded(
     Ok(connection)
 }
 
-/// A connection that reads.
 pub(crate) fn open_readonly(disk: &dyn Disk, path: &Path) -> Result<Connection> {
     let connection = open(disk, path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     let db = Db::of(&connection);
     db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    // What a query sorts lies in files where it is large: it may be more than there is memory.
+    // Large sorts spill to files, since they can exceed the memory.
     db.execute_batch("PRAGMA temp_store = FILE; PRAGMA cache_size = -16000")?;
     Ok(connection)
 }
 
-/// A connection that reads for others: what a schema of theirs says is not trusted.
+/// A read-only connection for remote requests, which does not trust the schema.
 pub(crate) fn open_for_others(disk: &Arc<dyn Disk>, path: &Path) -> Result<Connection> {
     let connection = open_readonly(disk.as_ref(), path)?;
     let db = Db::of(&connection);
@@ -131,8 +128,7 @@ pub(crate) fn open_for_others(disk: &Arc<dyn Disk>, path: &Path) -> Result<Conne
     Ok(connection)
 }
 
-/// A connection that reads the main file as it is, whatever the log beside it says. For a look: if
-/// somebody writes the file meanwhile, what it reads makes no sense.
+/// Reads the main file and ignores its WAL. It takes no locks, so a concurrent write makes the results meaningless.
 pub(crate) fn open_without_log(disk: &dyn Disk, path: &Path) -> Result<Connection> {
     let mut uri = String::from("file:");
     for &byte in path.as_os_str().as_encoded_bytes() {
@@ -145,8 +141,7 @@ pub(crate) fn open_without_log(disk: &dyn Disk, path: &Path) -> Result<Connectio
     open(disk, Path::new(&uri), OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI)
 }
 
-/// Keeps transactions whole by a write-ahead log.
-pub(crate) fn use_log(db: Db, path: &Path) -> Result<()> {
+pub(crate) fn use_wal(db: Db, path: &Path) -> Result<()> {
     if db.query_text("PRAGMA journal_mode = wal", &[])? == "wal" {
         return Ok(());
     }
@@ -154,7 +149,7 @@ pub(crate) fn use_log(db: Db, path: &Path) -> Result<()> {
         .hint("a SQLite backing file must lie on a local disk, not on a network file system"))
 }
 
-/// Keeps them whole by a rollback journal, if nobody else has the file open.
+/// Takes effect only if no other connection has the file open.
 pub(crate) fn use_rollback_journal(db: Db) -> Result<()> {
     db.execute_batch("PRAGMA journal_mode = delete")
 }
@@ -164,7 +159,7 @@ pub(crate) fn set_sync(db: Db, sync: Sync) -> Result<()> {
     #[cfg(feature = "planted")]
     let sync = if crate::planted("no-sync") { Sync::Off } else { sync };
     db.execute_batch(match sync {
-        // There a plain sync ends in the disk's own memory.
+        // On macOS a plain fsync stops at the drive's cache.
         Sync::Full if cfg!(target_os = "macos") => {
             "PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON; PRAGMA synchronous = FULL"
         }
@@ -176,7 +171,9 @@ pub(crate) fn set_sync(db: Db, sync: Sync) -> Result<()> {
 
 /// Gives a connection what client SQL needs: the catalogue without our tables, our functions, and the
 /// guard.
-pub(crate) fn equip(connection: &mut Connection) -> Result<(Client, Context)> {
+pub(crate) fn set_up_for_clients(
+    connection: &mut Connection,
+) -> Result<(StatementRunner, Context)> {
     let db = Db::of(connection);
     db.configure(ffi::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     db.configure(ffi::SQLITE_DBCONFIG_DEFENSIVE, true)?;
@@ -185,9 +182,9 @@ pub(crate) fn equip(connection: &mut Connection) -> Result<(Client, Context)> {
         .set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, PATTERN_LIMIT)
         .map_err(from_rusqlite)?;
     db.execute_batch(functions::VIEWS)?;
-    let guard = Guard::install(connection)?;
+    let authorizer = Authorizer::install(connection)?;
     let context = functions::install(connection)?;
-    Ok((Client::new(db, guard), context))
+    Ok((StatementRunner::new(db, authorizer), context))
 }
 
 /// Switches between client SQL and the application of commits; outside any transaction.
@@ -196,7 +193,7 @@ pub(crate) fn set_client_mode(db: Db, clients: bool) -> Result<()> {
     db.configure(ffi::SQLITE_DBCONFIG_DEFENSIVE, clients)?;
     set_length_limit(db, if clients { VALUE_LIMIT } else { LOG_LIMIT });
     db.execute_batch(if clients {
-        // The last makes virtual tables forget what they read before commits were applied below them.
+        // RESET clears the caches of virtual tables, whose shadow tables may have been changed by applied commits.
         "PRAGMA foreign_keys = ON; PRAGMA ignore_check_constraints = OFF; PRAGMA writable_schema = RESET"
     } else {
         "PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON"
@@ -206,14 +203,13 @@ pub(crate) fn set_client_mode(db: Db, clients: bool) -> Result<()> {
 const UTF_16: [(Encoding, &str); 2] =
     [(Encoding::Utf16Le, "UTF-16le"), (Encoding::Utf16Be, "UTF-16be")];
 
-/// How a file stores its texts.
 pub(crate) fn encoding(db: Db) -> Result<Encoding> {
     let name = db.query_text("PRAGMA main.encoding", &[])?;
     let known = UTF_16.iter().find(|(_, known)| *known == name);
     Ok(known.map_or(Encoding::Utf8, |(encoding, _)| *encoding))
 }
 
-/// Sets it for a file that is new; one that is there keeps its own.
+/// Has no effect on an existing file.
 pub(crate) fn set_encoding(db: Db, encoding: Encoding) -> Result<()> {
     match UTF_16.iter().find(|(known, _)| *known == encoding) {
         Some((_, name)) => db.execute_batch(&format!("PRAGMA encoding = '{name}'")),

@@ -1,18 +1,24 @@
-//! A store in SQLite: a file, or a memory that looks like one.
+//! A store in a SQLite file, on disk or in memory.
 //!
 //! ```text
-//!   client SQL ──► client ──► guard        what may run, and what it does
-//!                    │
-//!                    ▼
-//!   group ───► SQLite connection ──► capture ──► spool      the hook's rows, the commit's body
-//!     │                                 │
-//!     ├─► ledger  ◄─────────────────────┘                   the digests, with a way back
-//!     └─► log, state                                        beside the rows, in their transaction
-//!
-//!   apply ───► the same connection and hook: a copy moves by commits instead of by SQL
+//!   a client's SQL ──► write ─┐                        ┌─► the commit's body ─┐
+//!                             ├─► SQLite ──► capture ──┤                      ├─► meta
+//!   a commit ────────► apply ─┘                        └─► the digests ───────┘
 //! ```
 //!
-//! One struct does both, because any copy can be promoted: [`SqliteStore::serve_clients`] and
+//! | module | purpose |
+//! | --- | --- |
+//! | [`open`], [`store`], [`source`] | opens the store; implements `Store` and `Source` |
+//! | [`mod@write`] | makes commits: groups, units and statements |
+//! | [`apply`] | applies and undoes commits; loads a full copy |
+//! | [`capture`] | records row changes and sums digests |
+//! | [`client`] | classifies, authorizes and runs clients' SQL |
+//! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
+//! | [`schema`] | table shapes, keys and schema steps |
+//! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
+//!
+//! One struct both writes and applies, because any copy can be promoted: [`SqliteStore::serve_clients`] and
 //! [`SqliteStore::follow`] switch between them.
 //!
 //! Left out: SQLite's sessions (they cost more than the hook and silently replace it), ATTACH, and
@@ -52,19 +58,19 @@ pub use source::{Files, SqliteSource};
 
 pub use client::Row;
 
-pub(crate) use checkpoint::{Checkpointer, LogLength};
+pub(crate) use checkpoint::{Checkpointer, WalLength};
 pub(crate) use client::authorizer::{check_name, only_reads};
 pub(crate) use client::functions::Context;
-pub(crate) use client::quota::Room;
-pub(crate) use client::reader::Reader;
+pub(crate) use client::quota::ResultQuota;
+pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::text;
-pub(crate) use client::{Budget, Client, Deadline, Prepared};
+pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner};
 pub(crate) use connection::{in_memory, open_for_others};
 #[cfg(feature = "postgres")]
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use write::group::{Point, broken_key};
-pub(crate) use write::run::Failed;
+pub(crate) use write::run::StatementFailure;
 
 use crate::change::{Lineage, Position, Tag};
 use crate::error::Result;
@@ -73,38 +79,37 @@ use crate::store::disk::Disk;
 use crate::store::ledger::Ledger;
 use capture::Capture;
 pub(crate) use raw::Db;
-use raw::Stmt;
+use raw::RawStatement;
 use schema::Schema;
 use schema::sequences::Sequences;
 
 /// The statements that every group runs.
-struct Statements {
-    begin: Stmt,
-    commit: Stmt,
-    rollback: Stmt,
-    savepoint: Stmt,
-    release: Stmt,
-    rollback_to: Stmt,
-    position: Stmt,
-    write_position: Stmt,
-    write_table: Stmt,
-    delete_table: Stmt,
-    insert_log: Stmt,
-    sequences: Option<Stmt>,
+struct GroupStatements {
+    begin: RawStatement,
+    commit: RawStatement,
+    rollback: RawStatement,
+    savepoint: RawStatement,
+    release: RawStatement,
+    rollback_to: RawStatement,
+    position: RawStatement,
+    write_position: RawStatement,
+    write_table: RawStatement,
+    delete_table: RawStatement,
+    insert_log: RawStatement,
+    sequences: Option<RawStatement>,
 }
 
 /// A copy of one database in SQLite, with the connection that writes it.
 pub struct SqliteStore {
-    // Statements go before their connection, and the hooks' contexts after it: fields are dropped in
-    // the order of their declaration.
-    statements: Statements,
+    // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
+    statements: GroupStatements,
     appliers: apply::appliers::Appliers,
-    pub(crate) client: Client,
+    pub(crate) client: StatementRunner,
     db: Db,
     connection: Connection,
     capture: Box<Capture>,
     pub(crate) deadline: Box<Deadline>,
-    log_length: Box<LogLength>,
+    wal_length: Box<WalLength>,
     pub(crate) context: Context,
     schema: Schema,
     ledger: Ledger,
@@ -113,19 +118,19 @@ pub struct SqliteStore {
     lineage: Lineage,
     /// `sqlite_sequence` as of the last unit; none if it must be read again.
     sequences: Option<Sequences>,
-    group: Option<write::group::Group>,
-    unit: Option<write::group::Unit>,
+    group: Option<write::group::OpenGroup>,
+    unit: Option<write::group::OpenUnit>,
     path: PathBuf,
     disk: Arc<dyn Disk>,
 }
 
 impl SqliteStore {
-    /// Where the copy stands, as this handle last wrote or loaded it.
+    /// The position as this handle last wrote or loaded it.
     pub fn position(&self) -> Position {
         self.position
     }
 
-    /// The epochs, likewise.
+    /// The lineage as this handle last wrote or loaded it.
     pub fn lineage(&self) -> &Lineage {
         &self.lineage
     }
@@ -135,33 +140,31 @@ impl SqliteStore {
         &self.path
     }
 
-    /// Where the file lies.
+    /// The disk that holds the file.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// The handle, for what the engine's writer does itself.
     pub(crate) fn db(&self) -> Db {
         self.db
     }
 
-    /// From now on commits come from clients' SQL: their triggers, keys and checks are on.
+    /// Switches to running clients' SQL, with triggers, foreign keys and checks on.
     pub(crate) fn serve_clients(&self) -> Result<()> {
         connection::set_client_mode(self.db, true)
     }
 
-    /// From now on commits come from a source: triggers, key actions and checks are off, and shadow
-    /// tables may be written.
+    /// Switches to applying commits: triggers, foreign keys and checks are off, and shadow tables are writable.
     pub(crate) fn follow(&self) -> Result<()> {
         connection::set_client_mode(self.db, false)
     }
 
-    /// SQLite checkpoints as it likes: for copies that nobody commits to.
+    /// Enables SQLite's automatic checkpoints, for copies that take no client writes.
     pub(crate) fn checkpoint_by_itself(&self) -> Result<()> {
         self.db.execute_batch("PRAGMA wal_autocheckpoint = 4000")
     }
 
-    /// From now on what another store refuses fails here, statement by statement.
+    /// Makes statements fail if the backing store would refuse their changes.
     pub(crate) fn refuse_what(&mut self, refusals: Arc<dyn Refusals>) {
         self.capture.set_refusals(self.db, refusals, &self.schema);
     }
@@ -171,8 +174,19 @@ impl SqliteStore {
         Ok(meta::state::position(self.db)?.verified)
     }
 
-    /// Whether a commit is synced before it is reported.
     pub(crate) fn set_sync(&self, sync: Sync) -> Result<()> {
         connection::set_sync(self.db, sync)
     }
 }
+
+#[deprecated(note = "renamed to `StatementFailure` (temporary)")]
+pub(crate) type Failed = StatementFailure;
+
+#[deprecated(note = "renamed to `ReadConnection` (temporary)")]
+pub(crate) type Reader = ReadConnection;
+
+#[deprecated(note = "renamed to `StatementRunner` (temporary)")]
+pub(crate) type Client = StatementRunner;
+
+#[deprecated(note = "renamed to `ResultQuota` (temporary)")]
+pub(crate) type Room = ResultQuota;

@@ -8,16 +8,16 @@ use super::capture::Capture;
 use super::meta::{log, state};
 use super::schema::Schema;
 use super::write::group;
-use super::{Db, Deadline, LogLength, SqliteStore, Statements, Sync, connection, recount};
+use super::{Db, Deadline, GroupStatements, SqliteStore, Sync, WalLength, connection, recount};
 use crate::change::{Lineage, Position, Tag, Timestamp};
 use crate::error::Result;
 use crate::store::Encoding;
 use crate::store::disk::Disk;
 use crate::store::ledger::Ledger;
 
-impl Statements {
-    fn new(db: Db) -> Result<Statements> {
-        Ok(Statements {
+impl GroupStatements {
+    fn new(db: Db) -> Result<GroupStatements> {
+        Ok(GroupStatements {
             begin: db.prepare("BEGIN IMMEDIATE")?,
             commit: db.prepare("COMMIT")?,
             rollback: db.prepare("ROLLBACK")?,
@@ -46,7 +46,7 @@ impl SqliteStore {
         SqliteStore::open_for(Encoding::Utf8, disk, path, sync, commit_limit)
     }
 
-    /// The same; a new file stores its texts as the source does that is to fill it.
+    /// Like [`open`](Self::open). A new file gets `encoding`, which must match the source that will fill it.
     pub(crate) fn open_for(
         encoding: Encoding,
         disk: Arc<dyn Disk>,
@@ -61,14 +61,14 @@ impl SqliteStore {
         db.execute_batch("COMMIT")?;
         state::make_durable(db)?;
         db.execute_batch(group::PROBE)?;
-        let (client, context) = connection::equip(&mut connection)?;
+        let (client, context) = connection::set_up_for_clients(&mut connection)?;
         let mut store = SqliteStore {
-            statements: Statements::new(db)?,
+            statements: GroupStatements::new(db)?,
             appliers: Appliers::default(),
             client,
             capture: Capture::install(db, commit_limit),
             deadline: Deadline::install(db),
-            log_length: LogLength::install(db),
+            wal_length: WalLength::install(db),
             context,
             db,
             connection,
@@ -108,7 +108,7 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// Tables that were in the file before Syncline was: counted once, before the first commit.
+    /// Computes the digests of tables that predate Syncline, once, before the first commit.
     fn adopt_unlogged(&mut self) -> Result<()> {
         let untouched = self.position == Position::default() && self.lineage.0.is_empty();
         if !untouched || self.schema.shapes.is_empty() {

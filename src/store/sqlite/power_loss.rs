@@ -19,12 +19,12 @@ use rusqlite::Connection;
 
 use super::raw::Db;
 use super::tests::{assert_same, dump, empty, holder, integrity};
-use super::{Budget, Failed, SqliteStore, Statement, Sync, connection};
+use super::{Budget, SqliteStore, Statement, StatementFailure, Sync, connection};
 use crate::change::{Commit, Lineage, Position, Tag, Timestamp, Version};
 use crate::error::Result;
 use crate::store::disk::Disk;
 use crate::store::vfs::MemoryDisk;
-use crate::store::vfs::chance::Chance;
+use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
 
 const PATH: &str = "/p.db";
@@ -49,16 +49,16 @@ impl Bystanders {
         Ok(Bystanders { readers: vec![reader()?, reader()?], checkpointer })
     }
 
-    /// Something happens, or nothing. The power may be gone: then it fails, and nobody is told.
-    fn act(&mut self, chance: &mut Chance) {
-        match chance.below(8) {
+    /// Something happens, or nothing. The power may be gone: then it fails, and the error is ignored.
+    fn act(&mut self, rng: &mut Rng) {
+        match rng.below(8) {
             0 | 1 => {
-                let mode = ["PASSIVE", "FULL", "RESTART", "TRUNCATE"][chance.below(4) as usize];
+                let mode = ["PASSIVE", "FULL", "RESTART", "TRUNCATE"][rng.below(4) as usize];
                 let sql = format!("PRAGMA wal_checkpoint({mode})");
                 let _ = Db::of(&self.checkpointer).query(&sql, &[], |_| Ok(()));
             }
             2 | 3 => {
-                let reader = Db::of(&self.readers[chance.below(2) as usize]);
+                let reader = Db::of(&self.readers[rng.below(2) as usize]);
                 if reader.is_autocommit() {
                     let _ = reader.execute_batch("BEGIN; SELECT count(*) FROM t");
                 } else {
@@ -112,7 +112,7 @@ fn recovered(disk: &MemoryDisk, seed: u64) -> Position {
 /// A writer, until the power goes.
 struct Writer<'a> {
     store: SqliteStore,
-    chance: &'a mut Chance,
+    rng: &'a mut Rng,
     /// The last position that was reported as committed.
     acknowledged: Position,
     /// Where the group that was under way would have ended.
@@ -124,9 +124,9 @@ const TABLES: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, v, b)
 
 impl Writer<'_> {
     fn statement(&mut self) -> String {
-        let n = self.chance.below(40);
-        let size = [10, 200, 5_000, 40_000][self.chance.below(4) as usize];
-        match self.chance.below(12) {
+        let n = self.rng.below(40);
+        let size = [10, 200, 5_000, 40_000][self.rng.below(4) as usize];
+        match self.rng.below(12) {
             0 => format!("DELETE FROM t WHERE id % 5 = {}", n % 5),
             1 | 2 => {
                 format!("UPDATE t SET v = v + 1, b = zeroblob({size}) WHERE id % 7 = {}", n % 7)
@@ -144,9 +144,13 @@ impl Writer<'_> {
         self.store.begin_unit(true)?;
         match self.store.run(&Statement::new(sql, []), Budget::ample()) {
             Ok(_) => {}
-            Err(Failed::Statement(e) | Failed::Unit(e) | Failed::Transaction(e)) => return Err(e),
+            Err(
+                StatementFailure::Statement(e)
+                | StatementFailure::Unit(e)
+                | StatementFailure::Transaction(e),
+            ) => return Err(e),
         }
-        if self.chance.below(9) == 0 {
+        if self.rng.below(9) == 0 {
             return self.store.rollback_unit();
         }
         self.store.commit_unit(Timestamp(1), None)?;
@@ -156,7 +160,7 @@ impl Writer<'_> {
     /// One group of a few units.
     fn group(&mut self) -> Result<()> {
         self.store.begin()?;
-        for _ in 0..1 + self.chance.below(5) {
+        for _ in 0..1 + self.rng.below(5) {
             let sql = self.statement();
             self.unit(&sql)?;
         }
@@ -169,13 +173,13 @@ impl Writer<'_> {
 
     fn work(&mut self, bystanders: &mut Bystanders) {
         while self.group().is_ok() {
-            bystanders.act(self.chance);
+            bystanders.act(self.rng);
         }
     }
 }
 
 /// Writes until the power goes; gives what was acknowledged, and what was under way.
-fn write(disk: &MemoryDisk, chance: &mut Chance, tag: u64, last: Position) -> (Position, Position) {
+fn write(disk: &MemoryDisk, rng: &mut Rng, tag: u64, last: Position) -> (Position, Position) {
     let attempt = || -> Result<(SqliteStore, Bystanders)> {
         let mut store = open(disk)?;
         store.take_epoch(Tag(tag), &holder())?;
@@ -183,7 +187,7 @@ fn write(disk: &MemoryDisk, chance: &mut Chance, tag: u64, last: Position) -> (P
         Ok((store, Bystanders::join(disk)?))
     };
     let Ok((store, mut bystanders)) = attempt() else { return (last, last) };
-    let mut writer = Writer { store, chance, acknowledged: last, intended: last };
+    let mut writer = Writer { store, rng, acknowledged: last, intended: last };
     writer.work(&mut bystanders);
     (writer.acknowledged, writer.intended)
 }
@@ -212,13 +216,13 @@ fn prepare(disk: MemoryDisk) -> (MemoryDisk, Position) {
 fn no_acknowledged_commit_is_lost_and_no_group_is_cut() {
     let mut left = crashes();
     for seed in 1.. {
-        let mut chance = Chance::new(seed);
+        let mut rng = Rng::new(seed);
         let (disk, lives) = disk_of(seed);
         let (mut disk, mut last) = prepare(disk);
         for life in 0..lives {
-            let within = [15, 60, 250][chance.below(3) as usize];
-            disk.crash_at(chance.below(within));
-            let (acknowledged, intended) = write(&disk, &mut chance, 10 + life, last);
+            let within = [15, 60, 250][rng.below(3) as usize];
+            disk.crash_at(rng.below(within));
+            let (acknowledged, intended) = write(&disk, &mut rng, 10 + life, last);
             disk = disk.crash(seed + life);
             last = recovered(&disk, seed);
             let same = |p: Position| (p.version, p.chain) == (last.version, last.chain);
@@ -238,7 +242,7 @@ fn no_acknowledged_commit_is_lost_and_no_group_is_cut() {
 /// A history to be applied: made once, small commits and one in parts.
 fn history() -> (Lineage, Vec<Commit>, Vec<Vec<u8>>) {
     let disk = MemoryDisk::new();
-    let mut chance = Chance::new(7);
+    let mut rng = Rng::new(7);
     let mut store = open(&disk).unwrap();
     store.take_epoch(Tag(1), &holder()).unwrap();
     store.serve_clients().unwrap();
@@ -246,7 +250,7 @@ fn history() -> (Lineage, Vec<Commit>, Vec<Vec<u8>>) {
         super::tests::run_one(&mut store, sql).unwrap();
     }
     let last = store.position();
-    let mut writer = Writer { store, chance: &mut chance, acknowledged: last, intended: last };
+    let mut writer = Writer { store, rng: &mut rng, acknowledged: last, intended: last };
     for _ in 0..30 {
         writer.group().unwrap();
     }
@@ -263,12 +267,12 @@ fn a_copy_has_applied_what_its_position_says() {
     let (lineage, commits, parts) = history();
     let mut left = crashes();
     for seed in 1.. {
-        let mut chance = Chance::new(seed);
+        let mut rng = Rng::new(seed);
         let ((mut disk, lives), mut acknowledged) = (disk_of(seed), Version(0));
         for life in 0..lives {
-            let within = [15, 60, 400][chance.below(3) as usize];
-            disk.crash_at(chance.below(within));
-            let _ = follow(&disk, &mut chance, &lineage, &commits, &parts, &mut acknowledged);
+            let within = [15, 60, 400][rng.below(3) as usize];
+            disk.crash_at(rng.below(within));
+            let _ = follow(&disk, &mut rng, &lineage, &commits, &parts, &mut acknowledged);
             disk = disk.crash(seed + life);
             let found = recovered(&disk, seed).version;
             assert!(found >= acknowledged, "seed {seed}: {found} is there, not {acknowledged}");
@@ -284,7 +288,7 @@ fn a_copy_has_applied_what_its_position_says() {
 /// Applies what is left, a few commits at a time, until it is done or the power goes.
 fn follow(
     disk: &MemoryDisk,
-    chance: &mut Chance,
+    rng: &mut Rng,
     lineage: &Lineage,
     commits: &[Commit],
     parts: &[Vec<u8>],
@@ -296,11 +300,11 @@ fn follow(
     while let Some(rest) =
         commits.get(copy.position().version.0 as usize..).filter(|r| !r.is_empty())
     {
-        let few = rest.len().min(1 + chance.below(12) as usize);
+        let few = rest.len().min(1 + rng.below(12) as usize);
         let position =
             copy.apply(lineage, &rest[..few], &mut |_, index| Ok(parts[index as usize].clone()))?;
         *acknowledged = position.version;
-        bystanders.act(chance);
+        bystanders.act(rng);
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Prepared statements that are kept beside their connection.
 //!
-//! `rusqlite::Statement` borrows its connection, so a struct cannot own both. These do not borrow:
-//! whoever owns a [`Stmt`] drops it before the connection (field order does it).
+//! `rusqlite::Statement` borrows its connection, so a struct cannot own both. A [`RawStatement`] does not borrow; its
+//! owner must drop it before the connection.
 
 use std::ffi::{CStr, c_int};
 use std::ptr;
@@ -23,7 +23,6 @@ pub(crate) struct Db(pub *mut ffi::sqlite3);
 unsafe impl Send for Db {}
 
 impl Db {
-    /// The handle of `connection`.
     pub fn of(connection: &rusqlite::Connection) -> Db {
         // SAFETY: the handle is only used while the connection is open.
         Db(unsafe { connection.handle() })
@@ -38,7 +37,7 @@ impl Db {
                 CStr::from_ptr(ffi::sqlite3_errmsg(self.0)).to_string_lossy(),
             )
         };
-        // SQLite repeats the name that it does not know, however long that is.
+        // SQLite quotes an unknown name in full, however long it is.
         let end = message.char_indices().nth(LONGEST_MESSAGE).map_or(message.len(), |(i, _)| i);
         let message = &message[..end];
         codes::error(if extended & 0xff == code & 0xff { extended } else { code }, message)
@@ -66,7 +65,6 @@ impl Db {
         current != 0
     }
 
-    /// Whether foreign keys are enforced.
     pub fn enforces_keys(self) -> bool {
         let mut on = 0;
         // SAFETY: with -1 the option only tells, through an out-pointer to an int.
@@ -93,7 +91,6 @@ impl Db {
         unsafe { ffi::sqlite3_total_changes64(self.0) as u64 }
     }
 
-    /// The rowid of the last insert.
     pub fn last_insert_rowid(self) -> i64 {
         // SAFETY: plain getter.
         unsafe { ffi::sqlite3_last_insert_rowid(self.0) }
@@ -114,10 +111,9 @@ impl Db {
         if rc == ffi::SQLITE_OK { Ok(()) } else { Err(self.error(rc)) }
     }
 
-    /// Runs statements that give no rows.
     pub fn execute_batch(self, sql: &str) -> Result<()> {
         let mut rest = sql;
-        while let (Some(mut stmt), tail) = Stmt::prepare(self, rest, false)? {
+        while let (Some(mut stmt), tail) = RawStatement::prepare(self, rest, false)? {
             while stmt.step()? {}
             rest = &rest[tail..];
             if rest.is_empty() {
@@ -128,19 +124,18 @@ impl Db {
     }
 
     /// A statement to be kept and run often.
-    pub fn prepare(self, sql: &str) -> Result<Stmt> {
-        match Stmt::prepare(self, sql, true)? {
+    pub fn prepare(self, sql: &str) -> Result<RawStatement> {
+        match RawStatement::prepare(self, sql, true)? {
             (Some(stmt), _) => Ok(stmt),
             (None, _) => Err(Error::invalid("SQL_NO_STATEMENT", "there is no statement")),
         }
     }
 
-    /// Runs one statement and hands over each row.
     pub fn query(
         self,
         sql: &str,
         args: &[ValueRef<'_>],
-        each: impl FnMut(&Stmt) -> Result<()>,
+        each: impl FnMut(&RawStatement) -> Result<()>,
     ) -> Result<()> {
         self.prepare(sql)?.rows(args, each)
     }
@@ -150,7 +145,7 @@ impl Db {
         self,
         sql: &str,
         args: &[ValueRef<'_>],
-        map: impl Fn(&Stmt) -> Result<T>,
+        map: impl Fn(&RawStatement) -> Result<T>,
     ) -> Result<Vec<T>> {
         let mut rows = Vec::new();
         self.query(sql, args, |row| map(row).map(|row| rows.push(row)))?;
@@ -162,7 +157,7 @@ impl Db {
         self,
         sql: &str,
         args: &[ValueRef<'_>],
-        map: impl Fn(&Stmt) -> Result<T>,
+        map: impl Fn(&RawStatement) -> Result<T>,
     ) -> Result<Option<T>> {
         Ok(self.query_all(sql, args, map)?.into_iter().next())
     }
@@ -176,23 +171,21 @@ impl Db {
         Ok(self.query_row(sql, args, |row| Ok(row.text(0)?.to_owned()))?.unwrap_or_default())
     }
 
-    /// Runs one statement that gives no rows.
     pub fn execute(self, sql: &str, args: &[ValueRef<'_>]) -> Result<()> {
         self.query(sql, args, |_| Ok(()))
     }
 }
 
-/// A prepared statement.
 #[derive(Debug)]
-pub(crate) struct Stmt {
+pub(crate) struct RawStatement {
     stmt: *mut ffi::sqlite3_stmt,
     db: Db,
 }
 
 // SAFETY: as for `Db`.
-unsafe impl Send for Stmt {}
+unsafe impl Send for RawStatement {}
 
-impl Drop for Stmt {
+impl Drop for RawStatement {
     fn drop(&mut self) {
         // SAFETY: the statement is finalized once; its connection is still open (see the module).
         unsafe {
@@ -201,10 +194,10 @@ impl Drop for Stmt {
     }
 }
 
-impl Stmt {
+impl RawStatement {
     /// Prepares the first statement of `sql`; also gives where the next one begins. None if there is
     /// only white space and comments.
-    pub fn prepare(db: Db, sql: &str, keep: bool) -> Result<(Option<Stmt>, usize)> {
+    pub fn prepare(db: Db, sql: &str, keep: bool) -> Result<(Option<RawStatement>, usize)> {
         let mut stmt = ptr::null_mut();
         let mut tail = ptr::null();
         let flags = if keep { ffi::SQLITE_PREPARE_PERSISTENT } else { 0 };
@@ -218,7 +211,7 @@ impl Stmt {
             return Err(db.error(rc));
         }
         let used = tail as usize - sql.as_ptr() as usize;
-        Ok(((!stmt.is_null()).then_some(Stmt { stmt, db }), used))
+        Ok(((!stmt.is_null()).then_some(RawStatement { stmt, db }), used))
     }
 
     /// Binds one argument, from 1. The value must outlive the run: call [`reset`](Self::reset) after.
@@ -251,7 +244,6 @@ impl Stmt {
         if rc == ffi::SQLITE_OK { Ok(()) } else { Err(self.db.error(rc)) }
     }
 
-    /// Binds arguments by place.
     pub fn bind_all(&mut self, args: &[ValueRef<'_>]) -> Result<()> {
         for (i, value) in args.iter().enumerate() {
             self.bind(i + 1, *value)?;
@@ -259,7 +251,7 @@ impl Stmt {
         Ok(())
     }
 
-    /// To the next row; false at the end.
+    /// Advances to the next row. Returns false at the end.
     pub fn step(&mut self) -> Result<bool> {
         // SAFETY: the statement is valid.
         match unsafe { ffi::sqlite3_step(self.stmt) } {
@@ -269,7 +261,7 @@ impl Stmt {
         }
     }
 
-    /// Ready to run again; forgets the arguments.
+    /// Resets the statement and clears its arguments.
     pub fn reset(&mut self) {
         // SAFETY: the statement is valid; reset repeats the last error, which was already reported.
         unsafe {
@@ -283,11 +275,11 @@ impl Stmt {
         self.rows(args, |_| Ok(()))
     }
 
-    /// Binds and runs; hands over each row; resets.
+    /// Binds and runs; visits each row; resets.
     pub fn rows(
         &mut self,
         args: &[ValueRef<'_>],
-        mut each: impl FnMut(&Stmt) -> Result<()>,
+        mut each: impl FnMut(&RawStatement) -> Result<()>,
     ) -> Result<()> {
         let ran = self.bind_all(args).and_then(|()| {
             while self.step()? {
@@ -305,18 +297,17 @@ impl Stmt {
         unsafe { value_of(ffi::sqlite3_column_value(self.stmt, column as c_int)) }
     }
 
-    /// An integer column of ours.
     pub fn i64(&self, column: usize) -> i64 {
         // SAFETY: plain getter.
         unsafe { ffi::sqlite3_column_int64(self.stmt, column as c_int) }
     }
 
-    /// A number that SQLite keeps as its signed twin.
+    /// SQLite stores a `u64` as the `i64` with the same bits.
     pub fn u64(&self, column: usize) -> u64 {
         self.i64(column) as u64
     }
 
-    /// A text column of ours, empty if NULL.
+    /// Empty for NULL.
     pub fn text(&self, column: usize) -> Result<&str> {
         Ok(match self.value(column)? {
             ValueRef::Text(text) => text,
@@ -324,7 +315,7 @@ impl Stmt {
         })
     }
 
-    /// A blob column of ours, empty if NULL.
+    /// Empty for NULL.
     pub fn blob(&self, column: usize) -> Result<&[u8]> {
         Ok(match self.value(column)? {
             ValueRef::Blob(blob) => blob,
@@ -333,7 +324,6 @@ impl Stmt {
         })
     }
 
-    /// Sixteen bytes of ours.
     pub fn u128(&self, column: usize) -> Result<u128> {
         let bytes = self.blob(column)?.try_into().map_err(|_| {
             Error::corrupt("STATE_CORRUPT", "a stored 128-bit number is not 16 bytes long")
@@ -342,13 +332,11 @@ impl Stmt {
         Ok(u128::from_be_bytes(bytes))
     }
 
-    /// How many columns a row has.
     pub fn columns(&self) -> usize {
         // SAFETY: plain getter.
         unsafe { ffi::sqlite3_column_count(self.stmt) as usize }
     }
 
-    /// A column's name.
     pub fn column_name(&self, column: usize) -> String {
         // SAFETY: NUL-terminated, valid until the next call.
         unsafe { text_of(ffi::sqlite3_column_name(self.stmt, column as c_int)) }.unwrap_or_default()
@@ -360,7 +348,6 @@ impl Stmt {
         unsafe { text_of(ffi::sqlite3_column_decltype(self.stmt, column as c_int)) }
     }
 
-    /// How many parameters it has.
     pub fn parameters(&self) -> usize {
         // SAFETY: plain getter.
         unsafe { ffi::sqlite3_bind_parameter_count(self.stmt) as usize }
@@ -372,7 +359,6 @@ impl Stmt {
         unsafe { text_of(ffi::sqlite3_bind_parameter_name(self.stmt, index as c_int)) }
     }
 
-    /// Whether it writes nothing.
     pub fn is_readonly(&self) -> bool {
         // SAFETY: plain getter.
         unsafe { ffi::sqlite3_stmt_readonly(self.stmt) != 0 }

@@ -1,4 +1,4 @@
-//! The dumb twin of the digest: read every row and add up.
+//! Reads stored rows, and recomputes digests from them as a check of the incremental ones.
 
 use super::raw::Db;
 use super::schema::Schema;
@@ -11,7 +11,7 @@ pub(crate) fn select_rows(shape: &TableShape) -> String {
     format!("{} NOT INDEXED", select(shape))
 }
 
-/// What such a statement begins with: the rowid first if it is the key, then the stored columns.
+/// A SELECT of the rowid, if it is the key, and the stored columns.
 pub(crate) fn select(shape: &TableShape) -> String {
     let mut columns = Vec::new();
     if shape.keyed_by_rowid() {
@@ -21,7 +21,7 @@ pub(crate) fn select(shape: &TableShape) -> String {
     format!("SELECT {} FROM main.{}", columns.join(", "), quoted(&shape.name))
 }
 
-/// Hands over every row of a table: rowid, if it is the key, and the stored values.
+/// Visits every row of a table: rowid, if it is the key, and the stored values.
 pub(crate) fn each_row(
     db: Db,
     shape: &TableShape,
@@ -37,7 +37,7 @@ pub(crate) fn each_row(
     })
 }
 
-/// Hands over the stored columns of one row, if there is any.
+/// Visits the stored columns of one row, if there is any.
 pub(crate) fn first_row(
     db: Db,
     shape: &TableShape,
@@ -50,7 +50,6 @@ pub(crate) fn first_row(
     })
 }
 
-/// Adds up one table.
 pub(crate) fn table(db: Db, shape: &TableShape) -> Result<TableDigest> {
     let mut sum = TableDigest::empty(shape.fingerprint());
     let mut hasher = RowHasher::default();
@@ -64,7 +63,6 @@ pub(crate) fn table(db: Db, shape: &TableShape) -> Result<TableDigest> {
     Ok(sum)
 }
 
-/// Adds up everything, from the schema on.
 pub(crate) fn database(db: Db) -> Result<DatabaseDigest> {
     let schema = Schema::load(db)?;
     let sum = |shape: &TableShape| Ok((shape.name.clone(), table(db, shape)?));

@@ -1,4 +1,4 @@
-//! The reading half: what a copy is fed from, by a connection that cannot write.
+//! Implements [`Source`] for SQLite connections.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,15 +9,15 @@ use super::connection::encoding;
 use super::meta::{log, requests, state};
 use super::raw::Db;
 use super::schema::sequences::Sequences;
-use super::schema::{self, Entry, Schema};
-use super::{Reader, SqliteStore, connection, recount};
+use super::schema::{self, Schema, SchemaEntry};
+use super::{ReadConnection, SqliteStore, connection, recount};
 use crate::change::{Chain, Commit, DatabaseDigest, ObjectKind, Version};
 use crate::error::{Error, Result};
-use crate::store::answers::Answer;
+use crate::store::answers::StoredResponse;
 use crate::store::disk::{Disk, FileId};
 use crate::store::{Encoding, SnapshotItem, Source, Standing};
 
-/// Which main file and which write-ahead log lie at a path.
+/// The identities of the main file and the WAL at a path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Files {
     main: Option<FileId>,
@@ -47,8 +47,8 @@ pub struct SqliteSource {
 }
 
 impl SqliteSource {
-    /// Opens a backing file that some writer has made. `before`: the files that were open last; another
-    /// main file beside the same log is refused, until its writer has decided what to do about it.
+    /// Opens an initialised backing file. `before` identifies the files that were open last: a new main file next to
+    /// the same WAL is refused until the writer has resolved the restore.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, before: Option<Files>) -> Result<SqliteSource> {
         let files = Files::at(disk.as_ref(), path)?;
         if files.main.is_none() {
@@ -147,7 +147,7 @@ pub(crate) fn chain_at(db: Db, version: Version) -> Result<Option<Chain>> {
     in_snapshot(db, || log::chain_at(db, &state::position(db)?.position, version))
 }
 
-/// Hands over everything in one read transaction.
+/// Visits everything in one read transaction.
 pub(crate) fn snapshot(
     db: Db,
     each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
@@ -155,7 +155,7 @@ pub(crate) fn snapshot(
     in_snapshot(db, || {
         let standing = standing(db)?;
         let schema = Schema::load(db)?;
-        let is_table = |e: &&Entry| e.object.kind == ObjectKind::Table && !e.is_virtual();
+        let is_table = |e: &&SchemaEntry| e.object.kind == ObjectKind::Table && !e.is_virtual();
         for entry in schema.entries.iter().filter(is_table) {
             each(SnapshotItem::Object(&entry.object))?;
             let shape = &schema.shapes[&entry.object.name];
@@ -221,7 +221,7 @@ macro_rules! impl_source {
             fn answers(
                 &mut self,
                 end: Version,
-                each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+                each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
             ) -> Result<()> {
                 requests::each(self.db, end, each)
             }
@@ -231,4 +231,4 @@ macro_rules! impl_source {
 
 impl_source!(SqliteSource);
 impl_source!(SqliteStore);
-impl_source!(Reader);
+impl_source!(ReadConnection);

@@ -1,4 +1,4 @@
-//! The store's seam, over SQLite.
+//! Implements [`Store`] for SQLite.
 
 use super::meta::state::{self, int};
 use super::meta::{held, log};
@@ -93,7 +93,7 @@ impl Store for SqliteStore {
 
     fn trim(&mut self, older_than: Timestamp, size: u64, keep_after: Version) -> Result<Trimmed> {
         let mut trim = Trim::new(older_than, keep_after, state::log_bytes(self.db)?, size);
-        log::look_through(self.db, &mut trim)?;
+        log::plan_trim(self.db, &mut trim)?;
         if let Some(to) = trim.to {
             self.in_group(|store| log::delete_to(store.db, to))?;
         }
@@ -120,11 +120,14 @@ impl SqliteStore {
     fn take_epoch_inside(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<()> {
         let row = state::position(self.db)?;
         let mut lineage = state::lineage(self.db)?;
-        let reign = history::next_reign(&row.position, &lineage, floor, tag);
-        debug_assert!(reign.epoch > row.position.epoch, "a new epoch is above the stored one");
-        lineage.begin(reign);
+        let epoch_entry = history::next_epoch(&row.position, &lineage, floor, tag);
+        debug_assert!(
+            epoch_entry.epoch > row.position.epoch,
+            "a new epoch is above the stored one"
+        );
+        lineage.begin(epoch_entry);
         state::write_lineage(self.db, &lineage)?;
-        let position = Position { epoch: reign.epoch, ..row.position };
+        let position = Position { epoch: epoch_entry.epoch, ..row.position };
         self.write_position(position, tag, row.at)?;
         state::update_position(
             self.db,
@@ -144,7 +147,7 @@ impl SqliteStore {
         if to == self.position.version {
             return self.commit();
         }
-        self.group_schema_changes();
+        self.mark_schema_changed();
         let reached = log::oldest(db)?.is_some_and(|oldest| oldest <= to.next());
         if !reached || to > self.position.version {
             return Err(unreachable_version(to));
@@ -160,11 +163,11 @@ impl SqliteStore {
         let first = commits.first().ok_or_else(|| unreachable_version(to))?;
         let at = log::at(db, to)?;
         log::delete_after(db, to)?;
-        let (lineage, reign) = history::cut(&self.lineage, to)?;
+        let (lineage, epoch_entry) = history::cut(&self.lineage, to)?;
         state::write_lineage(db, &lineage)?;
         let (chain, digest) = (first.header().previous, self.ledger.total());
-        self.set_head(Position { epoch: reign.epoch, version: to, chain, digest }, at);
-        self.tag = reign.tag;
+        self.set_head(Position { epoch: epoch_entry.epoch, version: to, chain, digest }, at);
+        self.tag = epoch_entry.tag;
         self.lineage = lineage;
         self.prepare_commit()?;
         self.finish_commit()

@@ -10,7 +10,7 @@ mod steps;
 use std::sync::Arc;
 
 use super::raw::Db;
-use super::{Budget, Failed, SqliteStore, Statement, Sync};
+use super::{Budget, SqliteStore, Statement, StatementFailure, Sync};
 use crate::change::{Lineage, Position, Tag, Timestamp, Value, Version};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Holder, Source, Store};
@@ -56,13 +56,13 @@ pub(super) fn transaction(store: &mut SqliteStore, sql: &[&str]) -> Result<(), S
     for sql in sql {
         match store.run(&Statement::new(*sql, []), Budget::ample()) {
             Ok(_) => {}
-            Err(Failed::Statement(error)) => failed = Err(error.extended().to_owned()),
-            Err(Failed::Unit(error)) => {
+            Err(StatementFailure::Statement(error)) => failed = Err(error.extended().to_owned()),
+            Err(StatementFailure::Unit(error)) => {
                 store.rollback_unit().unwrap();
                 store.commit().unwrap();
                 return Err(error.extended().to_owned());
             }
-            Err(Failed::Transaction(error)) => {
+            Err(StatementFailure::Transaction(error)) => {
                 store.rollback().unwrap();
                 return Err(error.extended().to_owned());
             }
@@ -454,7 +454,7 @@ fn lineage_travels_with_an_empty_log() {
 #[test]
 fn nobody_who_reads_is_told_where_the_file_lies() {
     let disk: Arc<dyn crate::store::disk::Disk> = Arc::new(MemoryDisk::new());
-    let opened = super::Reader::open(&disk, "/private/place/t.db".as_ref());
+    let opened = super::ReadConnection::open(&disk, "/private/place/t.db".as_ref());
     let error = opened.err().expect("there is none").to_string();
     assert!(error.contains("BACKING_UNAVAILABLE") && !error.contains("place"), "{error}");
 }

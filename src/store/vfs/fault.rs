@@ -1,4 +1,4 @@
-//! What goes wrong: faults to order, and the gate through which every change passes.
+//! Fault injection, and the gate through which every change of a disk passes.
 //!
 //! The gate numbers the changes of a disk (write, truncate, sync, and every change of a name), and
 //! refuses all of them from some number on: that is how a disk is frozen, at an exact point or now.
@@ -40,7 +40,7 @@ pub enum Times {
     Forever,
 }
 
-/// A fault, ordered with [`super::MemoryDisk::fail`].
+/// A fault to inject with [`super::MemoryDisk::fail`].
 #[derive(Debug, Clone)]
 pub struct Fault {
     /// The call that fails.
@@ -55,9 +55,8 @@ pub struct Fault {
     pub file: Option<String>,
 }
 
-/// Why a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum DiskFailure {
     Frozen,
     Io,
     Full,
@@ -66,24 +65,23 @@ pub(super) enum Failure {
     ReadOnly,
 }
 
-impl From<Failure> for io::Error {
-    fn from(failure: Failure) -> io::Error {
+impl From<DiskFailure> for io::Error {
+    fn from(failure: DiskFailure) -> io::Error {
         match failure {
-            Failure::Frozen => io::Error::other("the disk lost power"),
-            Failure::Io => io::Error::other("input/output error"),
-            Failure::Full => io::ErrorKind::StorageFull.into(),
-            Failure::Missing => io::ErrorKind::NotFound.into(),
-            Failure::Exists => io::ErrorKind::AlreadyExists.into(),
-            Failure::ReadOnly => io::ErrorKind::ReadOnlyFilesystem.into(),
+            DiskFailure::Frozen => io::Error::other("the disk lost power"),
+            DiskFailure::Io => io::Error::other("input/output error"),
+            DiskFailure::Full => io::ErrorKind::StorageFull.into(),
+            DiskFailure::Missing => io::ErrorKind::NotFound.into(),
+            DiskFailure::Exists => io::ErrorKind::AlreadyExists.into(),
+            DiskFailure::ReadOnly => io::ErrorKind::ReadOnlyFilesystem.into(),
         }
     }
 }
 
-/// Where every change passes.
 pub(super) struct Gate {
     /// Held shared during a change, exclusively while all files are looked at together.
     turn: RwLock<()>,
-    /// Changes that asked for passage.
+    /// The number of changes attempted.
     asked: AtomicU64,
     /// The first of them that is refused.
     frozen_from: AtomicU64,
@@ -91,8 +89,8 @@ pub(super) struct Gate {
     faults: Mutex<Vec<Fault>>,
 }
 
-/// Passage for one change. Nothing else may be asked of the gate while it is held.
-pub(super) type Passage<'a> = RwLockReadGuard<'a, ()>;
+/// Permits one change. The holder must not call the gate again.
+pub(super) type ChangePermit<'a> = RwLockReadGuard<'a, ()>;
 
 impl Gate {
     pub(super) fn new() -> Gate {
@@ -105,21 +103,25 @@ impl Gate {
         }
     }
 
-    /// Asks for passage for a change of the file `name`. `on` is `None` for changes of names.
-    pub(super) fn change(&self, on: Option<FaultOn>, name: &str) -> Result<Passage<'_>, Failure> {
-        let passage = self.turn.read().unwrap();
+    /// Requests a permit to change the file `name`. `on` is `None` for creating, renaming and removing.
+    pub(super) fn change(
+        &self,
+        on: Option<FaultOn>,
+        name: &str,
+    ) -> Result<ChangePermit<'_>, DiskFailure> {
+        let permit = self.turn.read().unwrap();
         let number = self.asked.fetch_add(1, Ordering::SeqCst);
         if number >= self.frozen_from.load(Ordering::SeqCst) {
-            return Err(Failure::Frozen);
+            return Err(DiskFailure::Frozen);
         }
         if let Some(on) = on {
             self.fault(on, name)?;
         }
-        Ok(passage)
+        Ok(permit)
     }
 
-    /// Fails if a fault was ordered for this call.
-    pub(super) fn fault(&self, on: FaultOn, name: &str) -> Result<(), Failure> {
+    /// Fails if a fault was injected for this call.
+    pub(super) fn fault(&self, on: FaultOn, name: &str) -> Result<(), DiskFailure> {
         if !self.armed.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -138,12 +140,12 @@ impl Gate {
         });
         match failure {
             None => Ok(()),
-            Some(FaultError::Io) => Err(Failure::Io),
-            Some(FaultError::Full) => Err(Failure::Full),
+            Some(FaultError::Io) => Err(DiskFailure::Io),
+            Some(FaultError::Full) => Err(DiskFailure::Full),
         }
     }
 
-    pub(super) fn order(&self, fault: Fault) {
+    pub(super) fn inject(&self, fault: Fault) {
         self.faults.lock().unwrap().push(fault);
         self.armed.store(true, Ordering::Release);
     }
@@ -174,7 +176,7 @@ impl Gate {
         self.turn.write().unwrap()
     }
 
-    /// Refuses every change from now on. For whoever has [`Gate::shut`] it.
+    /// Refuses all further changes. Requires the guard from [`Gate::shut`].
     pub(super) fn freeze(&self, _shut: &RwLockWriteGuard<'_, ()>) {
         self.frozen_from.fetch_min(self.asked.load(Ordering::SeqCst), Ordering::SeqCst);
     }

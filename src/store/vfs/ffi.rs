@@ -1,8 +1,8 @@
 //! The C side: what SQLite calls, turned into calls of [`Volume`] and [`Handle`].
 //!
-//! Every callback is a thin shell around a closure that [`guard`] runs, because a panic must not
-//! unwind into C: it becomes an input/output error of that call. The mutex it may have poisoned
-//! makes the file fail from then on, which is what a file deserves whose state nobody knows.
+//! Every callback is a thin shell around a closure that [`guard`] runs, because a panic must not unwind into C: it
+//! becomes an input/output error of that call. The mutex it may have poisoned makes the file fail from then on, since
+//! its state is unknown.
 //!
 //! **Lifetimes.** SQLite hands a connection the address of its `sqlite3_vfs` and never says when the
 //! connection lets go of it: a connection to `:memory:` opened through this VFS uses it and has no
@@ -18,21 +18,21 @@ use std::sync::{Arc, RwLock, Weak};
 
 use rusqlite::ffi::*;
 
-use super::fault::Failure;
+use super::fault::DiskFailure;
 use super::file::{Loss, SECTOR};
 use super::handle::Handle;
 use super::host::{
     self, current_time, current_time_int64, dl_close, dl_error, dl_open, dl_sym, get_last_error,
     guard, randomness, sleep,
 };
-use super::lock::Level;
+use super::lock::LockLevel;
 use super::shm::slots;
-use super::volume::{Opening, Volume, name_of};
+use super::volume::{OpenMode, Volume, name_of};
 
-/// Longest name, its end included.
+/// The longest path, including the terminating NUL.
 const LONGEST: usize = 1024;
 
-/// A VFS known to SQLite under its name until this goes.
+/// Keeps a VFS registered with SQLite until it is dropped.
 pub(super) struct Registration(*mut sqlite3_vfs);
 
 // SAFETY: the pointer is only given to `sqlite3_vfs_unregister`, which any thread may call.
@@ -40,7 +40,7 @@ unsafe impl Send for Registration {}
 // SAFETY: nothing can be done with a shared reference.
 unsafe impl Sync for Registration {}
 
-/// What the VFS is for: lives as long as the process.
+/// The VFS's app data. It is never freed.
 struct App {
     volume: RwLock<Weak<Volume>>,
 }
@@ -125,12 +125,14 @@ static METHODS: sqlite3_io_methods = sqlite3_io_methods {
 };
 
 /// The result code of a call that SQLite knows by its own kind of input/output error.
-fn code(result: Result<(), Failure>, io: c_int) -> c_int {
+fn code(result: Result<(), DiskFailure>, io: c_int) -> c_int {
     match result {
         Ok(()) => SQLITE_OK,
-        Err(Failure::Full) => SQLITE_FULL,
-        Err(Failure::ReadOnly) => SQLITE_READONLY,
-        Err(Failure::Missing | Failure::Exists | Failure::Frozen | Failure::Io) => io,
+        Err(DiskFailure::Full) => SQLITE_FULL,
+        Err(DiskFailure::ReadOnly) => SQLITE_READONLY,
+        Err(DiskFailure::Missing | DiskFailure::Exists | DiskFailure::Frozen | DiskFailure::Io) => {
+            io
+        }
     }
 }
 
@@ -152,7 +154,7 @@ unsafe fn app<'a>(vfs: *mut sqlite3_vfs) -> &'a App {
 /// # Safety
 /// `vfs` was made by [`Registration::new`].
 unsafe fn volume(vfs: *mut sqlite3_vfs) -> Option<Arc<Volume>> {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { app(vfs) }.volume.read().unwrap().upgrade()
 }
 
@@ -162,7 +164,7 @@ unsafe fn volume(vfs: *mut sqlite3_vfs) -> Option<Arc<Volume>> {
 /// `file` was opened by [`open`] and not yet closed, and no other call on it is under way: SQLite
 /// serialises the calls on one file by the connection's mutex.
 unsafe fn handle<'a>(file: *mut sqlite3_file) -> &'a mut Handle {
-    // SAFETY: by the promise above `handle` came from a box and nobody else refers to it.
+    // SAFETY: by the promise above `handle` came from a box and nothing else refers to it.
     unsafe { &mut *(*file.cast::<OpenFile>()).handle }
 }
 
@@ -171,7 +173,7 @@ unsafe fn handle<'a>(file: *mut sqlite3_file) -> &'a mut Handle {
 /// # Safety
 /// `name` is null or a C string that lives as long as the call.
 unsafe fn name<'a>(name: *const c_char) -> Option<std::borrow::Cow<'a, str>> {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_string_lossy())
 }
 
@@ -194,7 +196,7 @@ unsafe extern "C" fn open(
             return unsafe { host::open_nameless(file, flags, flags_out) };
         };
         let Some(volume) = volume else { return SQLITE_CANTOPEN };
-        let opening = Opening {
+        let opening = OpenMode {
             create: flags & SQLITE_OPEN_CREATE != 0,
             exclusive: flags & SQLITE_OPEN_EXCLUSIVE != 0,
             read_only: flags & SQLITE_OPEN_READONLY != 0,
@@ -202,7 +204,7 @@ unsafe extern "C" fn open(
         match volume.open(&path, opening) {
             // SAFETY: `file` has room for an `OpenFile`; `flags_out` is null or valid.
             Ok(handle) => unsafe { opened(file.cast(), handle, flags, flags_out) },
-            Err(Failure::Frozen) => SQLITE_IOERR,
+            Err(DiskFailure::Frozen) => SQLITE_IOERR,
             Err(_) => SQLITE_CANTOPEN,
         }
     })
@@ -217,7 +219,7 @@ unsafe fn opened(
     flags_out: *mut c_int,
 ) -> c_int {
     let base = sqlite3_file { pMethods: &raw const METHODS };
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe {
         file.write(OpenFile { base, handle: Box::into_raw(Box::new(handle)) });
         if !flags_out.is_null() {
@@ -292,14 +294,14 @@ unsafe extern "C" fn file_size(file: *mut sqlite3_file, size: *mut sqlite3_int64
 unsafe extern "C" fn lock(file: *mut sqlite3_file, level: c_int) -> c_int {
     // SAFETY: an open file of ours.
     guard(SQLITE_IOERR_LOCK, || unsafe {
-        busy_unless(handle(file).lock(Level::from_number(level)))
+        busy_unless(handle(file).lock(LockLevel::from_number(level)))
     })
 }
 
 unsafe extern "C" fn unlock(file: *mut sqlite3_file, level: c_int) -> c_int {
     guard(SQLITE_IOERR_UNLOCK, || {
         // SAFETY: an open file of ours.
-        unsafe { handle(file) }.unlock(Level::from_number(level));
+        unsafe { handle(file) }.unlock(LockLevel::from_number(level));
         SQLITE_OK
     })
 }
@@ -337,12 +339,12 @@ unsafe extern "C" fn file_control(file: *mut sqlite3_file, op: c_int, arg: *mut 
     })
 }
 
-/// SQLite's habit for a bit: negative asks, everything else sets.
+/// SQLite's convention for flags: a negative argument reads, any other sets.
 ///
 /// # Safety
 /// `arg` is valid.
 unsafe fn ask_or_set(bit: &mut bool, arg: *mut c_int) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     match unsafe { *arg } {
         // SAFETY: the same.
         ..0 => unsafe { *arg = (*bit).into() },
@@ -354,9 +356,8 @@ unsafe extern "C" fn sector_size(_file: *mut sqlite3_file) -> c_int {
     SECTOR as c_int
 }
 
-// Honest in every mode. A disk that loses power tears sectors and writes in any order, so it
-// promises nothing, and SQLite pads its WAL to whole sectors. One that never loses power
-// keeps every promise there is, and SQLite skips the syncs and the padding.
+// A disk that loses power tears sectors and writes in any order, so it promises nothing, and SQLite pads its WAL to
+// whole sectors. One that never loses power keeps every promise there is, and SQLite skips the syncs and the padding.
 unsafe extern "C" fn device_characteristics(file: *mut sqlite3_file) -> c_int {
     const NEVER_LOSES: c_int =
         SQLITE_IOCAP_POWERSAFE_OVERWRITE | SQLITE_IOCAP_SAFE_APPEND | SQLITE_IOCAP_SEQUENTIAL;
@@ -421,7 +422,7 @@ unsafe extern "C" fn delete(vfs: *mut sqlite3_vfs, path: *const c_char, _sync: c
         // SAFETY: our VFS and a C string.
         let (volume, path) = unsafe { (volume(vfs), name(path)) };
         match volume.zip(path).map(|(volume, path)| volume.remove(&path)) {
-            None | Some(Err(Failure::Missing)) => SQLITE_IOERR_DELETE_NOENT,
+            None | Some(Err(DiskFailure::Missing)) => SQLITE_IOERR_DELETE_NOENT,
             Some(result) => code(result, SQLITE_IOERR_DELETE),
         }
     })

@@ -8,30 +8,28 @@
 //!   sector          0     1     2     3     4
 //!   contents      [ S ] [ N ] [ N ] [ S ] [ N ]         S synced, N new
 //!   before               S     S,M          -           M written in between, - did not exist
-//!   after a crash [ S ] [S|N] [S|M|N|torn] [ S ] [-|N]  one coin a sector
+//!   after a crash [ S ] [S|N] [S|M|N|torn] [ S ] [-|N]  drawn per sector
 //! ```
 //!
-//! The length of a file that grew is a coin of its own: as synced, as written, or in between. Cutting
-//! a file short is one change of its inode, as file systems with a journal do it: after a crash all of
-//! it happened, or the part that was cut off is back. SQLite relies on that where truncating the
-//! journal is the commit.
+//! The length of a file that grew is drawn separately: as synced, as written, or in between. Truncating a file is one
+//! change of its inode, as file systems with a journal do it: after a crash all of it happened, or the part that was
+//! cut off is back. SQLite relies on that where truncating the journal is the commit.
 //!
 //! A torn sector is new up to some byte and old after it, or the other way around, or rubbish as a
 //! whole: bytes that were synced, but share their sector with bytes that were not, are gone too (on a
 //! disk that spoils; else it is new here and old there).
 //!
-//! A sync that succeeds drops the images. One that *fails* does what Linux does (`errseq_t`, since
-//! 4.13): every handle that has the file open hears of it once, at its own next sync. But the pages are
-//! taken for clean, so a sync after that one succeeds and says nothing about them. Only writing a
-//! sector again makes it syncable.
+//! A sync that succeeds drops the images. One that *fails* does what Linux does (`errseq_t`, since 4.13): every handle
+//! that has the file open sees the error once, at its own next sync. But the pages are taken for clean, so a sync after
+//! that one succeeds and says nothing about them. Only writing a sector again makes it syncable.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, RwLock};
 
-use super::chance::Chance;
-use super::fault::Failure;
+use super::fault::DiskFailure;
 use super::lock::Locks;
+use super::rng::Rng;
 use super::shm::Shm;
 
 /// What is written or lost together.
@@ -40,14 +38,14 @@ const CHUNK: usize = 16 * 1024;
 /// Images kept of one sector between two syncs; beyond that those in the middle are let go.
 const IMAGES: usize = 4;
 
-type Chunk = [u8; CHUNK];
-type Image = [u8; SECTOR];
+type FileChunk = [u8; CHUNK];
+type SectorImage = [u8; SECTOR];
 
 /// What every chunk is before its first write.
-static ZEROS: LazyLock<Arc<Chunk>> = LazyLock::new(|| Arc::new([0; CHUNK]));
+static ZEROS: LazyLock<Arc<FileChunk>> = LazyLock::new(|| Arc::new([0; CHUNK]));
 
-/// A file object. It outlives its name for as long as someone has it open.
-pub(super) struct File {
+/// Outlives its name while a handle has it open.
+pub(super) struct MemoryFile {
     pub(super) object: u64,
     pub(super) locks: Mutex<Locks>,
     pub(super) shm: Shm,
@@ -56,11 +54,11 @@ pub(super) struct File {
     space: Arc<Space>,
 }
 
-impl File {
+impl MemoryFile {
     /// A file with these contents. Space is taken without asking: see [`Space::reserve`].
-    pub(super) fn new(object: u64, contents: Contents, space: &Arc<Space>) -> Arc<File> {
+    pub(super) fn new(object: u64, contents: Contents, space: &Arc<Space>) -> Arc<MemoryFile> {
         space.used.fetch_add(contents.len, Ordering::Relaxed);
-        Arc::new(File {
+        Arc::new(MemoryFile {
             object,
             locks: Mutex::default(),
             shm: Shm::default(),
@@ -86,18 +84,18 @@ impl File {
         bytes
     }
 
-    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), Failure> {
+    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), DiskFailure> {
         let mut contents = self.contents.write().unwrap();
-        let end = offset.checked_add(bytes.len() as u64).ok_or(Failure::Full)?;
+        let end = offset.checked_add(bytes.len() as u64).ok_or(DiskFailure::Full)?;
         self.space.reserve(end.saturating_sub(contents.len))?;
         contents.write(bytes, offset);
         Ok(())
     }
 
-    pub(super) fn set_len(&self, len: u64) -> Result<(), Failure> {
+    pub(super) fn set_len(&self, len: u64) -> Result<(), DiskFailure> {
         let mut contents = self.contents.write().unwrap();
         self.space.reserve(len.saturating_sub(contents.len))?;
-        self.space.give_back(contents.len.saturating_sub(len));
+        self.space.release(contents.len.saturating_sub(len));
         contents.set_len(len);
         Ok(())
     }
@@ -109,7 +107,7 @@ impl File {
     pub(super) fn sync_failed(&self) {
         let mut contents = self.contents.write().unwrap();
         contents.sync_failed();
-        // Counted before another handle can sync: it must not succeed unheard.
+        // Counted under the lock, so that another handle's sync cannot miss the failure.
         self.failed_syncs.fetch_add(1, Ordering::SeqCst);
     }
 
@@ -118,21 +116,21 @@ impl File {
         self.failed_syncs.load(Ordering::SeqCst)
     }
 
-    /// What is found of this file after a power loss now.
-    pub(super) fn survivor(&self, loss: Loss, chance: &mut Chance) -> Contents {
-        self.contents.read().unwrap().survivor(loss, chance)
+    /// The contents after a power loss at this moment.
+    pub(super) fn survivor(&self, loss: Loss, rng: &mut Rng) -> Contents {
+        self.contents.read().unwrap().survivor(loss, rng)
     }
 
-    /// What is found of this file after the death of the process now.
+    /// The contents after a process crash at this moment.
     pub(super) fn copy(&self) -> Contents {
         self.contents.read().unwrap().clone()
     }
 }
 
-impl Drop for File {
+impl Drop for MemoryFile {
     fn drop(&mut self) {
         let contents = self.contents.get_mut().unwrap_or_else(PoisonError::into_inner);
-        self.space.give_back(contents.len);
+        self.space.release(contents.len);
     }
 }
 
@@ -152,7 +150,7 @@ impl Space {
     }
 
     /// Takes `more` bytes, all or none.
-    pub(super) fn reserve(&self, more: u64) -> Result<(), Failure> {
+    pub(super) fn reserve(&self, more: u64) -> Result<(), DiskFailure> {
         if more == 0 {
             return Ok(());
         }
@@ -160,11 +158,11 @@ impl Space {
         let within = |used: u64| used.checked_add(more).filter(|total| *total <= capacity);
         match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, within) {
             Ok(_) => Ok(()),
-            Err(_) => Err(Failure::Full),
+            Err(_) => Err(DiskFailure::Full),
         }
     }
 
-    pub(super) fn give_back(&self, less: u64) {
+    pub(super) fn release(&self, less: u64) {
         self.used.fetch_sub(less, Ordering::Relaxed);
     }
 }
@@ -173,7 +171,7 @@ impl Space {
 /// clearing.
 #[derive(Clone)]
 pub(super) struct Contents {
-    chunks: Vec<Arc<Chunk>>,
+    chunks: Vec<Arc<FileChunk>>,
     len: u64,
     /// `None` on a disk that never loses power.
     unsynced: Option<Unsynced>,
@@ -200,23 +198,23 @@ struct Cut {
 #[derive(Clone)]
 struct Sector {
     /// Oldest first; the first is what is synced. Never empty, at most [`IMAGES`].
-    before: Vec<Image>,
+    before: Vec<SectorImage>,
     /// A sync of it failed: later syncs pass it over.
-    passed_over: bool,
+    sync_failed: bool,
 }
 
 impl Contents {
     /// An empty file, new and unsynced.
-    pub(super) fn empty(forgets: bool) -> Contents {
-        let unsynced = forgets.then(Unsynced::default);
+    pub(super) fn empty(tracks_unsynced: bool) -> Contents {
+        let unsynced = tracks_unsynced.then(Unsynced::default);
         Contents { chunks: Vec::new(), len: 0, unsynced }
     }
 
     /// A file that is safely on disk.
-    pub(super) fn synced(bytes: &[u8], forgets: bool) -> Contents {
+    pub(super) fn synced(bytes: &[u8], tracks_unsynced: bool) -> Contents {
         let mut contents = Contents::empty(false);
         contents.write(bytes, 0);
-        contents.unsynced = forgets.then(Unsynced::default);
+        contents.unsynced = tracks_unsynced.then(Unsynced::default);
         contents.sync();
         contents
     }
@@ -239,7 +237,7 @@ impl Contents {
 
     fn write(&mut self, bytes: &[u8], offset: u64) {
         let end = offset + bytes.len() as u64;
-        // Not the gap that a write past the end leaves: its zeros are nobody's writing.
+        // The gap that a write past the end leaves does not count as written.
         self.remember(offset, end);
         if end > self.len {
             self.resize_chunks(end);
@@ -286,7 +284,7 @@ impl Contents {
         self.chunks.resize_with(len.div_ceil(CHUNK as u64) as usize, || ZEROS.clone());
     }
 
-    fn image(&self, sector: u64) -> Image {
+    fn image(&self, sector: u64) -> SectorImage {
         let mut image = [0; SECTOR];
         self.read(&mut image, sector * SECTOR as u64);
         image
@@ -304,38 +302,38 @@ impl Contents {
     fn sync(&mut self) {
         if let Some(unsynced) = &mut self.unsynced {
             unsynced.len = self.len;
-            unsynced.sectors.retain(|_, sector| sector.passed_over);
+            unsynced.sectors.retain(|_, sector| sector.sync_failed);
             unsynced.cut = None;
         }
     }
 
     fn sync_failed(&mut self) {
         if let Some(unsynced) = &mut self.unsynced {
-            unsynced.sectors.values_mut().for_each(|sector| sector.passed_over = true);
+            unsynced.sectors.values_mut().for_each(|sector| sector.sync_failed = true);
         }
     }
 
-    fn survivor(&self, loss: Loss, chance: &mut Chance) -> Contents {
+    fn survivor(&self, loss: Loss, rng: &mut Rng) -> Contents {
         if self.unsynced.is_none() {
             return self.clone();
         }
-        let kept = Kept::draw(loss, chance);
-        let mut after = self.survivor_of(kept, chance);
+        let kept = SurvivalRate::draw(loss, rng);
+        let mut after = self.survivor_of(kept, rng);
         after.unsynced = Some(Unsynced { len: after.len, ..Unsynced::default() });
         after
     }
 
-    fn survivor_of(&self, kept: Kept, chance: &mut Chance) -> Contents {
+    fn survivor_of(&self, kept: SurvivalRate, rng: &mut Rng) -> Contents {
         let mut after = Contents { chunks: self.chunks.clone(), len: self.len, unsynced: None };
         let Some(unsynced) = &self.unsynced else { return after };
-        let mut len = kept.len(unsynced.len, self.len, chance);
+        let mut len = kept.len(unsynced.len, self.len, rng);
         let mut lost_from = u64::MAX;
-        if let Some(cut) = unsynced.cut.as_ref().filter(|_| !kept.keeps(chance)) {
-            after = cut.before.survivor_of(kept, chance);
+        if let Some(cut) = unsynced.cut.as_ref().filter(|_| !kept.keeps(rng)) {
+            after = cut.before.survivor_of(kept, rng);
             (len, lost_from) = (after.len, cut.from);
         }
         for (&index, sector) in unsynced.sectors.range(..lost_from) {
-            let image = sector.survivor(&self.image(index), kept, chance);
+            let image = sector.survivor(&self.image(index), kept, rng);
             after.write(&image, index * SECTOR as u64);
         }
         after.set_len(len);
@@ -343,71 +341,70 @@ impl Contents {
     }
 }
 
-/// How much of what was not synced a drive happened to have written: so many quarters. Each end has
-/// a turn of its own, nothing at all and everything, where no coin is thrown.
+/// The share of unsynced data that survives, in quarters. At 0 and 4 the outcome is not random.
 #[derive(Clone, Copy)]
-struct Kept(u64, Loss);
+struct SurvivalRate(u64, Loss);
 
-impl Kept {
-    fn draw(loss: Loss, chance: &mut Chance) -> Kept {
-        Kept(chance.below(5), loss)
+impl SurvivalRate {
+    fn draw(loss: Loss, rng: &mut Rng) -> SurvivalRate {
+        SurvivalRate(rng.below(5), loss)
     }
 
-    fn keeps(self, chance: &mut Chance) -> bool {
-        chance.below(4) < self.0
+    fn keeps(self, rng: &mut Rng) -> bool {
+        rng.below(4) < self.0
     }
 
-    fn tears(self, chance: &mut Chance) -> bool {
-        (1..4).contains(&self.0) && chance.below(8) == 0
+    fn tears(self, rng: &mut Rng) -> bool {
+        (1..4).contains(&self.0) && rng.below(8) == 0
     }
 
     /// Of a file that grew from `synced` to `now`.
-    fn len(self, synced: u64, now: u64, chance: &mut Chance) -> u64 {
-        match (self.0, chance.below(3)) {
+    fn len(self, synced: u64, now: u64, rng: &mut Rng) -> u64 {
+        match (self.0, rng.below(3)) {
             (0, _) => synced,
             (4, _) => now,
             (_, 0) => synced,
             (_, 1) => now,
-            _ => synced + chance.below(now.saturating_sub(synced) + 1),
+            _ => synced + rng.below(now.saturating_sub(synced) + 1),
         }
     }
 }
 
 impl Unsynced {
-    fn remember(&mut self, index: u64, image: Image) {
-        let fresh = || Sector { before: Vec::with_capacity(1), passed_over: false };
+    fn remember(&mut self, index: u64, image: SectorImage) {
+        let fresh = || Sector { before: Vec::with_capacity(1), sync_failed: false };
         let sector = self.sectors.entry(index).or_insert_with(fresh);
         if sector.before.len() == IMAGES {
             sector.before.remove(1);
         }
         sector.before.push(image);
-        sector.passed_over = false;
+        sector.sync_failed = false;
     }
 }
 
 impl Sector {
-    fn survivor(&self, now: &Image, kept: Kept, chance: &mut Chance) -> Image {
-        if kept.tears(chance) {
-            torn(&self.before[0], now, kept.1, chance)
-        } else if kept.keeps(chance) {
+    fn survivor(&self, now: &SectorImage, kept: SurvivalRate, rng: &mut Rng) -> SectorImage {
+        if kept.tears(rng) {
+            torn(&self.before[0], now, kept.1, rng)
+        } else if kept.keeps(rng) {
             *now
         } else if kept.0 == 0 {
             self.before[0]
         } else {
-            self.before[chance.below(self.before.len() as u64) as usize]
+            self.before[rng.below(self.before.len() as u64) as usize]
         }
     }
 }
 
-fn torn(old: &Image, new: &Image, loss: Loss, chance: &mut Chance) -> Image {
-    let seam = chance.below(SECTOR as u64) as usize;
-    let (start, end) = match chance.below(4) {
+fn torn(old: &SectorImage, new: &SectorImage, loss: Loss, rng: &mut Rng) -> SectorImage {
+    let seam = rng.below(SECTOR as u64) as usize;
+    let (start, end) = match rng.below(4) {
         0 => (old, new),
         1 => (new, old),
         _ if loss == Loss::Spoiled => {
-            return std::array::from_fn(|_| chance.below(256) as u8);
+            return std::array::from_fn(|_| rng.below(256) as u8);
         }
-        _ => return std::array::from_fn(|i| if chance.below(2) == 0 { old[i] } else { new[i] }),
+        _ => return std::array::from_fn(|i| if rng.below(2) == 0 { old[i] } else { new[i] }),
     };
     let mut image = *start;
     image[seam..].copy_from_slice(&end[seam..]);
@@ -419,16 +416,15 @@ fn torn(old: &Image, new: &Image, loss: Loss, chance: &mut Chance) -> Image {
 pub(super) enum Loss {
     /// The power never goes.
     Never,
-    /// They may be torn, but bytes that nobody wrote are as they were: "powersafe overwrite", on which
-    /// SQLite relies on the system's disks unless told otherwise.
+    /// They may be torn, but unwritten bytes are intact. This is "powersafe overwrite", which SQLite assumes by
+    /// default.
     Torn,
     /// They may be anything.
     Spoiled,
 }
 
 impl Loss {
-    /// Whether files remember what of them is not synced.
-    pub(super) fn forgets(self) -> bool {
+    pub(super) fn tracks_unsynced(self) -> bool {
         self != Loss::Never
     }
 }

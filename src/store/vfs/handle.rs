@@ -5,9 +5,9 @@ use std::ffi::c_void;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::fault::{Failure, FaultOn};
-use super::file::File;
-use super::lock::Level;
+use super::fault::{DiskFailure, FaultOn};
+use super::file::MemoryFile;
+use super::lock::LockLevel;
 use super::shm::{Link, Slots};
 use super::volume::Volume;
 
@@ -16,63 +16,68 @@ pub(super) struct Handle {
     pub(super) volume: Arc<Volume>,
     /// `SQLITE_FCNTL_PERSIST_WAL`: the WAL stays when the last connection closes.
     pub(super) persist_wal: bool,
-    file: Arc<File>,
+    file: Arc<MemoryFile>,
     /// Empty for a file without one.
     name: String,
     read_only: bool,
-    level: Level,
+    level: LockLevel,
     link: Link,
-    /// The failed syncs of the file that this handle has heard of, or that were before it.
-    heard: AtomicU64,
+    /// The file's count of failed syncs when this handle was opened or last synced.
+    seen_failures: AtomicU64,
 }
 
 impl Handle {
-    pub(super) fn new(volume: Arc<Volume>, file: Arc<File>, name: &str, read_only: bool) -> Handle {
+    pub(super) fn new(
+        volume: Arc<Volume>,
+        file: Arc<MemoryFile>,
+        name: &str,
+        read_only: bool,
+    ) -> Handle {
         Handle {
             volume,
             persist_wal: false,
-            heard: AtomicU64::new(file.failed_syncs()),
+            seen_failures: AtomicU64::new(file.failed_syncs()),
             file,
             name: name.to_owned(),
             read_only,
-            level: Level::None,
+            level: LockLevel::None,
             link: Link::default(),
         }
     }
 
-    pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> Result<usize, Failure> {
+    pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> Result<usize, DiskFailure> {
         self.volume.gate.fault(FaultOn::Read, &self.name)?;
         Ok(self.file.read(buffer, offset))
     }
 
-    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), Failure> {
+    pub(super) fn write(&self, bytes: &[u8], offset: u64) -> Result<(), DiskFailure> {
         if self.read_only {
-            return Err(Failure::ReadOnly);
+            return Err(DiskFailure::ReadOnly);
         }
-        let _passage = self.volume.gate.change(Some(FaultOn::Write), &self.name)?;
+        let _permit = self.volume.gate.change(Some(FaultOn::Write), &self.name)?;
         self.file.write(bytes, offset)
     }
 
-    pub(super) fn truncate(&self, len: u64) -> Result<(), Failure> {
+    pub(super) fn truncate(&self, len: u64) -> Result<(), DiskFailure> {
         if self.read_only {
-            return Err(Failure::ReadOnly);
+            return Err(DiskFailure::ReadOnly);
         }
-        let _passage = self.volume.gate.change(Some(FaultOn::Truncate), &self.name)?;
+        let _permit = self.volume.gate.change(Some(FaultOn::Truncate), &self.name)?;
         self.file.set_len(len)
     }
 
     /// Syncs; fails also if a sync through another handle has failed since this one's last.
-    pub(super) fn sync(&self) -> Result<(), Failure> {
-        let passage = self.volume.gate.change(Some(FaultOn::Sync), &self.name);
-        match &passage {
+    pub(super) fn sync(&self) -> Result<(), DiskFailure> {
+        let permit = self.volume.gate.change(Some(FaultOn::Sync), &self.name);
+        match &permit {
             Ok(_) => self.file.sync(),
             Err(_) => self.file.sync_failed(),
         }
         let failed = self.file.failed_syncs();
-        let heard = self.heard.swap(failed, Ordering::Relaxed);
-        match passage {
-            Ok(_) if heard != failed => Err(Failure::Io),
-            passage => passage.map(drop),
+        let seen_failures = self.seen_failures.swap(failed, Ordering::Relaxed);
+        match permit {
+            Ok(_) if seen_failures != failed => Err(DiskFailure::Io),
+            permit => permit.map(drop),
         }
     }
 
@@ -81,16 +86,16 @@ impl Handle {
     }
 
     /// Raises the lock. `false` if another connection is in the way.
-    pub(super) fn lock(&mut self, to: Level) -> bool {
+    pub(super) fn lock(&mut self, to: LockLevel) -> bool {
         self.level = self.file.locks.lock().unwrap().raise(self.level, to);
         self.level >= to
     }
 
-    pub(super) fn unlock(&mut self, to: Level) {
+    pub(super) fn unlock(&mut self, to: LockLevel) {
         self.level = self.file.locks.lock().unwrap().lower(self.level, to);
     }
 
-    pub(super) fn level(&self) -> Level {
+    pub(super) fn level(&self) -> LockLevel {
         self.level
     }
 
@@ -128,6 +133,6 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.shm_detach();
-        self.unlock(Level::None);
+        self.unlock(LockLevel::None);
     }
 }

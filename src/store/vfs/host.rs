@@ -19,13 +19,13 @@ fn system() -> *mut sqlite3_vfs {
     unsafe { sqlite3_vfs_find(null()) }
 }
 
-/// The bytes of an open file of the system's.
+/// The size of the system VFS's file structure.
 pub(super) fn file_size() -> c_int {
     // SAFETY: see `system`.
     unsafe { (*system()).szOsFile }
 }
 
-/// Opens a file for what does not fit into a query's memory: on a real disk, for it may be more than there is memory.
+/// Opens a query's temporary file on the real disk, since it can exceed the memory.
 ///
 /// # Safety
 /// `file` has room for the system's own, `flags_out` is null or valid.
@@ -35,7 +35,7 @@ pub(super) unsafe fn open_nameless(
     flags_out: *mut c_int,
 ) -> c_int {
     let system = system();
-    // SAFETY: the caller's promise; a null name asks for a file that goes when it is closed.
+    // SAFETY: guaranteed by the caller; a null name asks for a file that goes when it is closed.
     unsafe {
         (*system).xOpen.map_or(SQLITE_CANTOPEN, |open| open(system, null(), file, flags, flags_out))
     }
@@ -59,7 +59,6 @@ pub(super) unsafe extern "C" fn dl_error(_vfs: *mut sqlite3_vfs, room: c_int, ou
     }
 }
 
-/// A function of an extension.
 pub(super) type Symbol = unsafe extern "C" fn(*mut sqlite3_vfs, *mut c_void, *const c_char);
 
 pub(super) unsafe extern "C" fn dl_sym(

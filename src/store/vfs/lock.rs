@@ -4,13 +4,12 @@
 //!   None → Shared → Reserved → (Pending →) Exclusive
 //! ```
 //!
-//! Any number may be `Shared`; one of them may be `Reserved` besides. `Pending` lets no new `Shared`
-//! in while it waits for the others to leave, and becomes `Exclusive` once it is alone. Nobody waits
-//! here: a lock that is taken is refused, and SQLite's busy handler decides about trying again.
+//! Any number may be `Shared`; one of them may be `Reserved` besides. `Pending` lets no new `Shared` in while it waits
+//! for the others to leave, and becomes `Exclusive` once it is alone. No call blocks: a lock that is taken is refused,
+//! and SQLite's busy handler decides about trying again.
 
-/// How far an open file has locked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Level {
+pub(super) enum LockLevel {
     #[default]
     None,
     Shared,
@@ -19,20 +18,20 @@ pub(super) enum Level {
     Exclusive,
 }
 
-impl Level {
+impl LockLevel {
     /// SQLite numbers the levels from 0 to 4.
-    pub(super) fn from_number(number: i32) -> Level {
+    pub(super) fn from_number(number: i32) -> LockLevel {
         match number {
-            i32::MIN..=0 => Level::None,
-            1 => Level::Shared,
-            2 => Level::Reserved,
-            3 => Level::Pending,
-            4.. => Level::Exclusive,
+            i32::MIN..=0 => LockLevel::None,
+            1 => LockLevel::Shared,
+            2 => LockLevel::Reserved,
+            3 => LockLevel::Pending,
+            4.. => LockLevel::Exclusive,
         }
     }
 }
 
-/// Who has locked one file. `Exclusive` needs no field: it is `pending` with one `shared`.
+/// The locks on one file. `Exclusive` needs no field: it is `pending` with one `shared`.
 #[derive(Debug, Default)]
 pub(super) struct Locks {
     shared: u32,
@@ -42,53 +41,53 @@ pub(super) struct Locks {
 
 impl Locks {
     /// Takes an open file from level `from` to `to`, or as far as it gets on the way.
-    pub(super) fn raise(&mut self, from: Level, to: Level) -> Level {
+    pub(super) fn raise(&mut self, from: LockLevel, to: LockLevel) -> LockLevel {
         match to {
             _ if to <= from => from,
-            Level::None => from,
-            Level::Shared if self.pending => from,
-            Level::Shared => {
+            LockLevel::None => from,
+            LockLevel::Shared if self.pending => from,
+            LockLevel::Shared => {
                 self.shared += 1;
-                Level::Shared
+                LockLevel::Shared
             }
-            Level::Reserved if self.reserved || self.pending => from,
-            Level::Reserved => {
+            LockLevel::Reserved if self.reserved || self.pending => from,
+            LockLevel::Reserved => {
                 self.reserved = true;
-                Level::Reserved
+                LockLevel::Reserved
             }
-            Level::Pending | Level::Exclusive => self.raise_to_exclusive(from),
+            LockLevel::Pending | LockLevel::Exclusive => self.raise_to_exclusive(from),
         }
     }
 
-    fn raise_to_exclusive(&mut self, from: Level) -> Level {
-        let others_reserved = self.reserved && from < Level::Reserved;
-        let others_pending = self.pending && from < Level::Pending;
+    fn raise_to_exclusive(&mut self, from: LockLevel) -> LockLevel {
+        let others_reserved = self.reserved && from < LockLevel::Reserved;
+        let others_pending = self.pending && from < LockLevel::Pending;
         if others_reserved || others_pending {
             return from;
         }
         self.pending = true;
-        if self.shared == 1 { Level::Exclusive } else { Level::Pending }
+        if self.shared == 1 { LockLevel::Exclusive } else { LockLevel::Pending }
     }
 
     /// Lets go of everything above `to`, which is `Shared` or `None`.
-    pub(super) fn lower(&mut self, from: Level, to: Level) -> Level {
+    pub(super) fn lower(&mut self, from: LockLevel, to: LockLevel) -> LockLevel {
         if to >= from {
             return from;
         }
-        // At `Pending` nobody else can hold `reserved`: see `raise_to_exclusive`.
-        if from >= Level::Reserved {
+        // At `Pending` no other handle can hold `reserved`: see `raise_to_exclusive`.
+        if from >= LockLevel::Reserved {
             self.reserved = false;
         }
-        if from >= Level::Pending {
+        if from >= LockLevel::Pending {
             self.pending = false;
         }
-        if to == Level::None {
+        if to == LockLevel::None {
             self.shared -= 1;
         }
         to
     }
 
-    /// Whether anyone is about to write.
+    /// Whether any connection is about to write.
     pub(super) fn is_reserved(&self) -> bool {
         self.reserved || self.pending
     }

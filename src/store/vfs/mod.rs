@@ -1,8 +1,8 @@
-//! Disks in memory: a VFS for SQLite, with shared memory, that can be told to forget.
+//! In-memory disks: a SQLite VFS with shared memory and simulated power loss.
 //!
-//! SQLite reaches files through a table of functions, a VFS. This one keeps its files in this
-//! process's memory and registers itself under a name of its own for every disk. It serves three
-//! masters: replicas that are kept in memory, the power-loss tests, and the disks of the simulation.
+//! SQLite reaches files through a table of functions, a VFS. This one keeps its files in this process's memory and
+//! registers itself under a name of its own for every disk. It has three uses: replicas that are kept in memory, the
+//! power-loss tests, and the disks of the simulation.
 //!
 //! ```text
 //!   connection ─ connection ─ connection        each with its own locks
@@ -50,13 +50,13 @@
 //! * Damage to what was synced: bit rot, lost writes, a drive that lies about syncs.
 //! * Time and randomness of SQLite's own functions: they are the real ones, also in a simulation.
 
-pub(in crate::store) mod chance;
 mod fault;
 mod ffi;
 mod file;
 mod handle;
 mod host;
 mod lock;
+pub(in crate::store) mod rng;
 mod shm;
 mod volume;
 
@@ -72,9 +72,9 @@ use std::sync::atomic::Ordering;
 pub use fault::{Fault, FaultError, FaultOn, Times};
 
 use super::disk::{Disk, FileId};
-use chance::Chance;
-use fault::Failure;
+use fault::DiskFailure;
 use file::Loss;
+use rng::Rng;
 use volume::{Volume, name_of};
 
 /// A disk in this process's memory.
@@ -113,10 +113,10 @@ impl MemoryDisk {
         MemoryDisk { volume: Volume::new(Loss::Spoiled, u64::MAX) }
     }
 
-    /// Like [`MemoryDisk::power_loss`], on a drive that never touches what nobody wrote.
+    /// Like [`MemoryDisk::power_loss`], but a crash never damages bytes that were not being written.
     ///
-    /// For whoever crashes again after a recovery: SQLite goes on writing in the sector in which the
-    /// last frame of the log ends, so that a drive that spoils it takes what was synced long before.
+    /// Use it for tests that crash again after a recovery. SQLite continues in the sector where the WAL's last frame
+    /// ends, so spoiling that sector would destroy synced data.
     pub fn powersafe() -> MemoryDisk {
         MemoryDisk { volume: Volume::new(Loss::Torn, u64::MAX) }
     }
@@ -137,7 +137,7 @@ impl MemoryDisk {
     ///
     /// On a disk that was not made by [`MemoryDisk::power_loss`] everything survives.
     pub fn crash(&self, seed: u64) -> MemoryDisk {
-        MemoryDisk { volume: self.volume.crash(Some(Chance::new(seed))) }
+        MemoryDisk { volume: self.volume.crash(Some(Rng::new(seed))) }
     }
 
     /// The process dies now, and the machine lives on: everything written survives, synced or not
@@ -162,12 +162,12 @@ impl MemoryDisk {
         self.volume.gate.operations()
     }
 
-    /// Orders a fault.
+    /// Injects a fault.
     pub fn fail(&self, fault: Fault) {
-        self.volume.gate.order(fault);
+        self.volume.gate.inject(fault);
     }
 
-    /// Takes back all faults that were ordered.
+    /// Removes all injected faults.
     pub fn heal(&self) {
         self.volume.gate.clear();
     }
@@ -175,8 +175,8 @@ impl MemoryDisk {
     /// Puts another file in this place, as a restore does that renames: a new identity, synced.
     /// Connections that have the old one open keep it.
     ///
-    /// Like [`MemoryDisk::copy_over`] the hand of another: no fault strikes it, no frozen disk stops
-    /// it, and it counts as no operation.
+    /// Like [`MemoryDisk::copy_over`], it simulates another process: it ignores faults and freezing, and is not counted
+    /// as an operation.
     pub fn replace(&self, path: impl AsRef<Path>, bytes: &[u8]) {
         self.volume.replace(&name_of(path.as_ref()), bytes);
     }
@@ -227,7 +227,7 @@ impl Disk for MemoryDisk {
     fn read_at(&self, path: &Path, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let name = name_of(path);
         self.volume.gate.fault(FaultOn::Read, &name)?;
-        let file = self.volume.file(&name).ok_or(Failure::Missing)?;
+        let file = self.volume.file(&name).ok_or(DiskFailure::Missing)?;
         let mut bytes = vec![0; len];
         let there = file.read(&mut bytes, offset);
         bytes.truncate(there);
@@ -249,7 +249,7 @@ impl Disk for MemoryDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         match self.volume.remove(&name_of(path)) {
-            Ok(()) | Err(Failure::Missing) => Ok(()),
+            Ok(()) | Err(DiskFailure::Missing) => Ok(()),
             Err(failure) => Err(failure.into()),
         }
     }
@@ -265,4 +265,10 @@ impl Disk for MemoryDisk {
     fn run_of_the_machine(&self) -> Option<String> {
         Some(format!("after {} failures of power", self.volume.failures))
     }
+}
+
+#[cfg(test)]
+pub(in crate::store) mod chance {
+    #[deprecated(note = "renamed to `Rng` (temporary)")]
+    pub(in crate::store) type Chance = super::Rng;
 }

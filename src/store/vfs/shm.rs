@@ -1,10 +1,9 @@
 //! The memory that connections to one WAL database share, and its eight locks.
 //!
-//! SQLite keeps its index of the WAL there and synchronises access itself, by these locks and by
-//! barriers; here are only the bytes and the bookkeeping. Regions are made of atomics because
-//! connections write them through shared references. They are never moved or freed while anyone is
-//! attached, and go with the last one to leave: whoever comes next rebuilds the index from the WAL,
-//! as after a crash.
+//! SQLite keeps its index of the WAL there and synchronises access itself, by these locks and by barriers; here are
+//! only the bytes and the bookkeeping. Regions are made of atomics because connections write them through shared
+//! references. They are never moved or freed while a connection is attached, and are freed when the last one detaches.
+//! The next connection rebuilds the index from the WAL, as after a crash.
 
 use std::ffi::c_void;
 use std::sync::Mutex;
@@ -16,17 +15,16 @@ const SLOTS: usize = 8;
 /// A set of lock slots, one bit each.
 pub(super) type Slots = u8;
 
-/// The slots from `first` on, `count` of them.
 pub(super) fn slots(first: i32, count: i32) -> Slots {
     (((1u32 << count) - 1) << first) as Slots
 }
 
 /// Shared memory of one file object.
 #[derive(Default)]
-pub(super) struct Shm(Mutex<State>);
+pub(super) struct Shm(Mutex<ShmState>);
 
 #[derive(Default)]
-struct State {
+struct ShmState {
     regions: Vec<Box<[AtomicU64]>>,
     attached: usize,
     holders: [Holders; SLOTS],
@@ -39,7 +37,7 @@ struct Holders {
     exclusive: bool,
 }
 
-/// One connection's part in it.
+/// One connection's attachment and locks.
 #[derive(Default)]
 pub(super) struct Link {
     attached: bool,
@@ -83,7 +81,7 @@ impl Shm {
         true
     }
 
-    /// Takes `wanted` exclusively. `false` if anyone else holds one of them in any way.
+    /// Takes `wanted` exclusively. `false` if another connection holds one of them in any way.
     pub(super) fn lock_exclusive(&self, link: &mut Link, wanted: Slots) -> bool {
         let wanted = wanted & !link.exclusive;
         let mut state = self.0.lock().unwrap();
@@ -104,7 +102,7 @@ impl Shm {
         link.exclusive &= !given;
     }
 
-    /// Leaves. The last to leave takes the memory along.
+    /// The last connection to detach frees the memory.
     pub(super) fn detach(&self, link: &mut Link) {
         self.unlock(link, Slots::MAX);
         if std::mem::take(&mut link.attached) {
@@ -117,7 +115,7 @@ impl Shm {
     }
 }
 
-impl State {
+impl ShmState {
     fn any(&self, slots: Slots, test: impl Fn(&Holders) -> bool) -> bool {
         self.holders
             .iter()

@@ -5,13 +5,13 @@ use std::path::{Component, Path};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use super::chance::Chance;
-use super::fault::{Failure, FaultOn, Gate};
+use super::fault::{DiskFailure, FaultOn, Gate};
 use super::ffi::Registration;
-use super::file::{Contents, File, Loss, Space};
+use super::file::{Contents, Loss, MemoryFile, Space};
 use super::handle::Handle;
+use super::rng::Rng;
 
-/// Lives as long as anyone has the disk or a file of it open.
+/// Lives as long as a `MemoryDisk` or an open file refers to it.
 pub(super) struct Volume {
     pub(super) vfs: String,
     pub(super) loss: Loss,
@@ -19,13 +19,12 @@ pub(super) struct Volume {
     pub(super) failures: u64,
     pub(super) gate: Gate,
     pub(super) space: Arc<Space>,
-    files: RwLock<BTreeMap<String, Arc<File>>>,
+    files: RwLock<BTreeMap<String, Arc<MemoryFile>>>,
     _registration: Registration,
 }
 
-/// How SQLite wants a file opened.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Opening {
+pub(super) struct OpenMode {
     pub(super) create: bool,
     pub(super) exclusive: bool,
     pub(super) read_only: bool,
@@ -50,8 +49,7 @@ impl Volume {
         })
     }
 
-    /// The file of this name.
-    pub(super) fn file(&self, name: &str) -> Option<Arc<File>> {
+    pub(super) fn file(&self, name: &str) -> Option<Arc<MemoryFile>> {
         self.files.read().unwrap().get(name).cloned()
     }
 
@@ -59,83 +57,86 @@ impl Volume {
         self.files.read().unwrap().keys().cloned().collect()
     }
 
-    /// Opens a file for SQLite.
     pub(super) fn open(
         self: &Arc<Volume>,
         name: &str,
-        opening: Opening,
-    ) -> Result<Handle, Failure> {
+        opening: OpenMode,
+    ) -> Result<Handle, DiskFailure> {
         let file = self.find_or_create(name, opening)?;
         Ok(Handle::new(self.clone(), file, name, opening.read_only))
     }
 
-    fn find_or_create(&self, name: &str, opening: Opening) -> Result<Arc<File>, Failure> {
+    fn find_or_create(
+        &self,
+        name: &str,
+        opening: OpenMode,
+    ) -> Result<Arc<MemoryFile>, DiskFailure> {
         match self.file(name) {
-            Some(_) if opening.exclusive => return Err(Failure::Exists),
+            Some(_) if opening.exclusive => return Err(DiskFailure::Exists),
             Some(file) => return Ok(file),
-            None if !opening.create => return Err(Failure::Missing),
+            None if !opening.create => return Err(DiskFailure::Missing),
             None => {}
         }
-        let _passage = self.gate.change(None, name)?;
-        let fresh = self.new_file(Contents::empty(self.loss.forgets()));
+        let _permit = self.gate.change(None, name)?;
+        let fresh = self.new_file(Contents::empty(self.loss.tracks_unsynced()));
         // Another connection may have been faster: then theirs is the file.
         Ok(self.files.write().unwrap().entry(name.to_owned()).or_insert(fresh).clone())
     }
 
-    fn new_file(&self, contents: Contents) -> Arc<File> {
+    fn new_file(&self, contents: Contents) -> Arc<MemoryFile> {
         static NEXT: AtomicU64 = AtomicU64::new(1);
-        File::new(NEXT.fetch_add(1, Ordering::Relaxed), contents, &self.space)
+        MemoryFile::new(NEXT.fetch_add(1, Ordering::Relaxed), contents, &self.space)
     }
 
-    pub(super) fn remove(&self, name: &str) -> Result<(), Failure> {
+    pub(super) fn remove(&self, name: &str) -> Result<(), DiskFailure> {
         if self.file(name).is_none() {
-            return Err(Failure::Missing);
+            return Err(DiskFailure::Missing);
         }
-        let _passage = self.gate.change(None, name)?;
-        self.files.write().unwrap().remove(name).map(drop).ok_or(Failure::Missing)
+        let _permit = self.gate.change(None, name)?;
+        self.files.write().unwrap().remove(name).map(drop).ok_or(DiskFailure::Missing)
     }
 
-    pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), Failure> {
+    pub(super) fn rename(&self, from: &str, to: &str) -> Result<(), DiskFailure> {
         if self.file(from).is_none() {
-            return Err(Failure::Missing);
+            return Err(DiskFailure::Missing);
         }
-        let _passage = self.gate.change(None, from)?;
+        let _permit = self.gate.change(None, from)?;
         let mut files = self.files.write().unwrap();
-        let file = files.remove(from).ok_or(Failure::Missing)?;
+        let file = files.remove(from).ok_or(DiskFailure::Missing)?;
         files.insert(to.to_owned(), file);
         Ok(())
     }
 
     /// Writes, syncs, renames, syncs the directory: four changes, so that a crash can come between
     /// any two. After the third the new content is there, whatever the caller is told.
-    pub(super) fn write_atomic(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        let temporary = self.new_file(Contents::empty(self.loss.forgets()));
+    pub(super) fn write_atomic(&self, name: &str, bytes: &[u8]) -> Result<(), DiskFailure> {
+        let temporary = self.new_file(Contents::empty(self.loss.tracks_unsynced()));
         {
-            let _passage = self.gate.change(Some(FaultOn::Write), name)?;
+            let _permit = self.gate.change(Some(FaultOn::Write), name)?;
             temporary.write(bytes, 0)?;
         }
         {
-            let _passage = self.gate.change(Some(FaultOn::Sync), name)?;
+            let _permit = self.gate.change(Some(FaultOn::Sync), name)?;
             temporary.sync();
         }
         {
-            let _passage = self.gate.change(None, name)?;
+            let _permit = self.gate.change(None, name)?;
             self.files.write().unwrap().insert(name.to_owned(), temporary);
         }
         self.gate.change(None, name).map(drop)
     }
 
-    /// Puts a file there by another hand: another object, synced, no questions asked.
+    /// Replaces a file with a new, synced one, ignoring faults and freezing.
     pub(super) fn replace(&self, name: &str, bytes: &[u8]) {
         let _shut = self.gate.shut();
-        let file = self.new_file(Contents::synced(bytes, self.loss.forgets()));
+        let file = self.new_file(Contents::synced(bytes, self.loss.tracks_unsynced()));
         self.files.write().unwrap().insert(name.to_owned(), file);
     }
 
-    /// The same, written into the object that is there.
-    pub(super) fn copy_over(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+    /// Like [`replace`](Self::replace), but keeps the file's identity.
+    pub(super) fn copy_over(&self, name: &str, bytes: &[u8]) -> Result<(), DiskFailure> {
         let _shut = self.gate.shut();
-        let file = self.file(name).ok_or(Failure::Missing)?;
+        let file = self.file(name).ok_or(DiskFailure::Missing)?;
         file.set_len(bytes.len() as u64)?;
         file.write(bytes, 0)?;
         file.sync();
@@ -143,18 +144,18 @@ impl Volume {
     }
 
     /// Freezes this disk, and makes one of what each file leaves behind.
-    pub(super) fn crash(&self, mut chance: Option<Chance>) -> Arc<Volume> {
+    pub(super) fn crash(&self, mut rng: Option<Rng>) -> Arc<Volume> {
         let shut = self.gate.shut();
         self.gate.freeze(&shut);
-        let failures = self.failures + u64::from(chance.is_some());
+        let failures = self.failures + u64::from(rng.is_some());
         let capacity = self.space.capacity.load(Ordering::Relaxed);
         let after = Volume::after(failures, self.loss, capacity);
         for (name, file) in self.files.read().unwrap().iter() {
-            let contents = match &mut chance {
-                Some(chance) => file.survivor(self.loss, chance),
+            let contents = match &mut rng {
+                Some(rng) => file.survivor(self.loss, rng),
                 None => file.copy(),
             };
-            let file = File::new(file.object, contents, &after.space);
+            let file = MemoryFile::new(file.object, contents, &after.space);
             after.files.write().unwrap().insert(name.clone(), file);
         }
         after

@@ -1,28 +1,25 @@
-//! The statements that change one row of a copy, prepared once a table.
+//! The statements that apply a row change, prepared once per table.
 //!
-//! They name a row by its key, and always say OR ABORT: a conflict clause in the table's definition must
-//! not make a copy do what its source did not. An update of a row whose key stays leaves the key's index
-//! alone. Left out: any look at the values. What does not fit, SQLite refuses, or the digest shows.
+//! They address a row by its key and always use OR ABORT: a conflict clause in the table's definition must not make a
+//! copy differ from its source. Left out: checking values. SQLite refuses a wrong one, or the digest reveals it.
 
 use std::collections::HashMap;
 
 use crate::change::{TableShape, ValueRef, quoted};
 use crate::error::Result;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::keys::{key_condition, key_indexes};
 
-/// The statements that change one table's rows.
 pub(crate) struct TableStatements {
     /// How many values a row has.
     pub stored: usize,
-    /// Whether the rowid is its key.
     pub by_rowid: bool,
     keys: Vec<usize>,
-    pub insert: Stmt,
-    delete: Stmt,
+    pub insert: RawStatement,
+    delete: RawStatement,
     /// Updates that leave the key alone: SQLite then leaves the key's index alone too.
-    update: Option<Stmt>,
-    update_key: Stmt,
+    update: Option<RawStatement>,
+    update_key: RawStatement,
 }
 
 /// Prepared statements by table; empty again after a schema step.
@@ -33,13 +30,12 @@ pub(crate) struct Appliers {
 }
 
 impl Appliers {
-    /// Forgets them: the schema is another.
     pub fn clear(&mut self) {
         self.by_name.clear();
         self.all.clear();
     }
 
-    /// Those of a table, prepared before or now.
+    /// A table's statements, prepared on first use.
     pub fn of(
         &mut self,
         name: &str,
@@ -62,7 +58,6 @@ fn list(columns: impl IntoIterator<Item = String>, between: &str) -> String {
 }
 
 impl TableStatements {
-    /// Prepares them.
     pub fn new(db: Db, shape: &TableShape) -> Result<TableStatements> {
         let rowid = shape.keyed_by_rowid().then(|| shape.rowid_name().expect("checked").to_owned());
         let stored = shape.stored_columns().map(|(_, column)| quoted(&column.name));

@@ -1,5 +1,4 @@
-//! What one copy has and another has not, row by row: for a copy that is about to be replaced, where no log
-//! says what only it has.
+//! Finds the rows that only this copy has, before it is replaced and when its log cannot tell.
 //!
 //! ```text
 //! the other   1 ── 2 ── 3'── 4'      goes back to 2 by its own log, in a transaction that is rolled back
@@ -16,12 +15,11 @@
 //! | is here | has other values | as an insert by itself: a replay finds the newer row in its way |
 //! | is not here | is there | not: it may have come since |
 //!
-//! A table of another form is first brought to this copy's, by the step that a replay will take. If no single
-//! ALTER TABLE does that, its rows are held with the table's text, for a person to look at.
+//! A table with a different definition is first altered to match this copy's, by the step that a replay will apply. If
+//! no single ALTER TABLE does that, its rows are held with its definition for the operator to inspect.
 //!
-//! Rows are read in the order of their keys on one side and looked up by key on the other; the entries
-//! lie in parts, as those of a large commit do, and are held in several commits if they are many. Tables with equal
-//! digests are not read.
+//! One side is scanned and the other is looked up by key. A large difference is split into parts and into several held
+//! commits. Tables with equal digests are skipped.
 //!
 //! Left out: tables, indexes, views and triggers that this copy had dropped. They come back with the other
 //! copy, and nothing is lost by that.
@@ -33,27 +31,27 @@ use crate::change::{
     Version, quoted,
 };
 use crate::error::{Kind, Result};
-use crate::store::sqlite::capture::spool::Spool;
+use crate::store::sqlite::capture::spool::BodySpool;
 use crate::store::sqlite::meta::state::int;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::keys::{key_indexes, key_names};
 use crate::store::sqlite::schema::sequences::Sequences;
-use crate::store::sqlite::schema::{Entry, SETTINGS, Schema, settings};
+use crate::store::sqlite::schema::{SETTINGS, Schema, SchemaEntry, settings};
 use crate::store::sqlite::{SqliteStore, recount};
 use crate::store::{Parts, Source};
 
 /// Bytes of commits that are undone together.
 const BATCH: usize = 8 << 20;
 
-/// A held commit is cut at so many bytes: a replay sends it whole to the writer.
+/// The size at which a held commit is split: a replay sends it to the writer in one piece.
 const LARGEST: u64 = 32 << 20;
 
 /// Takes a commit that is to be held, with the reason and its parts.
 pub(crate) type Hold<'a> = &'a mut dyn FnMut(&Commit, &str, Parts<'_>) -> Result<()>;
 
 impl SqliteStore {
-    /// Gives `hold` what this copy has that `other` lacks. The two parted at `fork`, if that is known; `log` has the
-    /// commits of the other's history. The other one is as it was when this returns.
+    /// Passes to `hold` what this copy has and `other` lacks. `fork` is where they diverged, if known, and `log` has
+    /// the other copy's history. Leaves `other` unchanged.
     pub(crate) fn hold_only_here(
         &mut self,
         other: &mut SqliteStore,
@@ -74,8 +72,8 @@ impl SqliteStore {
         log: &mut dyn Source,
         hold: Hold<'_>,
     ) -> Result<()> {
-        other.group_schema_changes();
-        let at_fork = other.is_back_at(fork, log)?;
+        other.mark_schema_changed();
+        let at_fork = other.try_rewind_to_fork(fork, log)?;
         let standing = self.standing()?;
         let previous = match fork.filter(|_| at_fork) {
             Some(fork) => log.chain_at(fork)?.unwrap_or_default(),
@@ -90,8 +88,8 @@ impl SqliteStore {
             digest: standing.position.digest,
         };
         let mut comparison = Comparison {
-            only: Entries::new("undone: found by comparing rows", header),
-            contested: Entries::new("undone: the other copy has other rows there", header),
+            only: HeldBody::new("undone: found by comparing rows", header),
+            contested: HeldBody::new("undone: the other copy has other rows there", header),
             here: self,
             there: other,
             at_fork,
@@ -108,23 +106,23 @@ impl SqliteStore {
     }
 
     /// In the open group: brings this copy back to `fork`, if the log of its history can do that.
-    fn is_back_at(&mut self, fork: Option<Version>, log: &mut dyn Source) -> Result<bool> {
+    fn try_rewind_to_fork(&mut self, fork: Option<Version>, log: &mut dyn Source) -> Result<bool> {
         let Some(fork) = fork else { return Ok(false) };
-        match self.go_back(fork, log) {
+        match self.undo_to(fork, log) {
             Ok(true) => return Ok(true),
             Err(error) if !matches!(error.kind(), Kind::Diverged | Kind::Corrupt) => {
                 return Err(error);
             }
             _ => {}
         }
-        // Some of it may be undone.
+        // Discard the partial undo.
         self.rollback()?;
         self.begin()?;
-        self.group_schema_changes();
+        self.mark_schema_changed();
         Ok(false)
     }
 
-    fn go_back(&mut self, to: Version, log: &mut dyn Source) -> Result<bool> {
+    fn undo_to(&mut self, to: Version, log: &mut dyn Source) -> Result<bool> {
         let head = self.position;
         if to > head.version {
             return Ok(false);
@@ -156,20 +154,26 @@ impl SqliteStore {
 }
 
 /// The body of the next commit to be held.
-struct Entries {
+struct HeldBody {
     reason: &'static str,
-    /// What the commit says of itself: it stands where the copy stood.
+    /// Carries the position of the copy that is being replaced.
     header: Header,
-    body: Spool,
+    body: BodySpool,
     /// The tables that were declared since the last schema step.
     declared: HashMap<String, usize>,
     /// Whether there was any entry.
     begun: bool,
 }
 
-impl Entries {
-    fn new(reason: &'static str, header: Header) -> Entries {
-        Entries { reason, header, body: Spool::default(), declared: HashMap::new(), begun: false }
+impl HeldBody {
+    fn new(reason: &'static str, header: Header) -> HeldBody {
+        HeldBody {
+            reason,
+            header,
+            body: BodySpool::default(),
+            declared: HashMap::new(),
+            begun: false,
+        }
     }
 
     /// To be called after each entry.
@@ -179,7 +183,7 @@ impl Entries {
         if self.body.len() < LARGEST { Ok(()) } else { self.seal(hold) }
     }
 
-    /// Holds what there is, and begins anew.
+    /// Holds the body as a commit and starts the next one.
     fn seal(&mut self, hold: Hold<'_>) -> Result<()> {
         if self.body.is_empty() {
             return Ok(());
@@ -208,7 +212,6 @@ impl Entries {
         index
     }
 
-    /// A row that was `before`, and is `after`; at least one of them.
     fn row(
         &mut self,
         shape: &TableShape,
@@ -237,19 +240,19 @@ fn split<'a, 'v>(shape: &TableShape, row: &'a [ValueRef<'v>]) -> (Option<i64>, &
     }
 }
 
-fn values(row: &Stmt) -> Result<Vec<ValueRef<'_>>> {
+fn values(row: &RawStatement) -> Result<Vec<ValueRef<'_>>> {
     (0..row.columns()).map(|i| row.value(i)).collect()
 }
 
 /// Finds rows of a table by their keys.
-struct Lookup {
-    stmt: Stmt,
+struct KeyLookup {
+    stmt: RawStatement,
     /// Where the key's columns stand in a row.
     keys: Vec<usize>,
 }
 
-impl Lookup {
-    fn new(db: Db, shape: &TableShape) -> Result<Lookup> {
+impl KeyLookup {
+    fn new(db: Db, shape: &TableShape) -> Result<KeyLookup> {
         // The key's collations decide which rows are the same. They can differ from the columns'.
         let sql = "SELECT i.name, i.coll \
                    FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
@@ -268,10 +271,10 @@ impl Lookup {
             }
         }
         let sql = format!("{} WHERE {}", recount::select(shape), condition.join(" AND "));
-        Ok(Lookup { stmt: db.prepare(&sql)?, keys: key_indexes(shape) })
+        Ok(KeyLookup { stmt: db.prepare(&sql)?, keys: key_indexes(shape) })
     }
 
-    /// Hands over the row with the key of `row`, or none.
+    /// Visits the row with the key of `row`, or none.
     fn find<T>(
         &mut self,
         row: &[ValueRef<'_>],
@@ -291,13 +294,13 @@ impl Lookup {
 struct Comparison<'a> {
     here: &'a mut SqliteStore,
     there: &'a mut SqliteStore,
-    /// The other copy stands where the two parted.
+    /// The other copy was rewound to the fork.
     at_fork: bool,
-    /// What can be replayed.
-    only: Entries,
-    /// What the other copy has something else for.
-    contested: Entries,
-    /// Tables that no single step brings to the form they have here.
+    /// Changes that can be replayed.
+    only: HeldBody,
+    /// Rows for which the other copy has different values.
+    contested: HeldBody,
+    /// Tables that no single ALTER TABLE brings to this copy's definition, in lower case.
     remade: BTreeSet<String>,
     hold: Hold<'a>,
 }
@@ -316,7 +319,7 @@ impl Comparison<'_> {
         let shape = self.here.schema.shapes[&table.name].clone();
         match find(&self.there.schema, table).cloned() {
             None => all_rows(self.here.db, table, &shape, &mut self.only, self.hold),
-            Some(other) if other == *table || self.is_brought_to(&other, table)? => {
+            Some(other) if other == *table || self.try_alter(&other, table)? => {
                 match self.here.ledger.get(&table.name) == self.there.ledger.get(&table.name) {
                     true => Ok(()),
                     false => self.rows(&shape),
@@ -329,8 +332,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// Whether one step gives the other copy's table the form that it has here; takes that step.
-    fn is_brought_to(&mut self, was: &Object, is: &Object) -> Result<bool> {
+    /// Tries to alter the other copy's table to this copy's definition in one step.
+    fn try_alter(&mut self, was: &Object, is: &Object) -> Result<bool> {
         let (old, new) = (&self.there.schema.shapes[&was.name], &self.here.schema.shapes[&is.name]);
         let same_keys = keys(self.there.db, &was.name)? == keys(self.here.db, &is.name)?;
         let Some(dropped_column) = dropped_column(old, new).filter(|_| same_keys) else {
@@ -364,7 +367,7 @@ impl Comparison<'_> {
         let (here, there) = (self.here.db, self.there.db);
         let (only, contested, hold) = (&mut self.only, &mut self.contested, &mut *self.hold);
         if self.at_fork {
-            let mut in_this = Lookup::new(here, shape)?;
+            let mut in_this = KeyLookup::new(here, shape)?;
             let mut theirs = there.prepare(&recount::select_rows(shape))?;
             while theirs.step()? {
                 let old = values(&theirs)?;
@@ -375,7 +378,7 @@ impl Comparison<'_> {
                 })?;
             }
         }
-        let mut in_other = Lookup::new(there, shape)?;
+        let mut in_other = KeyLookup::new(there, shape)?;
         let mut mine = here.prepare(&recount::select_rows(shape))?;
         while mine.step()? {
             let new = values(&mine)?;
@@ -390,7 +393,7 @@ impl Comparison<'_> {
 
     /// Virtual tables, then indexes, views and triggers.
     fn other_objects(&mut self) -> Result<()> {
-        let is_virtual = |entry: &&Entry| entry.is_virtual();
+        let is_virtual = |entry: &&SchemaEntry| entry.is_virtual();
         let entries = &self.here.schema.entries;
         let others = entries.iter().filter(|entry| entry.object.kind != ObjectKind::Table);
         for entry in entries.iter().filter(is_virtual).chain(others) {
@@ -410,7 +413,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Where AUTOINCREMENT goes on, and the numbers in the header.
+    /// Compares AUTOINCREMENT counters and header settings.
     fn counts(&mut self) -> Result<()> {
         let there = Sequences::read(self.there.db)?;
         for (table, count) in Sequences::read(self.here.db)?.entries {
@@ -430,7 +433,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// What clients were answered for these rows: a replay brings it back, so that a retry has no second effect.
+    /// Holds the stored responses too, so that a retry after a replay has no second effect.
     fn requests(&mut self, fork: Option<Version>) -> Result<()> {
         if !self.only.begun {
             return Ok(());
@@ -459,7 +462,7 @@ fn all_rows(
     db: Db,
     table: &Object,
     shape: &TableShape,
-    entries: &mut Entries,
+    entries: &mut HeldBody,
     hold: Hold<'_>,
 ) -> Result<()> {
     entries.step(&SchemaStep::Create(table.clone()), hold)?;
@@ -485,7 +488,7 @@ fn dropped_column(old: &TableShape, new: &TableShape) -> Option<Option<String>> 
     (same && rest == new.columns).then_some(Some(column.name))
 }
 
-/// Whether a column from `first` on must have a value, and gives none to rows that were there before.
+/// Whether a column from `first` on is NOT NULL without a default.
 fn lacks_defaults(db: Db, shape: &TableShape, first: usize) -> Result<bool> {
     let sql = "SELECT 1 FROM pragma_table_xinfo(?1, 'main') \
                WHERE cid >= ?2 AND \"notnull\" AND dflt_value IS NULL";
@@ -493,7 +496,7 @@ fn lacks_defaults(db: Db, shape: &TableShape, first: usize) -> Result<bool> {
     Ok(db.query_i64(sql, &args)?.is_some())
 }
 
-/// The keys that a table's own text makes: no change of the text alone may change them.
+/// The keys that a table's definition declares. Replacing only its SQL text must not change them.
 fn keys(db: Db, table: &str) -> Result<Vec<(String, i64, i64, String)>> {
     let sql = "SELECT l.name, i.cid, i.\"desc\", i.coll \
                FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \

@@ -1,29 +1,26 @@
-//! A full copy: HEAL's last rung, and how a copy in memory begins.
+//! Fills an empty copy from a snapshot. This is the last resort of healing, and how an in-memory copy starts.
 //!
-//! Rows are read in one read transaction of the source, at its position, and recounted as they are
-//! stored. What clients' writes were answered comes along, so that a retry has no second effect here either.
-//! If the sum is not what the source claims, the *source* is damaged: nothing is kept, unless the
-//! caller wants to see what is there.
+//! Rows are read in one transaction of the source and summed as they are stored. Stored responses are copied too. If
+//! the sum differs from the source's digest, the source is damaged and nothing is kept, unless the caller accepts that.
 
 use crate::change::{
     DatabaseDigest, DeclaredTable, Object, Position, SchemaStep, TableDigest, ValueRef,
 };
 use crate::error::{Error, Result};
 use crate::store::history::{rows_invalid, source_damaged};
-use crate::store::sqlite::capture::Mode;
+use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::meta::state;
 use crate::store::sqlite::schema::{self, apply_schema, has_rows, sequences};
 use crate::store::sqlite::{SqliteStore, connection};
 use crate::store::{SnapshotItem, Source};
 
-/// Asked about a source whose rows do not give its digest: fails if nothing is to be kept.
-type Damaged<'a> = &'a mut dyn FnMut(Error) -> Result<()>;
+/// Called if the source's rows do not match its digest. An error aborts the fill.
+type OnDamage<'a> = &'a mut dyn FnMut(Error) -> Result<()>;
 
 impl SqliteStore {
     /// Fills this empty copy from `source`, in one transaction.
     ///
-    /// With a rollback journal, where new pages go to their place at once: a write-ahead log would hold every
-    /// page a second time, and with a copy in memory that is twice the memory.
+    /// Uses a rollback journal: a WAL would hold every page twice, which doubles the memory of an in-memory copy.
     ///
     /// Fails with `SOURCE_DAMAGED`, nothing kept, if the source's rows do not give the digest that it
     /// claims.
@@ -38,9 +35,8 @@ impl SqliteStore {
         Ok(self.position())
     }
 
-    /// The same, also with rows that do not give the digest that the source claims: then this copy claims it,
-    /// too, and the error that says so is given. Rows that the schema does not allow are refused
-    /// (`ROWS_INVALID`).
+    /// Like [`fill`](Self::fill), but accepts a damaged source: the copy takes the source's digests, and the damage is
+    /// returned. Rows that violate the schema still fail with `ROWS_INVALID`.
     pub(crate) fn fill_as_found(&mut self, source: &mut dyn Source) -> Result<Option<Error>> {
         let mut damage = None;
         self.fill_by(source, &mut |damaged| {
@@ -50,24 +46,24 @@ impl SqliteStore {
         Ok(damage)
     }
 
-    fn fill_by(&mut self, source: &mut dyn Source, damaged: Damaged<'_>) -> Result<()> {
+    fn fill_by(&mut self, source: &mut dyn Source, damaged: OnDamage<'_>) -> Result<()> {
         connection::use_rollback_journal(self.db)?;
         self.begin()?;
         let filled = self.fill_inside(source, damaged);
         if filled.is_err() {
-            self.capture.mode = Mode::Off;
+            self.capture.mode = CaptureMode::Off;
             self.rollback()?;
             self.load()?;
         }
-        connection::use_log(self.db, &self.path)?;
+        connection::use_wal(self.db, &self.path)?;
         filled.map_err(|error| match error.code() {
             "SQLITE_CONSTRAINT" => rows_invalid(error.message()),
             _ => error,
         })
     }
 
-    fn fill_inside(&mut self, source: &mut dyn Source, damaged: Damaged<'_>) -> Result<()> {
-        self.group_schema_changes();
+    fn fill_inside(&mut self, source: &mut dyn Source, damaged: OnDamage<'_>) -> Result<()> {
+        self.mark_schema_changed();
         self.capture.clear();
         let (mut counted, mut objects) = (Vec::new(), Vec::new());
         let standing = source.snapshot(&mut |item| {
@@ -78,13 +74,13 @@ impl SqliteStore {
             }
             self.fill_one(item)
         })?;
-        self.capture.mode = Mode::Off;
-        // Filling has counted, too.
+        self.capture.mode = CaptureMode::Off;
+        // Inserting the rows advanced the AUTOINCREMENT counters.
         sequences::clear(self.db)?;
         for (table, seq) in counted {
             sequences::set(self.db, &table, Some(seq))?;
         }
-        self.capture.settle(&mut self.ledger);
+        self.capture.flush_digests(&mut self.ledger);
         if self.ledger.total() != standing.position.digest {
             let claimed = source.digests()?;
             let error = source_damaged(&standing, self.ledger.digest(), &claimed);
@@ -94,18 +90,18 @@ impl SqliteStore {
             damaged(error)?;
             self.claim(&claimed);
         }
-        source.answers(standing.position.version, &mut |answer| self.keep_answer(answer))?;
+        source.answers(standing.position.version, &mut |answer| self.insert_response(answer))?;
         state::write_lineage(self.db, &standing.lineage)?;
         self.set_head(standing.position, standing.at);
         self.lineage = standing.lineage;
         self.tag = standing.tag;
         self.reload_schema()?;
-        apply_schema::check_made_of(&self.schema, &objects)?;
+        apply_schema::check_objects(&self.schema, &objects)?;
         self.prepare_commit()?;
         self.finish_commit().map(drop)
     }
 
-    /// Makes the digests those, whatever the rows give.
+    /// Takes the source's digests regardless of the rows.
     fn claim(&mut self, claimed: &DatabaseDigest) {
         for (name, table) in claimed.tables() {
             self.ledger.set(name, *table);
@@ -116,9 +112,9 @@ impl SqliteStore {
         match item {
             SnapshotItem::Object(object) if has_rows(object) => self.fill_table(object),
             SnapshotItem::Object(object) => {
-                self.capture.mode = Mode::Off;
+                self.capture.mode = CaptureMode::Off;
                 let step = SchemaStep::Create(object.clone());
-                apply_schema::carry_out(self.db, self.client.guard(), &step)
+                apply_schema::apply(self.db, self.client.authorizer(), &step)
             }
             SnapshotItem::Row { table, rowid, values } => self.fill_row(table, rowid, values),
             SnapshotItem::Sequence(..) => Ok(()),
@@ -127,21 +123,21 @@ impl SqliteStore {
     }
 
     fn fill_table(&mut self, object: &Object) -> Result<()> {
-        self.capture.mode = Mode::Off;
-        self.capture.settle(&mut self.ledger);
+        self.capture.mode = CaptureMode::Off;
+        self.capture.flush_digests(&mut self.ledger);
         let step = SchemaStep::Create(object.clone());
-        apply_schema::carry_out(self.db, self.client.guard(), &step)?;
+        apply_schema::apply(self.db, self.client.authorizer(), &step)?;
         let shape = schema::shape(self.db, object)?;
         self.ledger.set(&object.name, TableDigest::empty(shape.fingerprint()));
         self.schema.shapes.insert(object.name.clone(), shape);
         self.capture.set_schema(self.db, &self.schema);
-        self.capture.mode = Mode::Sum;
+        self.capture.mode = CaptureMode::Sum;
         Ok(())
     }
 
     fn fill_row(&mut self, table: &str, rowid: Option<i64>, values: &[ValueRef<'_>]) -> Result<()> {
         let declared = DeclaredTable { name: table.to_owned(), by_rowid: rowid.is_some() };
         self.insert_row(&declared, rowid, values)?;
-        self.hook_failed()
+        self.check_hook()
     }
 }

@@ -1,9 +1,15 @@
-//! Applying commits to a copy: the one function by which any replica moves.
+//! Applies commits to a copy.
 //!
-//! Changes are applied in captured order, never as net images (a swap of two unique values would
-//! fail), with triggers, foreign-key actions and CHECKs off, and always OR ABORT. The copy's digest is
-//! summed from its own rows by the hook; that it equals the commit's is the check for "another row
-//! than the before-image". A row that is missing, or in the way, fails by itself.
+//! | module | purpose |
+//! | --- | --- |
+//! | [`appliers`] | the prepared row statements of each table |
+//! | [`undo`] | applies a commit's inverse |
+//! | [`fill`] | loads a full copy |
+//! | [`difference`] | finds the rows that only one copy has |
+//!
+//! Changes are applied in captured order, never as net images (a swap of two unique values would fail), with triggers,
+//! foreign-key actions and CHECKs off. The hook sums the copy's own rows, so a row that differs from its before-image
+//! shows as a digest mismatch. A missing or conflicting row fails directly.
 
 pub(super) mod appliers;
 mod difference;
@@ -11,7 +17,7 @@ mod fill;
 mod undo;
 
 use self::appliers::TableStatements;
-use super::capture::Mode;
+use super::capture::CaptureMode;
 use super::meta::{log, state};
 use super::schema::{self, Schema, apply_schema, sequences};
 use super::{SqliteStore, recount};
@@ -33,7 +39,7 @@ impl SqliteStore {
         self.begin().map_err(|e| (0, e))?;
         let mut done = 0;
         let applied = self.apply_each(lineage, commits, parts, &mut done);
-        self.capture.mode = Mode::Off;
+        self.capture.mode = CaptureMode::Off;
         applied.map_err(|error| {
             let undone = self.rollback();
             (done, undone.err().unwrap_or(error))
@@ -89,7 +95,7 @@ impl SqliteStore {
         let head = self.group.as_ref().expect("open").head;
         history::check_place(&head, lineage, header)?;
         self.capture.clear();
-        self.capture.mode = Mode::Sum;
+        self.capture.mode = CaptureMode::Sum;
         let mut reader = BodyReader::default();
         if commit.parts() == 0 {
             self.apply_body(&mut reader, commit.body(), header.version, header.at)?;
@@ -99,8 +105,8 @@ impl SqliteStore {
                 self.apply_body(&mut reader, body, header.version, header.at)
             })?;
         }
-        self.capture.mode = Mode::Off;
-        self.capture.settle(&mut self.ledger);
+        self.capture.mode = CaptureMode::Off;
+        self.capture.flush_digests(&mut self.ledger);
         history::check_digest(self.ledger.total(), header)?;
         self.group.as_mut().expect("open").head = commit.position();
         Ok(())
@@ -129,12 +135,12 @@ impl SqliteStore {
                     self.store_request(&id, response, version, at)?
                 }
             }
-            self.hook_failed()?;
+            self.check_hook()?;
         }
         Ok(())
     }
 
-    pub(crate) fn hook_failed(&mut self) -> Result<()> {
+    pub(crate) fn check_hook(&mut self) -> Result<()> {
         self.capture.take_failure().map_or(Ok(()), Err)
     }
 
@@ -167,7 +173,7 @@ impl SqliteStore {
     ) -> Result<()> {
         #[cfg(feature = "planted")]
         if crate::planted("digest-from-images") {
-            self.capture.mode = Mode::Off;
+            self.capture.mode = CaptureMode::Off;
             self.sum_images(table, row, before, after)?;
         }
         let db = self.db;
@@ -187,7 +193,7 @@ impl SqliteStore {
             Op::Delete => t.run_delete(&old),
             Op::Update => t.run_update(&old, new),
         };
-        ran.map_err(|error| in_the_way(error, version, &table.name))?;
+        ran.map_err(|error| conflict_as_diverged(error, version, &table.name))?;
         if db.changes() != 1 {
             return Err(diverged(
                 version,
@@ -216,32 +222,33 @@ impl SqliteStore {
         before: &[ValueRef<'_>],
         after: &[ValueRef<'_>],
     ) -> Result<()> {
-        use super::capture::Image;
-        let old = row.before.map(|image| Image { rowid: image.rowid, values: before.to_vec() });
-        let new = row.after.map(|image| Image { rowid: image.rowid, values: after.to_vec() });
+        use super::capture::CapturedRow;
+        let old =
+            row.before.map(|image| CapturedRow { rowid: image.rowid, values: before.to_vec() });
+        let new = row.after.map(|image| CapturedRow { rowid: image.rowid, values: after.to_vec() });
         let captured = self.capture.table(&table.name).cloned().expect("known");
-        let mode = std::mem::replace(&mut self.capture.mode, Mode::Sum);
+        let mode = std::mem::replace(&mut self.capture.mode, CaptureMode::Sum);
         let summed = self.capture.row(&captured, old.as_ref(), new.as_ref());
         self.capture.mode = mode;
         summed
     }
 
-    /// Carries out a schema step, and follows it in schema and digests.
+    /// Applies a schema step and updates the cached schema and the digests.
     pub(crate) fn apply_step(&mut self, step: &SchemaStep) -> Result<()> {
-        self.group_schema_changes();
-        self.capture.settle(&mut self.ledger);
-        let mode = std::mem::replace(&mut self.capture.mode, Mode::Off);
-        apply_schema::carry_out(self.db, self.client.guard(), step)?;
+        self.mark_schema_changed();
+        self.capture.flush_digests(&mut self.ledger);
+        let mode = std::mem::replace(&mut self.capture.mode, CaptureMode::Off);
+        apply_schema::apply(self.db, self.client.authorizer(), step)?;
         let before = std::mem::take(&mut self.schema);
         self.reload_schema()?;
         apply_schema::check_outcome(step, &before, &self.schema)?;
-        self.follow_steps(std::slice::from_ref(step), &before)?;
+        self.update_digests(std::slice::from_ref(step), &before)?;
         self.capture.mode = mode;
         Ok(())
     }
 
-    /// What schema steps mean for the digests; `self.schema` is already the one after them.
-    pub(crate) fn follow_steps(&mut self, steps: &[SchemaStep], before: &Schema) -> Result<()> {
+    /// Updates the digests after schema steps. `self.schema` must already be the new schema.
+    pub(crate) fn update_digests(&mut self, steps: &[SchemaStep], before: &Schema) -> Result<()> {
         // A trigger may have the name of a table.
         let is_table = |object: &Object| object.kind == ObjectKind::Table;
         for step in steps {
@@ -256,7 +263,7 @@ impl SqliteStore {
                 SchemaStep::Create(_) | SchemaStep::Drop(_) => {}
                 SchemaStep::Alter { objects, .. } => {
                     for (was, is) in objects.iter().filter(|(was, _)| is_table(was)) {
-                        self.follow_alter(&was.name, &is.name, before)?;
+                        self.update_altered_digest(&was.name, &is.name, before)?;
                     }
                 }
             }
@@ -264,7 +271,7 @@ impl SqliteStore {
         Ok(())
     }
 
-    fn follow_alter(&mut self, was: &str, is: &str, before: &Schema) -> Result<()> {
+    fn update_altered_digest(&mut self, was: &str, is: &str, before: &Schema) -> Result<()> {
         let (Some(old), Some(new)) = (before.shapes.get(was), self.schema.shapes.get(is)) else {
             return Ok(());
         };
@@ -302,7 +309,7 @@ impl SqliteStore {
     }
 }
 
-fn in_the_way(error: Error, version: Version, table: &str) -> Error {
+fn conflict_as_diverged(error: Error, version: Version, table: &str) -> Error {
     match error.code() {
         "SQLITE_CONSTRAINT" | "SQLITE_MISMATCH" => {
             diverged(version, format_args!("in {table:?}, {}", error.message())).source(error)

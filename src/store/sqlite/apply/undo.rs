@@ -1,4 +1,4 @@
-//! Undoing commits: their entries in reverse order, each turned round.
+//! Undoes commits by applying the inverse of each entry, in reverse order.
 //!
 //! The hook sums as it does for applying, so that the digest afterwards is again one of the copy's own
 //! rows. A step that destroyed rows cannot be undone from the log: the copy is then healed by another.
@@ -8,7 +8,7 @@ use crate::change::{
 };
 use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::capture::Mode;
+use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::schema::sequences;
 use crate::store::{Parts, inverse};
 
@@ -18,14 +18,14 @@ impl SqliteStore {
     /// Fails with `UNDO_IMPOSSIBLE` at a step that destroyed stored rows.
     pub(crate) fn undo_commit(&mut self, commit: &Commit, parts: Parts<'_>) -> Result<()> {
         self.capture.clear();
-        self.capture.mode = Mode::Sum;
+        self.capture.mode = CaptureMode::Sum;
         let version = commit.version();
         inverse::backwards(commit, parts, |(change, table)| {
             self.undo_change(change, table, version)?;
-            self.hook_failed()
+            self.check_hook()
         })?;
-        self.capture.mode = Mode::Off;
-        self.capture.settle(&mut self.ledger);
+        self.capture.mode = CaptureMode::Off;
+        self.capture.flush_digests(&mut self.ledger);
         Ok(())
     }
 
@@ -40,7 +40,7 @@ impl SqliteStore {
             Change::Schema(step) => self.undo_schema(inverse::step(step, version)?),
             Change::Sequence { table, before, .. } => sequences::set(self.db, &table, before),
             Change::Setting { name, before, .. } => self.set_setting(&name, before),
-            Change::Request { id, .. } => self.forget_answer(&id),
+            Change::Request { id, .. } => self.delete_response(&id),
         }
     }
 
@@ -55,9 +55,9 @@ impl SqliteStore {
         let counted = self.schema.shapes.get(&table.name).is_some_and(|shape| shape.autoincrement);
         let db = self.db;
         let mut undo = || self.apply_row(table, &inverse::row(row), &after, &before, version);
-        // What the commit did to the table's count is an entry of its own.
+        // A separate entry restores the AUTOINCREMENT counter.
         match counted && row.op == Op::Delete {
-            true => sequences::uncounted(db, &table.name, undo),
+            true => sequences::preserving(db, &table.name, undo),
             false => undo(),
         }
     }
@@ -80,15 +80,15 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// A column that was added is gone again, but rows written meanwhile still hold its value: the
-    /// next column would show it. Written anew, they do not.
+    /// Rewrites all rows after an ADD COLUMN was undone. Their records still hold its value, which the next added
+    /// column would expose.
     fn rewrite_rows(&mut self, table: &str) -> Result<()> {
         let shape = &self.schema.shapes[table];
         let Some((_, column)) = shape.stored_columns().min_by_key(|(_, c)| c.pk) else {
             return Ok(());
         };
         let (table, column) = (quoted(table), quoted(&column.name));
-        let mode = std::mem::replace(&mut self.capture.mode, Mode::Off);
+        let mode = std::mem::replace(&mut self.capture.mode, CaptureMode::Off);
         let sql = format!("UPDATE OR ABORT main.{table} SET {column} = {column}");
         let rewritten = self.db.execute_batch(&sql);
         self.capture.mode = mode;

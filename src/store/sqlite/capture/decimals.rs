@@ -1,40 +1,38 @@
-//! Decimals: a writer stores the one that was meant, where its backing database keeps decimals.
+//! Rounds away floating-point noise in columns that the backing database stores as decimals.
 //!
 //! ```text
 //! UPDATE goods SET price = price + 0.10        SQLite stores 5.449999999999999
-//!   └─ the hook hears of it ──────────────────  the commit says 5.45
+//!   └─ the hook reports it  ──────────────────  the commit says 5.45
 //!   └─ the statement is over ─ UPDATE goods …   SQLite stores 5.45
 //! ```
 //!
-//! The hook is called before a value is stored, and cannot change it. So the change is reported with the
-//! decimal ([`decimal::meant`]), and the row follows once the statement is over, without triggers. Whatever else
-//! hangs on a row follows it as after any UPDATE: foreign keys, unique keys, CHECKs, generated columns; what they
-//! refuse fails the statement.
+//! The hook runs before a value is stored and cannot change it. So the capture records the rounded value
+//! ([`decimal::meant`]), and the row is updated after the statement, without triggers. Foreign keys, unique keys,
+//! CHECKs and generated columns apply as in any UPDATE, and can fail the statement.
 //!
-//! Left out: what RETURNING answers, and what triggers see. Both come before the end of the statement.
+//! Left out: RETURNING and triggers see the unrounded value.
 
 use std::sync::Arc;
 
 use rusqlite::ffi;
 
-use super::{Capture, CapturedTable, Image};
+use super::{Capture, CapturedRow, CapturedTable};
 use crate::change::{ObjectKind, Value, ValueRef, decimal, quoted};
 use crate::error::Result;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::keys::{key_condition, key_of};
-use crate::store::sqlite::schema::{Entry, Schema};
+use crate::store::sqlite::schema::{Schema, SchemaEntry};
 
-/// A row that holds decimals otherwise than they were reported.
-pub(crate) struct Unsettled {
+/// Captured with rounded decimals, but still stored unrounded.
+pub(crate) struct UnroundedRow {
     table: Arc<CapturedTable>,
-    /// What addresses it: its rowid, or the columns of its key.
     key: Vec<Value>,
 }
 
 type Scales = [Option<u32>];
 
-/// The values that are to be replaced, by place.
-fn settled(scales: &Scales, values: &[ValueRef<'_>]) -> Vec<(usize, ValueRef<'static>)> {
+/// The values that rounding changes, with their indexes.
+fn roundings(scales: &Scales, values: &[ValueRef<'_>]) -> Vec<(usize, ValueRef<'static>)> {
     let decimal = |(place, (scale, value)): (usize, (&Option<u32>, &ValueRef<'_>))| {
         let (Some(scale), ValueRef::Real(real)) = (scale, value) else { return None };
         let meant = decimal::meant(*real, *scale).filter(|meant| meant != value)?;
@@ -48,24 +46,23 @@ fn replace(values: &mut [ValueRef<'_>], by: &[(usize, ValueRef<'static>)]) {
 }
 
 impl Capture {
-    /// Puts the decimals that are meant in place of what arithmetic made of them, and remembers the row; whether
-    /// nothing is left of the change then.
-    pub(super) fn settle_decimals<'a>(
+    /// Rounds the decimals in both images and notes the row. Returns whether that makes the change a no-op.
+    pub(super) fn round_decimals<'a>(
         &mut self,
         table: &Arc<CapturedTable>,
-        mut before: Option<&mut Image<'a>>,
-        mut after: Option<&mut Image<'a>>,
+        mut before: Option<&mut CapturedRow<'a>>,
+        mut after: Option<&mut CapturedRow<'a>>,
     ) -> bool {
         if table.scales.is_empty() {
             return false;
         }
-        let of = |image: &Option<&mut Image<'a>>| {
-            image.as_ref().map_or(Vec::new(), |image| settled(&table.scales, &image.values))
+        let of = |image: &Option<&mut CapturedRow<'a>>| {
+            image.as_ref().map_or(Vec::new(), |image| roundings(&table.scales, &image.values))
         };
         let (old, new) = (of(&before), of(&after));
         if let Some(after) = after.as_deref_mut().filter(|_| !new.is_empty()) {
             let key = key_of(&table.shape, after.rowid, &after.values);
-            self.unsettled.push(Unsettled { table: table.clone(), key });
+            self.unrounded.push(UnroundedRow { table: table.clone(), key });
             replace(&mut after.values, &new);
         }
         if let Some(before) = before.as_deref_mut() {
@@ -76,15 +73,14 @@ impl Capture {
 }
 
 /// The statements that read and write the decimals of one row.
-struct Follower {
-    select: Stmt,
-    update: Stmt,
-    /// How many they are.
+struct DecimalWriter {
+    select: RawStatement,
+    update: RawStatement,
     decimals: usize,
 }
 
-impl Follower {
-    fn new(db: Db, table: &CapturedTable) -> Result<Follower> {
+impl DecimalWriter {
+    fn new(db: Db, table: &CapturedTable) -> Result<DecimalWriter> {
         let shape = &table.shape;
         let stored = shape.stored_columns().zip(&table.scales);
         let columns: Vec<String> = stored
@@ -102,11 +98,11 @@ impl Follower {
         let behind = key_condition(shape, columns.len() + 1);
         let update = format!("UPDATE OR ABORT main.{name} SET {set} WHERE {behind}");
         let (select, update) = (db.prepare(&select)?, db.prepare(&update)?);
-        Ok(Follower { select, update, decimals: columns.len() })
+        Ok(DecimalWriter { select, update, decimals: columns.len() })
     }
 
-    /// Stores a row's decimals, if it is still there and holds others.
-    fn follow(&mut self, scales: &Scales, key: &[Value]) -> Result<()> {
+    /// Rounds a row's stored decimals, if the row still exists.
+    fn write(&mut self, scales: &Scales, key: &[Value]) -> Result<()> {
         let scales: Vec<Option<u32>> = scales.iter().copied().filter(Option::is_some).collect();
         let key: Vec<ValueRef<'_>> = key.iter().map(Value::as_ref).collect();
         let mut stored = Vec::new();
@@ -116,7 +112,7 @@ impl Follower {
             Ok(())
         })?;
         let mut values: Vec<ValueRef<'_>> = stored.iter().map(Value::as_ref).collect();
-        let meant = settled(&scales, &values);
+        let meant = roundings(&scales, &values);
         if meant.is_empty() {
             return Ok(());
         }
@@ -127,16 +123,16 @@ impl Follower {
 }
 
 impl Capture {
-    /// Stores decimals as the last statement's changes were reported.
+    /// Stores the rounded decimals that were captured for the last statement.
     pub(crate) fn store_decimals(&mut self, db: Db, schema: &Schema) -> Result<()> {
-        // An action of a foreign key may bring more of them.
-        while !self.unsettled.is_empty() {
-            let rows = std::mem::take(&mut self.unsettled);
+        // A foreign-key action may add more rows.
+        while !self.unrounded.is_empty() {
+            let rows = std::mem::take(&mut self.unrounded);
             for rows in rows.chunk_by(|a, b| Arc::ptr_eq(&a.table, &b.table)) {
                 without_triggers(db, schema, &rows[0].table.shape.name, |db| {
                     let table = &rows[0].table;
-                    let mut follower = Follower::new(db, table)?;
-                    rows.iter().try_for_each(|row| follower.follow(&table.scales, &row.key))
+                    let mut writer = DecimalWriter::new(db, table)?;
+                    rows.iter().try_for_each(|row| writer.write(&table.scales, &row.key))
                 })?;
             }
             if let Some(error) = self.take_failure() {
@@ -147,15 +143,15 @@ impl Capture {
     }
 }
 
-/// Runs `work` on a table whose triggers have run already. Where there are none, SQLite need not prepare every
-/// statement anew.
+/// Runs `work` with triggers off. Switching them invalidates all prepared statements, so it is skipped for a table
+/// without triggers.
 fn without_triggers(
     db: Db,
     schema: &Schema,
     table: &str,
     work: impl FnOnce(Db) -> Result<()>,
 ) -> Result<()> {
-    let on_it = |entry: &Entry| {
+    let on_it = |entry: &SchemaEntry| {
         entry.object.kind == ObjectKind::Trigger && entry.object.table.eq_ignore_ascii_case(table)
     };
     if !schema.entries.iter().any(on_it) {

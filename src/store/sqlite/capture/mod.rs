@@ -1,18 +1,23 @@
-//! Capture: every row that a connection changes, before and after, through SQLite's preupdate hook.
+//! Captures every row change of a connection through SQLite's preupdate hook.
 //!
-//! Rows are shipped, never statements, so `random()`, `datetime('now')`, triggers and cascades are
-//! safe. The hook does not tell everything, and takes nothing back:
+//! | module | purpose |
+//! | --- | --- |
+//! | [`spool`] | buffers the commit's body |
+//! | [`read_back`] | corrects rows that the hook reports inexactly |
+//! | [`decimals`] | rounds decimals for the backing database |
+//!
+//! Rows are shipped, never statements, so `random()`, `datetime('now')`, triggers and cascades are safe. The hook has
+//! gaps:
 //!
 //! * `ROLLBACK TO` and a failed statement undo rows that were already reported. So there is a
-//!   [`Mark`] for each savepoint *and* each statement, to cut the capture back to.
+//!   [`CaptureMark`] for each savepoint *and* each statement, to cut the capture back to.
 //! * It is silent on CREATE TABLE AS, ALTER, DROP, `sqlite_sequence`, `user_version`: the group
 //!   carries those itself.
 //! * An INTEGER in a REAL column is reported as it is stored, not as SELECT returns it.
 //! * A decimal is reported as arithmetic made it, before it is stored: see the module `decimals`.
 //!
-//! The same hook serves a copy that applies commits: there it writes no body (the commit's own is
-//! kept), it only sums what the copy's *own* rows were and are. That is what makes a copy's digest a
-//! proof: it never comes from the images that were sent.
+//! When a copy applies commits, the hook writes no body and only sums the copy's own rows. A copy's digest therefore
+//! never comes from the images that it received, which makes it a proof.
 
 mod decimals;
 mod read_back;
@@ -25,9 +30,9 @@ use std::{fmt, ptr};
 
 use rusqlite::ffi;
 
-use self::decimals::Unsettled;
-use self::read_back::{Doubt, may_be_integer};
-use self::spool::Spool;
+use self::decimals::UnroundedRow;
+use self::read_back::{UncertainRow, may_be_integer};
+use self::spool::BodySpool;
 use super::raw::{Db, invalid_utf8, value_of};
 use super::recount;
 use super::schema::keys::unique_keys;
@@ -40,7 +45,6 @@ use crate::error::{Error, Result};
 use crate::store::ledger::Ledger;
 use crate::store::{Refusals, RowCheck};
 
-/// A table as the hook needs it.
 pub(crate) struct CapturedTable {
     pub shape: TableShape,
     pub fingerprint: Fingerprint,
@@ -48,8 +52,7 @@ pub(crate) struct CapturedTable {
     stored: Vec<(c_int, bool)>,
     /// Fails for what the backing database cannot hold.
     check: Option<RowCheck>,
-    /// For each stored column, how many digits behind the point the backing database keeps; empty if it says
-    /// so of none.
+    /// The backing database's decimal scale for each stored column; empty if none has one.
     pub scales: Vec<Option<u32>>,
 }
 
@@ -80,16 +83,15 @@ struct Delta {
     digest: Digest,
 }
 
-/// A point to cut the capture back to.
+/// A point to which the capture can roll back.
 #[derive(Debug, Clone)]
-pub(crate) struct Mark {
+pub(crate) struct CaptureMark {
     length: u64,
     declared: Vec<Arc<CapturedTable>>,
     deltas: Vec<Delta>,
 }
 
-impl Mark {
-    /// The tables that were declared there.
+impl CaptureMark {
     pub fn declared_tables(&self) -> Vec<DeclaredTable> {
         let declared = |table: &Arc<CapturedTable>| DeclaredTable {
             name: table.shape.name.clone(),
@@ -101,7 +103,7 @@ impl Mark {
 
 /// What the hook does with a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Mode {
+pub(crate) enum CaptureMode {
     /// Nothing: internal statements and schema steps.
     #[default]
     Off,
@@ -114,8 +116,8 @@ pub(crate) enum Mode {
 /// The capture of the open transaction.
 #[derive(Default)]
 pub(crate) struct Capture {
-    pub mode: Mode,
-    pub spool: Spool,
+    pub mode: CaptureMode,
+    pub spool: BodySpool,
     limit: u64,
     /// What the backing database refuses, if it is another store.
     refusals: Option<Arc<dyn Refusals>>,
@@ -124,17 +126,17 @@ pub(crate) struct Capture {
     declared: Vec<Arc<CapturedTable>>,
     deltas: Vec<Delta>,
     hasher: RowHasher,
-    /// Rows that the hook does not tell whole.
-    doubts: BTreeMap<Vec<u8>, Doubt>,
-    /// A statement that is no schema step made a table, as full-text modules do when an option needs one.
+    /// Rows to read back after the statement, by table and key.
+    uncertain_rows: BTreeMap<Vec<u8>, UncertainRow>,
+    /// A table was created as a side effect, as full-text modules do for some options.
     pub has_new_tables: bool,
     failure: Option<Error>,
-    /// Rows that hold decimals otherwise than they were reported.
-    pub unsettled: Vec<Unsettled>,
+    /// Captured with rounded decimals, but still stored unrounded.
+    pub unrounded: Vec<UnroundedRow>,
 }
 
 impl Capture {
-    /// Hooks it to a connection; it must be kept as long as the connection is open.
+    /// Installs the hook. The returned box must outlive the connection.
     pub fn install(db: Db, limit: u64) -> Box<Capture> {
         let mut capture = Box::new(Capture { limit, ..Capture::default() });
         // SAFETY: the box does not move, and its owner drops it after closing the connection.
@@ -145,10 +147,10 @@ impl Capture {
         capture
     }
 
-    /// Takes over a schema that was read anew; tables are declared again from here on.
+    /// Updates the tables after the schema was reloaded.
     pub fn set_schema(&mut self, db: Db, schema: &Schema) {
         if self.refusals.is_some() {
-            // Another index, and a shape that is as it was may be checked otherwise.
+            // A new index can change the check of a table whose shape is unchanged.
             self.tables.clear();
         }
         self.tables.retain(|name, table| schema.shapes.get(name) == Some(&table.shape));
@@ -162,7 +164,6 @@ impl Capture {
         }
     }
 
-    /// From now on what `refusals` refuses fails here.
     pub fn set_refusals(&mut self, db: Db, refusals: Arc<dyn Refusals>, schema: &Schema) {
         self.refusals = Some(refusals);
         self.set_schema(db, schema);
@@ -180,14 +181,13 @@ impl Capture {
         for shape in after.shapes.values() {
             let Some(check) = self.check_of(db, shape)? else { continue };
             if steps.iter().any(|step| alters(step, &shape.name)) {
-                // A column that came holds its default in every row: the first one tells of all.
+                // An added column has its default in every row, so checking one row is enough.
                 recount::first_row(db, shape, check.as_ref())?;
             }
         }
         Ok(())
     }
 
-    /// A table.
     pub fn table(&self, name: &str) -> Option<&Arc<CapturedTable>> {
         self.tables.get(name)
     }
@@ -198,22 +198,19 @@ impl Capture {
         self.declared.clear();
     }
 
-    /// Where the capture stands.
-    pub fn mark(&self) -> Mark {
-        Mark {
+    pub fn mark(&self) -> CaptureMark {
+        CaptureMark {
             length: self.spool.len(),
             declared: self.declared.clone(),
             deltas: self.deltas.clone(),
         }
     }
 
-    /// Whether anything was captured since `mark`.
-    pub fn moved_since(&self, mark: &Mark) -> bool {
+    pub fn moved_since(&self, mark: &CaptureMark) -> bool {
         self.spool.len() != mark.length
     }
 
-    /// The bytes captured since `mark`, and the tables they may name.
-    pub fn since(&mut self, mark: &Mark) -> Result<Vec<u8>> {
+    pub fn since(&mut self, mark: &CaptureMark) -> Result<Vec<u8>> {
         self.spool.read(mark.length, self.spool.len())
     }
 
@@ -222,23 +219,21 @@ impl Capture {
         &self.declared
     }
 
-    /// Forgets everything captured since `mark`.
-    pub fn cut_back(&mut self, mark: &Mark) -> Result<()> {
+    pub fn roll_back_to(&mut self, mark: &CaptureMark) -> Result<()> {
         self.failure = None;
-        self.doubts.clear();
+        self.uncertain_rows.clear();
         self.declared.clone_from(&mark.declared);
         self.deltas.clone_from(&mark.deltas);
         self.spool.truncate(mark.length)
     }
 
-    /// Empty, for the next transaction.
     pub fn clear(&mut self) {
         self.spool.clear();
         self.declared.clear();
         self.deltas.clear();
-        self.doubts.clear();
+        self.uncertain_rows.clear();
         self.failure = None;
-        self.unsettled.clear();
+        self.unrounded.clear();
     }
 
     /// The error that the hook could not return.
@@ -247,7 +242,7 @@ impl Capture {
     }
 
     /// Adds what was captured since the last call to the digests.
-    pub fn settle(&mut self, ledger: &mut Ledger) {
+    pub fn flush_digests(&mut self, ledger: &mut Ledger) {
         for delta in self.deltas.drain(..) {
             let name = &delta.table.shape.name;
             let old = ledger.get(name).copied();
@@ -276,7 +271,7 @@ impl Capture {
         })
     }
 
-    fn hash(&mut self, image: &Image<'_>) -> Digest {
+    fn hash(&mut self, image: &CapturedRow<'_>) -> Digest {
         self.hasher.start(image.rowid);
         for value in &image.values {
             self.hasher.push(*value);
@@ -284,14 +279,14 @@ impl Capture {
         self.hasher.finish()
     }
 
-    /// Takes in one row, as the hook reports it or as it was read back.
+    /// Captures one row change.
     pub fn row(
         &mut self,
         table: &Arc<CapturedTable>,
-        before: Option<&Image<'_>>,
-        after: Option<&Image<'_>>,
+        before: Option<&CapturedRow<'_>>,
+        after: Option<&CapturedRow<'_>>,
     ) -> Result<()> {
-        if let (Mode::Record, Some(check), Some(after)) = (self.mode, &table.check, after) {
+        if let (CaptureMode::Record, Some(check), Some(after)) = (self.mode, &table.check, after) {
             check(&after.values)?;
         }
         let removed = before.map(|image| self.hash(image)).unwrap_or_default();
@@ -299,7 +294,7 @@ impl Capture {
         let delta = self.delta(table);
         delta.rows += i64::from(after.is_some()) - i64::from(before.is_some());
         delta.digest = delta.digest + added - removed;
-        if self.mode != Mode::Record {
+        if self.mode != CaptureMode::Record {
             return Ok(());
         }
         let index = self.declare(table);
@@ -327,20 +322,19 @@ impl Capture {
     /// Captures every stored row of a table as an insert.
     pub fn record_table(&mut self, db: Db, name: &str) -> Result<()> {
         let Some(table) = self.table(name).cloned() else { return Ok(()) };
-        self.mode = Mode::Record;
+        self.mode = CaptureMode::Record;
         recount::each_row(db, &table.shape, |rowid, values| {
-            self.row(&table, None, Some(&Image { rowid, values: values.to_vec() }))
+            self.row(&table, None, Some(&CapturedRow { rowid, values: values.to_vec() }))
         })
     }
 
-    /// The hook's work, where `?` may be used.
     fn on_change(&mut self, db: Db, op: c_int, name: &str, keys: (i64, i64)) -> Result<()> {
         let table = match self.declared.last().or(self.deltas.last().map(|d| &d.table)) {
             Some(last) if last.shape.name == name => last.clone(),
             _ => match self.tables.get(name) {
                 Some(table) => table.clone(),
                 None if is_internal(name) => return Ok(()),
-                None if self.mode == Mode::Record => {
+                None if self.mode == CaptureMode::Record => {
                     self.has_new_tables = true;
                     return Ok(());
                 }
@@ -354,30 +348,30 @@ impl Capture {
         let mut after = (op != ffi::SQLITE_DELETE)
             .then(|| image(db, &table, ffi::sqlite3_preupdate_new, by_rowid.then_some(keys.1)))
             .transpose()?;
-        let is_settled = self.mode == Mode::Record
-            && self.settle_decimals(&table, before.as_mut(), after.as_mut());
-        if let (false, Some(stored)) = (self.doubts.is_empty(), &before) {
-            self.resolve_doubt(&table, stored)?;
+        let is_noop = self.mode == CaptureMode::Record
+            && self.round_decimals(&table, before.as_mut(), after.as_mut());
+        if let (false, Some(stored)) = (self.uncertain_rows.is_empty(), &before) {
+            self.resolve_uncertain(&table, stored)?;
         }
         // SAFETY: plain getter, called from within the hook.
         let is_blob_write = unsafe { ffi::sqlite3_preupdate_blobwrite(db.0) } >= 0;
         if let (Some(stored), true) = (&before, is_blob_write) {
-            self.add_doubt(&table, stored);
+            self.mark_uncertain(&table, stored);
             return Ok(());
         }
-        if is_settled {
+        if is_noop {
             return Ok(());
         }
-        if let (Mode::Record, ffi::SQLITE_UPDATE, Some(after)) = (self.mode, op, &after)
+        if let (CaptureMode::Record, ffi::SQLITE_UPDATE, Some(after)) = (self.mode, op, &after)
             && table.may_hold_integers(&after.values)
         {
-            self.add_doubt(&table, after);
+            self.mark_uncertain(&table, after);
         }
         self.row(&table, before.as_ref(), after.as_ref())
     }
 }
 
-/// Whether a step alters the table that has this name then.
+/// Whether a step alters the table whose new name is `table`.
 fn alters(step: &SchemaStep, table: &str) -> bool {
     let SchemaStep::Alter { objects, .. } = step else { return false };
     objects.iter().any(|(_, is)| is.kind == ObjectKind::Table && is.name == table)
@@ -390,7 +384,7 @@ fn unknown_table(name: &str) -> Error {
 
 /// A row's stored values, as SELECT returns them.
 #[derive(PartialEq)]
-pub(crate) struct Image<'a> {
+pub(crate) struct CapturedRow<'a> {
     pub rowid: Option<i64>,
     pub values: Vec<ValueRef<'a>>,
 }
@@ -398,7 +392,12 @@ pub(crate) struct Image<'a> {
 type Getter = unsafe extern "C" fn(*mut ffi::sqlite3, c_int, *mut *mut ffi::sqlite3_value) -> c_int;
 
 /// Reads one side of the row that is about to change.
-fn image<'a>(db: Db, table: &CapturedTable, get: Getter, rowid: Option<i64>) -> Result<Image<'a>> {
+fn image<'a>(
+    db: Db,
+    table: &CapturedTable,
+    get: Getter,
+    rowid: Option<i64>,
+) -> Result<CapturedRow<'a>> {
     let mut values = Vec::with_capacity(table.stored.len());
     for (index, real) in &table.stored {
         let mut value = ptr::null_mut();
@@ -411,7 +410,7 @@ fn image<'a>(db: Db, table: &CapturedTable, get: Getter, rowid: Option<i64>) -> 
         // SAFETY: as above.
         values.push(as_stored(unsafe { value_of(value)? }, *real));
     }
-    Ok(Image { rowid, values })
+    Ok(CapturedRow { rowid, values })
 }
 
 /// An integer in a REAL column reads back as a real.
@@ -433,7 +432,7 @@ unsafe extern "C" fn on_change(
 ) {
     // SAFETY: the context is the boxed Capture; SQLite calls from the thread that steps.
     let capture = unsafe { &mut *context.cast::<Capture>() };
-    if capture.mode == Mode::Off || capture.failure.is_some() {
+    if capture.mode == CaptureMode::Off || capture.failure.is_some() {
         return;
     }
     // SAFETY: SQLite passes NUL-terminated names.

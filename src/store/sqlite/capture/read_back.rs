@@ -1,4 +1,4 @@
-//! Rows of which the hook does not say what is stored, read back when the statement is over.
+//! Reads rows back after a statement where the hook does not report what is stored.
 //!
 //! | the hook reports | stored is |
 //! | --- | --- |
@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use super::{Capture, CapturedTable, Image};
+use super::{Capture, CapturedRow, CapturedTable};
 use crate::change::{Encoder, Value, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::raw::Db;
@@ -22,22 +22,21 @@ use crate::store::sqlite::schema::keys::key_of;
 /// Above this SQLite stores a whole real number as it is.
 const SMALL: f64 = (1_u64 << 47) as f64;
 
-/// A row that may be stored otherwise than captured.
-pub(crate) struct Doubt {
+/// A row whose stored values may differ from the captured ones.
+pub(crate) struct UncertainRow {
     table: Arc<CapturedTable>,
     rowid: Option<i64>,
     captured: Vec<Value>,
 }
 
-impl Doubt {
-    /// The row as it was captured.
-    pub fn image(&self) -> Image<'_> {
-        Image { rowid: self.rowid, values: self.captured.iter().map(Value::as_ref).collect() }
+impl UncertainRow {
+    pub fn image(&self) -> CapturedRow<'_> {
+        CapturedRow { rowid: self.rowid, values: self.captured.iter().map(Value::as_ref).collect() }
     }
 }
 
 /// Identifies a row by its table and key. A whole real counts as the integer: the key itself may be in doubt.
-fn row_id(table: &CapturedTable, image: &Image<'_>) -> Vec<u8> {
+fn row_id(table: &CapturedTable, image: &CapturedRow<'_>) -> Vec<u8> {
     let mut id = Encoder::default();
     id.bytes(table.shape.name.as_bytes());
     for value in key_of(&table.shape, image.rowid, &image.values) {
@@ -59,44 +58,44 @@ pub(crate) fn may_be_integer(value: ValueRef<'_>, is_real_column: bool) -> bool 
 
 impl Capture {
     /// Notes a row that has to be read back.
-    pub(super) fn add_doubt(&mut self, table: &Arc<CapturedTable>, image: &Image<'_>) {
+    pub(super) fn mark_uncertain(&mut self, table: &Arc<CapturedTable>, image: &CapturedRow<'_>) {
         let captured = image.values.iter().map(|value| ValueRef::to_owned(*value)).collect();
-        let doubt = Doubt { table: table.clone(), rowid: image.rowid, captured };
-        self.doubts.insert(row_id(table, image), doubt);
+        let uncertain = UncertainRow { table: table.clone(), rowid: image.rowid, captured };
+        self.uncertain_rows.insert(row_id(table, image), uncertain);
     }
 
-    /// The statement comes back to a row, and the hook shows how it was stored.
-    pub(super) fn resolve_doubt(
+    /// Corrects a row that the statement touches again: the hook's before-image shows what was stored.
+    pub(super) fn resolve_uncertain(
         &mut self,
         table: &Arc<CapturedTable>,
-        stored: &Image<'_>,
+        stored: &CapturedRow<'_>,
     ) -> Result<()> {
-        let doubt = self.doubts.remove(&row_id(table, stored));
-        doubt.map_or(Ok(()), |doubt| self.correct(&doubt, stored))
+        let uncertain = self.uncertain_rows.remove(&row_id(table, stored));
+        uncertain.map_or(Ok(()), |uncertain| self.correct(&uncertain, stored))
     }
 
-    /// Captures that a row is stored otherwise than it was captured.
-    fn correct(&mut self, doubt: &Doubt, stored: &Image<'_>) -> Result<()> {
-        let captured = doubt.image();
+    /// Captures any difference from the stored row as an UPDATE.
+    fn correct(&mut self, uncertain: &UncertainRow, stored: &CapturedRow<'_>) -> Result<()> {
+        let captured = uncertain.image();
         match captured.values == stored.values {
             true => Ok(()),
-            false => self.row(&doubt.table, Some(&captured), Some(stored)),
+            false => self.row(&uncertain.table, Some(&captured), Some(stored)),
         }
     }
 
     /// Captures what is stored where the hook could not tell.
-    pub(crate) fn resolve_doubts(&mut self, db: Db) -> Result<()> {
+    pub(crate) fn read_back_uncertain(&mut self, db: Db) -> Result<()> {
         #[cfg(feature = "planted")]
         if crate::planted("trust-the-hook") {
             return Ok(());
         }
-        for doubt in std::mem::take(&mut self.doubts).into_values() {
-            let key = key_of(&doubt.table.shape, doubt.rowid, &doubt.image().values);
-            // A row that is gone went with the statement, which failed.
-            let Some(stored) = stored_row(db, &doubt.table.shape, &key)? else { continue };
+        for uncertain in std::mem::take(&mut self.uncertain_rows).into_values() {
+            let key = key_of(&uncertain.table.shape, uncertain.rowid, &uncertain.image().values);
+            // A missing row was rolled back with the failed statement.
+            let Some(stored) = stored_row(db, &uncertain.table.shape, &key)? else { continue };
             let values = stored.iter().map(Value::as_ref).collect();
-            let stored = Image { rowid: doubt.rowid, values };
-            self.correct(&doubt, &stored)?;
+            let stored = CapturedRow { rowid: uncertain.rowid, values };
+            self.correct(&uncertain, &stored)?;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The captured body of a commit, in memory up to a bound, then in a file.
 //!
-//! It is cut into parts of about a mebibyte at entry boundaries, so that a large commit is written,
-//! shipped and applied piece by piece. It can be cut back to an earlier length, because SQLite takes
-//! rows back without telling anyone (`ROLLBACK TO`, a statement that failed).
+//! It is cut into parts of about a mebibyte at entry boundaries, so that a large commit is written, shipped and applied
+//! piece by piece. It can be cut back to an earlier length, because SQLite undoes rows without calling the hook
+//! (`ROLLBACK TO`, a statement that failed).
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -15,13 +15,11 @@ pub(crate) const PART: usize = 1 << 20;
 /// Beyond this a body goes to a file.
 const IN_MEMORY: usize = 64 << 20;
 
-/// A growing body.
 #[derive(Debug, Default)]
-pub(crate) struct Spool {
+pub(crate) struct BodySpool {
     /// The bytes after those in `file`.
     pub tail: BodyWriter,
     file: Option<File>,
-    /// How many bytes lie in `file`.
     spilled: u64,
     /// Where parts end, each at the end of an entry; the last part is open.
     cuts: Vec<u64>,
@@ -36,13 +34,11 @@ fn spill_failed(error: std::io::Error) -> Error {
     error.hint("make room in the temporary directory (TMPDIR), or write less in one transaction")
 }
 
-impl Spool {
-    /// Bytes so far.
+impl BodySpool {
     pub fn len(&self) -> u64 {
         self.spilled + self.tail.0.0.len() as u64
     }
 
-    /// Whether nothing was captured.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -76,7 +72,6 @@ impl Spool {
         Ok(())
     }
 
-    /// Back to an earlier length.
     pub fn truncate(&mut self, length: u64) -> Result<()> {
         self.cuts.retain(|cut| *cut <= length);
         if length >= self.spilled {
@@ -88,7 +83,6 @@ impl Spool {
         Ok(())
     }
 
-    /// The bytes from `start` to `end`.
     pub fn read(&mut self, start: u64, end: u64) -> Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity((end - start) as usize);
         if start < self.spilled {

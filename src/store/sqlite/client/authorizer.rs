@@ -1,7 +1,7 @@
-//! What client SQL may do, decided when a statement is prepared.
+//! Decides what a client's statement may do, when it is prepared.
 //!
-//! SQLite asks an authorizer about everything a statement will touch. It answers here, and on the way
-//! it learns what kind of statement this is: which is more certain than reading the text.
+//! SQLite asks the authorizer about everything that a statement will touch. The authorizer also records the statement's
+//! effects, which is more reliable than reading its text.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,35 +13,30 @@ use crate::change::{Object, ObjectKind};
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::codes::from_rusqlite;
 
-/// What a statement turned out to do.
+/// What a statement does, as seen by the authorizer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Facts {
-    /// Makes a schema object.
+pub(crate) struct StatementEffects {
     pub creates: bool,
-    /// Alters a table.
     pub alters: bool,
-    /// Drops a schema object.
     pub drops: bool,
     /// Inserts at its top level.
     pub inserts: bool,
-    /// Inserts where AUTOINCREMENT counts. (It counts rows that OR IGNORE passes over, too: no hook
-    /// would tell.)
+    /// Inserts into an AUTOINCREMENT table. The counter also advances for rows that OR IGNORE skips, which no hook
+    /// reports.
     pub counts: bool,
     /// Writes `sqlite_sequence` by name.
     pub sequence: bool,
-    /// Is a PRAGMA.
     pub pragma: bool,
     /// Is ANALYZE or REINDEX, or writes what ANALYZE found out.
     pub maintains: bool,
 }
 
-impl Facts {
-    /// Whether it changes the schema.
+impl StatementEffects {
     pub fn is_schema(self) -> bool {
         self.creates || self.alters || self.drops
     }
 
-    /// Whether it is an INSERT. (What changes the schema or gathers statistics inserts into tables of SQLite's.)
+    /// Excludes DDL and ANALYZE, which insert into SQLite's own tables.
     pub fn is_insert(self) -> bool {
         self.inserts && !self.is_schema() && !self.maintains
     }
@@ -108,8 +103,8 @@ pub(crate) fn is_module(name: &str) -> bool {
     is_listed(MODULES, name)
 }
 
-/// The columns of ours that the views `syncline_tables` and `syncline_held` read. Anyone may: SQLite
-/// names the view that reads, but a WITH clause can take any view's name.
+/// The internal columns behind `syncline_tables` and `syncline_held`. Any statement may read them: checking the view's
+/// name would be useless, since a WITH clause can take that name.
 const SHOWN: &[(&str, &[&str])] = &[
     ("_syncline_state", &["name", "rows", "digest"]),
     ("_syncline_held", &["id", "at", "reason", "bytes"]),
@@ -124,22 +119,23 @@ fn is_shown(table: &str, column: &str) -> bool {
     shown.is_some_and(|(_, columns)| column.is_empty() || columns.contains(&column))
 }
 
-/// Lets a connection read what is open to clients, and nothing else: for statements of our own that hold names
-/// and conditions of theirs.
+/// Restricts a connection to the reads that clients may do, for internal statements that embed clients' names and
+/// conditions.
 pub(crate) fn only_reads(connection: &mut Connection) -> Result<()> {
     use AuthAction::*;
-    let answer = |context: AuthContext<'_>| match context.action {
+    let authorize = |context: AuthContext<'_>| match context.action {
         Transaction { .. } => Authorization::Allow,
-        // Nothing of ours is shown: the views that show some are not there.
-        Read { table_name, .. } => State::default().touched(table_name),
-        Select | Recursive | Function { .. } | Pragma { .. } => State::default().answer(&context),
+        // This connection has no `syncline_*` views, so no internal column is exempt.
+        Read { table_name, .. } => AuthorizerState::default().authorize_table(table_name),
+        Select | Recursive | Function { .. } | Pragma { .. } => {
+            AuthorizerState::default().authorize(&context)
+        }
         _ => Authorization::Deny,
     };
-    connection.authorizer(Some(answer)).map_err(from_rusqlite)
+    connection.authorizer(Some(authorize)).map_err(from_rusqlite)
 }
 
-/// Refuses a name that is ours: of a schema object, or of a savepoint (a group has savepoints of its own,
-/// and a client's of the same name would hide them).
+/// Refuses a reserved name for a schema object or a savepoint. A client's savepoint could otherwise shadow the group's.
 pub(crate) fn check_name(name: &str) -> Result<()> {
     if has_prefix(name, "_syncline_") || has_prefix(name, "syncline_") {
         let message = format!("the name {name} is Syncline's own");
@@ -150,44 +146,41 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct AuthorizerState {
     /// The statement being prepared is a client's.
     client: bool,
-    /// It is prepared for the first time, by the client; when it runs, the modules of virtual tables
-    /// prepare statements of their own.
+    /// True during the first prepare, false while the statement runs and virtual tables prepare their own statements.
     preparing: bool,
-    facts: Facts,
+    facts: StatementEffects,
     refusal: Option<Error>,
-    /// The tables with AUTOINCREMENT.
-    counted: Vec<String>,
+    autoincrement_tables: Vec<String>,
     /// The object that a schema step makes: nothing else may happen.
-    making: Option<Object>,
+    creating: Option<Object>,
 }
 
-/// The authorizer of one connection.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Guard(Arc<Mutex<State>>);
+pub(crate) struct Authorizer(Arc<Mutex<AuthorizerState>>);
 
-impl Guard {
+impl Authorizer {
     /// Installs it; it lets everything pass until [`check`](Self::check).
-    pub fn install(connection: &mut Connection) -> Result<Guard> {
-        let guard = Guard::default();
-        let state = guard.0.clone();
-        let answer = move |context: AuthContext<'_>| {
+    pub fn install(connection: &mut Connection) -> Result<Authorizer> {
+        let authorizer = Authorizer::default();
+        let state = authorizer.0.clone();
+        let authorize = move |context: AuthContext<'_>| {
             let mut state = state.lock().unwrap_or_else(|e| e.into_inner());
-            match &state.making {
-                Some(object) if is_part_of_making(object, &context) => Authorization::Allow,
+            match &state.creating {
+                Some(object) if is_part_of_creating(object, &context) => Authorization::Allow,
                 Some(_) => Authorization::Deny,
-                None if state.client => state.answer(&context),
+                None if state.client => state.authorize(&context),
                 None => Authorization::Allow,
             }
         };
-        connection.authorizer(Some(answer)).map_err(from_rusqlite)?;
-        Ok(guard)
+        connection.authorizer(Some(authorize)).map_err(from_rusqlite)?;
+        Ok(authorizer)
     }
 
-    /// Prepares a client's statement: gives what it does, or why it may not.
-    pub fn check<T>(&self, prepare: impl FnOnce() -> Result<T>) -> Result<(T, Facts)> {
+    /// Prepares a client's statement and returns its effects, or the refusal.
+    pub fn check<T>(&self, prepare: impl FnOnce() -> Result<T>) -> Result<(T, StatementEffects)> {
         self.lock().begin(true);
         let prepared = prepare();
         let (facts, refusal) = self.lock().end();
@@ -198,7 +191,7 @@ impl Guard {
         }
     }
 
-    /// Runs a prepared client statement: SQLite may have to prepare it again.
+    /// Enables the checks while a client's statement runs, since SQLite may prepare it again.
     pub fn enter(&self) {
         self.lock().begin(false);
     }
@@ -209,36 +202,34 @@ impl Guard {
     }
 
     /// Lets `work` make that object, and nothing else.
-    pub fn making<T>(&self, object: &Object, work: impl FnOnce() -> Result<T>) -> Result<T> {
-        self.lock().making = Some(object.clone());
+    pub fn creating<T>(&self, object: &Object, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.lock().creating = Some(object.clone());
         let made = work();
-        self.lock().making = None;
+        self.lock().creating = None;
         made
     }
 
-    /// From now on inserts into these tables count.
-    pub fn set_counted(&self, tables: Vec<String>) {
-        self.lock().counted = tables;
+    pub fn set_autoincrement_tables(&self, tables: Vec<String>) {
+        self.lock().autoincrement_tables = tables;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, AuthorizerState> {
         self.0.lock().unwrap_or_else(|e| e.into_inner())
     }
 }
 
-/// Whether SQLite asks about something that belongs to making an object (no virtual table: those are not made
-/// by their text).
-fn is_part_of_making(object: &Object, context: &AuthContext<'_>) -> bool {
+/// Whether an action is part of creating `object`. Virtual tables do not come here: their entry is inserted directly.
+fn is_part_of_creating(object: &Object, context: &AuthContext<'_>) -> bool {
     use AuthAction::*;
     use ObjectKind::{Index, Table, Trigger, View};
     let is = |kind: ObjectKind, name: &str| object.kind == kind && object.name == name;
-    // SQLite gives a table's name as the text spells it, and stores it as the table does.
+    // A statement may spell its table's name in another case.
     let is_on = |table: &str| object.table.eq_ignore_ascii_case(table);
     if context.database_name.is_some_and(|database| database != "main") {
         return false;
     }
     match context.action {
-        // The first table with AUTOINCREMENT brings the place where they are counted.
+        // The first AUTOINCREMENT table also creates `sqlite_sequence`.
         CreateTable { table_name } => is(Table, table_name) || table_name == "sqlite_sequence",
         CreateView { view_name } => is(View, view_name),
         // A key brings an index of its own.
@@ -261,8 +252,8 @@ fn is_part_of_making(object: &Object, context: &AuthContext<'_>) -> bool {
     }
 }
 
-/// Why no client may do this, whatever it is called, and the next step.
-fn closed(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
+/// The message and hint for an action that is forbidden on every object.
+fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
     use AuthAction::*;
     const TEMP: &str = "make an ordinary table, or keep the rows in the client";
     let (message, hint) = match context.action {
@@ -297,13 +288,13 @@ fn closed(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
     Some((message.to_owned(), hint))
 }
 
-impl State {
+impl AuthorizerState {
     fn begin(&mut self, preparing: bool) {
         (self.client, self.preparing) = (true, preparing);
-        (self.facts, self.refusal) = (Facts::default(), None);
+        (self.facts, self.refusal) = (StatementEffects::default(), None);
     }
 
-    fn end(&mut self) -> (Facts, Option<Error>) {
+    fn end(&mut self) -> (StatementEffects, Option<Error>) {
         self.client = false;
         (self.facts, self.refusal.take())
     }
@@ -321,7 +312,7 @@ impl State {
         )
     }
 
-    fn named(&mut self, name: &str) -> Authorization {
+    fn authorize_name(&mut self, name: &str) -> Authorization {
         match check_name(name) {
             Ok(()) => Authorization::Allow,
             Err(refusal) => {
@@ -331,7 +322,7 @@ impl State {
         }
     }
 
-    fn touched(&mut self, table: &str) -> Authorization {
+    fn authorize_table(&mut self, table: &str) -> Authorization {
         let is = |name: &str| table.eq_ignore_ascii_case(name);
         if has_prefix(table, "_syncline_") || is("sqlite_dbpage") || is("dbstat") {
             let hint =
@@ -341,24 +332,24 @@ impl State {
         Authorization::Allow
     }
 
-    fn answer(&mut self, context: &AuthContext<'_>) -> Authorization {
+    fn authorize(&mut self, context: &AuthContext<'_>) -> Authorization {
         use AuthAction::*;
-        if let Some((message, hint)) = closed(context) {
+        if let Some((message, hint)) = forbidden(context) {
             return self.refuse(message, hint);
         }
-        self.note(context);
+        self.record_effects(context);
         match context.action {
             Pragma { pragma_name, pragma_value } => self.pragma(pragma_name, pragma_value),
-            // Recognised by whoever calls, and carried out unguarded. In a spelling that was not, it
-            // would end the transaction of everybody in the group.
+            // The engine executes transaction control itself. A spelling that it missed would end the whole group's
+            // transaction.
             Transaction { .. } => self.refuse_control(),
             Savepoint { .. } if self.preparing => self.refuse_control(),
             CreateTable { table_name: name }
             | CreateView { view_name: name }
-            | CreateVtable { table_name: name, .. } => self.named(name),
+            | CreateVtable { table_name: name, .. } => self.authorize_name(name),
             CreateTrigger { trigger_name: name, table_name: on }
-            | CreateIndex { index_name: name, table_name: on } => match self.touched(on) {
-                Authorization::Allow => self.named(name),
+            | CreateIndex { index_name: name, table_name: on } => match self.authorize_table(on) {
+                Authorization::Allow => self.authorize_name(name),
                 refused => refused,
             },
             Read { table_name, column_name } if is_shown(table_name, column_name) => {
@@ -373,13 +364,12 @@ impl State {
             | Insert { table_name: name }
             | Update { table_name: name, .. }
             | Delete { table_name: name }
-            | Read { table_name: name, .. } => self.touched(name),
+            | Read { table_name: name, .. } => self.authorize_table(name),
             _ => Authorization::Allow,
         }
     }
 
-    /// Notes what the statement does.
-    fn note(&mut self, context: &AuthContext<'_>) {
+    fn record_effects(&mut self, context: &AuthContext<'_>) {
         use AuthAction::*;
         let facts = &mut self.facts;
         match context.action {
@@ -405,7 +395,7 @@ impl State {
         }
         if let Insert { table_name } = context.action {
             facts.inserts |= context.accessor.is_none();
-            facts.counts |= self.counted.iter().any(|table| table == table_name);
+            facts.counts |= self.autoincrement_tables.iter().any(|table| table == table_name);
         }
     }
 
@@ -415,10 +405,9 @@ impl State {
         // Also from within `pragma_table_info('…')` and its like.
         let about = value.unwrap_or_default().to_ascii_lowercase();
         if about.starts_with("_syncline_") || about.starts_with("sqlite_autoindex__syncline_") {
-            return self.touched("_syncline_");
+            return self.authorize_table("_syncline_");
         }
-        // Within `pragma_optimize()` it would be prepared when the statement runs, where nobody asks any more what
-        // it does.
+        // `pragma_optimize()` prepares it at run time, after the statement's effects were checked.
         if !self.preparing && name.eq_ignore_ascii_case("optimize") {
             return self
                 .refuse("PRAGMA optimize is a statement of its own", "send PRAGMA optimize");
@@ -429,7 +418,7 @@ impl State {
                 &format!("these are: {}", PRAGMAS.join(", ")),
             );
         }
-        // Many libraries ask for the mode that it has.
+        // Many libraries set WAL mode, which is already on.
         let kept = name.eq_ignore_ascii_case("journal_mode") && about == "wal";
         if value.is_some() && !kept && listed(READ_ONLY_PRAGMAS) {
             return self.refuse(

@@ -1,5 +1,5 @@
-//! SQL of our own, for clients that cannot set headers: functions and read-only views, never PRAGMAs
-//! or grammar, since client libraries parse SQL themselves.
+//! Syncline's SQL functions and views, for clients that cannot set headers. It adds no PRAGMAs or syntax, because
+//! client libraries parse SQL themselves.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::raw::Db;
 
-/// The catalogue without our own tables, and what we show of ourselves.
+/// Views of the catalogue without internal tables, and of the copy's state.
 pub(crate) const VIEWS: &str = r"
 CREATE TEMP VIEW syncline_schema AS
     SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema
@@ -29,17 +29,16 @@ CREATE TEMP VIEW syncline_held AS
     SELECT id, at, reason, bytes FROM main._syncline_held;
 ";
 
-/// What the functions answer, and what they were asked: set before a stream's statements run, read
-/// after.
+/// State shared with the functions. The engine sets it before a stream's statements run and reads it afterwards.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Context(Arc<Mutex<Stream>>);
+pub(crate) struct Context(Arc<Mutex<StreamVariables>>);
 
 /// The stream on whose behalf the connection works now.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Stream {
+pub(crate) struct StreamVariables {
     /// The receipt of its last write.
     pub receipt: Option<Position>,
-    /// Where the copy stands that it sees.
+    /// The position of the snapshot that it reads.
     pub position: Position,
     /// The node it talks to.
     pub node: String,
@@ -56,20 +55,19 @@ pub(crate) struct Stream {
 }
 
 impl Context {
-    /// The stream, to be set or read.
-    pub fn stream(&self) -> std::sync::MutexGuard<'_, Stream> {
+    pub fn stream(&self) -> std::sync::MutexGuard<'_, StreamVariables> {
         self.0.lock().unwrap_or_else(|e| e.into_inner())
     }
 }
 
-/// Makes `changes()` and `total_changes()` the stream's own. SQLite's are the connection's, on which the log's rows and other streams' are
-/// written between two statements: `INSERT … WHERE changes() = 0` behind an UPDATE would not know what that did.
+/// Makes `changes()` and `total_changes()` count per stream. SQLite counts per connection, which includes the log's
+/// rows and other streams' writes, and would break `INSERT … WHERE changes() = 0` after an UPDATE.
 fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
     let (db, context, of_total) = (Db::of(connection), context.clone(), context.clone());
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
     let answer = move |_: &rusqlite::functions::Context<'_>| {
         let stream = context.stream();
-        // Within a trigger that has changed rows it is about those.
+        // Inside a trigger that has changed rows, SQLite's own count applies.
         let changes = match db.total_changes() == stream.changed_before {
             true => stream.changes,
             false => db.changes(),
@@ -84,12 +82,11 @@ fn install_changes(connection: &Connection, context: &Context) -> Result<()> {
     connection.create_scalar_function("total_changes", 0, flags, total).map_err(from_rusqlite)
 }
 
-/// Registers the functions.
 pub(crate) fn install(connection: &Connection) -> Result<Context> {
     let context = Context::default();
     install_changes(connection, &context)?;
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
-    let getter = |name: &str, get: fn(&Stream) -> Option<String>| {
+    let getter = |name: &str, get: fn(&StreamVariables) -> Option<String>| {
         let context = context.clone();
         connection
             .create_scalar_function(name, 0, flags, move |_| Ok(get(&context.stream())))
@@ -98,7 +95,7 @@ pub(crate) fn install(connection: &Connection) -> Result<Context> {
     getter("syncline_receipt", |s| s.receipt.map(|receipt| receipt.to_string()))?;
     getter("syncline_position", |s| Some(s.position.to_string()))?;
     getter("syncline_node", |s| Some(s.node.clone()))?;
-    let setter = |name: &str, set: fn(&mut Stream, String)| {
+    let setter = |name: &str, set: fn(&mut StreamVariables, String)| {
         let context = context.clone();
         connection
             .create_scalar_function(name, 1, flags, move |call| {

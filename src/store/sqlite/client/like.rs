@@ -1,9 +1,9 @@
 //! LIKE for streams that say `PRAGMA case_sensitive_like = ON`.
 //!
-//! SQLite carries that PRAGMA out by another function for the whole connection, and for good: one that no index
-//! and no generated column may use, so a database that has LIKE there cannot be read any more. Here a function
-//! takes its place that asks for the stream's setting at each call. It is registered when a stream of the
-//! connection first wants it: with it, LIKE finds no prefix by an index.
+//! SQLite implements that PRAGMA by permanently replacing the connection's LIKE with a non-deterministic function,
+//! which makes a schema with LIKE in an index or a generated column unreadable. The replacement here is deterministic
+//! and reads the stream's setting at each call. It is registered on first use, because it disables index lookups by
+//! prefix.
 //!
 //! Left out: what LIKE means in an index or a stored column. That must be the same for every stream and on every
 //! copy, so a stream with this setting writes nothing where the schema has it ([`stored_like`]).
@@ -26,12 +26,10 @@ pub(crate) const PATTERN_LIMIT: i32 = 1_000;
 pub(crate) struct Like(Option<Arc<AtomicBool>>);
 
 impl Like {
-    /// Whether LIKE distinguishes upper and lower case now.
     pub fn is_case_sensitive(&self) -> bool {
         self.0.as_ref().is_some_and(|setting| setting.load(Ordering::Relaxed))
     }
 
-    /// Sets it for what runs next.
     pub fn set_case_sensitive(&mut self, db: Db, on: bool) -> Result<()> {
         if self.0.is_none() && on {
             self.0 = Some(install(db)?);
@@ -106,7 +104,6 @@ unsafe extern "C" fn like(
     }
 }
 
-/// Whether LIKE matches, or its error.
 fn matches(
     pattern: &CStr,
     string: &CStr,

@@ -1,4 +1,15 @@
-//! Runs clients' statements on a connection: prepared once, guarded, within limits.
+//! Runs clients' statements on a connection: prepared once, authorized, and within limits.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`statement`] | statements, arguments and results |
+//! | [`text`] | classifies and splits SQL text |
+//! | [`authorizer`] | what a statement may do, and what it does |
+//! | [`functions`], [`like`] | Syncline's SQL functions and views |
+//! | [`quota`] | limits the size of results |
+//! | [`reader`] | a read-only connection |
+//!
+//! A statement's text is inspected only when it is prepared. [`Prepared`] caches the findings.
 
 pub(super) mod authorizer;
 pub(super) mod functions;
@@ -18,38 +29,34 @@ use std::time::{Duration, Instant};
 
 use rusqlite::ffi;
 
-use self::authorizer::{Facts, Guard};
+use self::authorizer::{Authorizer, StatementEffects};
 use self::like::Like;
-use self::quota::Room;
+use self::quota::ResultQuota;
 use self::statement::{Arguments, Description, ResultColumn, Statement, StatementResult};
 use self::text::StatementKind;
-use super::raw::{Db, Stmt};
+use super::raw::{Db, RawStatement};
 use crate::change::{Value, ValueRef};
 use crate::error::{Error, Kind, Result};
 
-/// How many prepared statements a connection keeps.
-const KEPT: usize = 256;
-/// The longest text of one that is kept: a statement takes several times the memory of its text.
-const LONGEST_KEPT: usize = 16 << 10;
-/// Virtual machine steps between two looks at the time.
+const CACHE_SIZE: usize = 256;
+/// Longer statements are not cached: a prepared statement takes several times the memory of its text.
+const MAX_CACHED_SQL: usize = 16 << 10;
+/// Virtual machine steps between two deadline checks.
 const STEPS: c_int = 1000;
 
 /// What one statement may use.
 #[derive(Debug)]
 pub(crate) struct Budget<'a> {
-    /// When it begins.
     pub began: Instant,
-    /// How long it may run; none for as long as it likes.
+    /// The timeout, if any.
     pub time: Option<Duration>,
-    /// Where its rows go.
-    pub room: &'a mut Room,
+    pub room: &'a mut ResultQuota,
 }
 
 #[cfg(test)]
 impl Budget<'static> {
-    /// More than tests need.
     pub fn ample() -> Self {
-        let room = Room::new(100_000, 10 << 20, &crate::buffers::Buffers::default());
+        let room = ResultQuota::new(100_000, 10 << 20, &crate::buffers::Buffers::default());
         Budget { began: Instant::now(), time: None, room: Box::leak(Box::new(room)) }
     }
 }
@@ -68,7 +75,7 @@ unsafe extern "C" fn on_progress(context: *mut c_void) -> c_int {
 }
 
 impl Deadline {
-    /// Hooks it to a connection; it must be kept as long as the connection is open.
+    /// Installs the hook. The returned box must outlive the connection.
     pub fn install(db: Db) -> Box<Deadline> {
         let deadline = Box::new(Deadline::default());
         let context = ptr::from_ref(deadline.as_ref()).cast_mut().cast();
@@ -77,14 +84,13 @@ impl Deadline {
         deadline
     }
 
-    /// From now on; none lifts it.
     pub fn set(&self, at: Option<Instant>) {
         self.at.set(at);
     }
 }
 
 /// A row of a library read.
-pub struct Row<'a>(&'a Stmt);
+pub struct Row<'a>(&'a RawStatement);
 
 impl Row<'_> {
     /// A column's value; fails on text that is not UTF-8.
@@ -92,8 +98,7 @@ impl Row<'_> {
         self.0.value(column)
     }
 
-    /// A column's value as a client can be given it: what the protocol's JSON has no number for is refused, as a
-    /// NULL in its place would be another value.
+    /// A column's value for a response. Fails on infinite numbers, which JSON cannot represent.
     pub fn for_client(&self, column: usize) -> Result<ValueRef<'_>> {
         match self.get(column)? {
             ValueRef::Real(x) if !x.is_finite() => Err(infinite(&self.0.column_name(column))),
@@ -106,32 +111,31 @@ impl Row<'_> {
         self.0.columns()
     }
 
-    /// What those are.
+    /// The columns' names and declared types.
     pub fn headings(&self) -> Vec<ResultColumn> {
         columns(self.0)
     }
 }
 
-/// A client's statement, prepared.
 pub(crate) struct Prepared {
-    stmt: Stmt,
-    pub facts: Facts,
+    stmt: RawStatement,
+    pub facts: StatementEffects,
     pub readonly: bool,
     /// It is a schema change that mentions LIKE, whose result an index or a column may store.
     pub stores_like: bool,
-    /// SQLite prepares it again by itself where the schema has changed: what reads tables is never out of date.
-    renews_itself: bool,
+    /// SQLite prepares it again after a schema change, so it is never stale.
+    auto_reprepares: bool,
     used: u64,
 }
 
 impl Prepared {
-    fn new(stmt: Stmt, facts: Facts, sql: &str) -> Prepared {
+    fn new(stmt: RawStatement, facts: StatementEffects, sql: &str) -> Prepared {
         let readonly = stmt.is_readonly();
-        // What a PRAGMA tells, also one that is read like a table, is found when it is prepared.
+        // A PRAGMA computes its result when it is prepared, also in its table-valued form.
         let tells_schema = stmt.is_explain() || sql.to_ascii_lowercase().contains("pragma");
-        let renews_itself = readonly && stmt.columns() > 0 && !tells_schema;
+        let auto_reprepares = readonly && stmt.columns() > 0 && !tells_schema;
         let stores_like = facts.is_schema() && text::has_word(sql, "LIKE");
-        Prepared { stmt, facts, readonly, stores_like, renews_itself, used: 0 }
+        Prepared { stmt, facts, readonly, stores_like, auto_reprepares, used: 0 }
     }
 
     /// Whether it touches more than rows: schema objects, what is kept about them, or the database's header.
@@ -141,17 +145,18 @@ impl Prepared {
     }
 }
 
-/// Tells whether another connection has changed the schema. SQLite looks when a statement runs: one that is only
-/// prepared is held against the schema that this connection saw last.
-struct SchemaWatch(Stmt);
+/// Detects schema changes by other connections. SQLite checks only when a statement runs; preparing uses the schema
+/// that it saw last.
+struct SchemaWatch(RawStatement);
 
 impl SchemaWatch {
     fn new(db: Db) -> Result<SchemaWatch> {
-        let (stmt, _) = Stmt::prepare(db, "SELECT 1 FROM main.sqlite_schema LIMIT 0", true)?;
+        let (stmt, _) =
+            RawStatement::prepare(db, "SELECT 1 FROM main.sqlite_schema LIMIT 0", true)?;
         Ok(SchemaWatch(stmt.expect("a statement")))
     }
 
-    /// Whether it has since the last look; from now on the connection knows the new one.
+    /// Whether the schema has changed since the last call. Also makes the connection reload it.
     fn has_changed(&mut self) -> Result<bool> {
         self.0.execute(&[])?;
         Ok(self.0.was_prepared_again())
@@ -159,24 +164,24 @@ impl SchemaWatch {
 }
 
 /// The prepared statements of one connection.
-pub(crate) struct Client {
+pub(crate) struct StatementRunner {
     statements: HashMap<Arc<str>, Prepared>,
-    guard: Guard,
+    authorizer: Authorizer,
     db: Db,
-    /// Where other connections change the schema.
+    /// Set if other connections can change the schema.
     watch: Option<SchemaWatch>,
     uses: u64,
-    /// One that is too long to be kept, until the next one comes.
+    /// An oversized statement, evicted when a different one is prepared.
     long: Option<Arc<str>>,
     like: Like,
 }
 
-impl Client {
-    /// For a connection with its guard, the only one that changes the schema.
-    pub fn new(db: Db, guard: Guard) -> Client {
-        Client {
+impl StatementRunner {
+    /// Assumes that only this connection changes the schema, until [`watch_schema`](Self::watch_schema).
+    pub fn new(db: Db, authorizer: Authorizer) -> StatementRunner {
+        StatementRunner {
             statements: HashMap::new(),
-            guard,
+            authorizer,
             db,
             watch: None,
             uses: 0,
@@ -185,52 +190,46 @@ impl Client {
         }
     }
 
-    /// From now on others change the schema, too.
     pub fn watch_schema(&mut self) -> Result<()> {
         self.watch = Some(SchemaWatch::new(self.db)?);
         Ok(())
     }
 
-    /// Sets how LIKE compares in what the stream runs next.
     pub fn set_case_sensitive_like(&mut self, on: bool) -> Result<()> {
         self.like.set_case_sensitive(self.db, on)
     }
 
-    /// Whether LIKE distinguishes upper and lower case now.
     pub fn has_case_sensitive_like(&self) -> bool {
         self.like.is_case_sensitive()
     }
 
-    /// What the connection is asked about.
-    pub fn guard(&self) -> &Guard {
-        &self.guard
+    pub fn authorizer(&self) -> &Authorizer {
+        &self.authorizer
     }
 
-    /// The statement, prepared before or now.
+    /// The cached statement, prepared on first use.
     pub fn prepared(&mut self, sql: &Arc<str>) -> Result<&mut Prepared> {
-        if !self.statements.get(sql).is_some_and(|kept| kept.renews_itself) {
-            self.keep_up()?;
+        if !self.statements.get(sql).is_some_and(|kept| kept.auto_reprepares) {
+            self.refresh_schema()?;
         }
         self.uses += 1;
-        self.make_room(sql);
+        self.evict(sql);
         let prepared = match self.statements.entry(sql.clone()) {
             Entry::Occupied(kept) => kept.into_mut(),
-            Entry::Vacant(place) => place.insert(prepare(self.db, &self.guard, sql)?),
+            Entry::Vacant(place) => place.insert(prepare(self.db, &self.authorizer, sql)?),
         };
         prepared.used = self.uses;
         Ok(prepared)
     }
 
-    /// Forgets every statement: the schema is another, and so may be what a statement does.
-    /// (`DROP TABLE IF EXISTS t` does nothing, and SQLite asks nothing, until there is a `t`.)
-    /// `counted` are the tables with AUTOINCREMENT.
-    pub fn schema_is_new(&mut self, counted: Vec<String>) {
+    /// Clears the cache, because a statement's effects depend on the schema: `DROP TABLE IF EXISTS t` has none until
+    /// `t` exists. `counted` lists the AUTOINCREMENT tables.
+    pub fn schema_changed(&mut self, counted: Vec<String>) {
         self.statements.clear();
-        self.guard.set_counted(counted);
+        self.authorizer.set_autoincrement_tables(counted);
     }
 
-    /// Knows the schema as it is now.
-    fn keep_up(&mut self) -> Result<()> {
+    fn refresh_schema(&mut self) -> Result<()> {
         if let Some(watch) = &mut self.watch
             && watch.has_changed()?
         {
@@ -239,14 +238,14 @@ impl Client {
         Ok(())
     }
 
-    fn make_room(&mut self, next: &Arc<str>) {
+    fn evict(&mut self, next: &Arc<str>) {
         if let Some(long) = self.long.take_if(|long| long != next) {
             self.statements.remove(&long);
         }
-        if next.len() > LONGEST_KEPT {
+        if next.len() > MAX_CACHED_SQL {
             self.long = Some(next.clone());
         }
-        if self.statements.len() > KEPT {
+        if self.statements.len() > CACHE_SIZE {
             let mut uses: Vec<u64> = self.statements.values().map(|p| p.used).collect();
             uses.sort_unstable();
             let middle = uses[uses.len() / 2];
@@ -254,7 +253,6 @@ impl Client {
         }
     }
 
-    /// Runs a query and hands over each row as it comes.
     pub fn query(
         &mut self,
         sql: &str,
@@ -264,7 +262,7 @@ impl Client {
         if !self.statements.contains_key(sql) {
             self.prepared(&Arc::from(sql))?;
         }
-        let guard = &self.guard;
+        let authorizer = &self.authorizer;
         let prepared = self.statements.get_mut(sql).expect("just prepared");
         if !prepared.readonly {
             return Err(Error::invalid("SQLITE_READONLY", "a read handle cannot write")
@@ -272,15 +270,14 @@ impl Client {
         }
         let stmt = &mut prepared.stmt;
         bind_positional(stmt, arguments)?;
-        guard.enter();
+        authorizer.enter();
         let ran = walk(stmt, true, &mut each);
         stmt.reset();
-        guard.leave().map_or(ran, Err)
+        authorizer.leave().map_or(ran, Err)
     }
 
-    /// What is known of a statement without running it.
     pub fn describe(&mut self, sql: &Arc<str>) -> Result<Description> {
-        self.keep_up()?;
+        self.refresh_schema()?;
         let prepared = self.prepared(sql)?;
         let stmt = &prepared.stmt;
         Ok(Description {
@@ -314,7 +311,7 @@ impl Client {
         Ok(StatementResult { rows, ..ran? })
     }
 
-    /// Runs a statement to its end and hands over each row that is wanted; its time alone is limited.
+    /// Runs a statement and passes its rows to `each`. Only its time is limited.
     pub fn run_each(
         &mut self,
         statement: &Statement,
@@ -322,17 +319,17 @@ impl Client {
         deadline: &Deadline,
         each: &mut dyn FnMut(&Row<'_>) -> Result<()>,
     ) -> Result<StatementResult> {
-        let (db, guard) = (self.db, self.guard.clone());
+        let (db, authorizer) = (self.db, self.authorizer.clone());
         let prepared = self.prepared(&statement.sql)?;
         let total = db.total_changes();
-        guard.enter();
+        authorizer.enter();
         deadline.set(time.map(|time| began + time));
         let ran = bind(&mut prepared.stmt, &statement.arguments)
             .and_then(|()| walk(&mut prepared.stmt, statement.want_rows, each))
             .map(|()| columns(&prepared.stmt));
         deadline.set(None);
         prepared.stmt.reset();
-        let refusal = guard.leave();
+        let refusal = authorizer.leave();
         let columns = match (ran, refusal) {
             (_, Some(refusal)) => return Err(refusal),
             (ran, None) => ran?,
@@ -348,24 +345,24 @@ impl Client {
     }
 }
 
-fn prepare(db: Db, guard: &Guard, sql: &str) -> Result<Prepared> {
+fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     let kind = StatementKind::of(sql);
     if kind == StatementKind::Vacuum {
         return Err(Error::new(Kind::Forbidden, "BLOCKED", "VACUUM is not open to clients").hint(
             "it renumbers the rows of tables without a key; back up and restore to shrink a file",
         ));
     }
-    // SQLite would carry the first one out while it prepares it.
+    // SQLite would execute the first statement while preparing it.
     let is_setting = matches!(kind, StatementKind::UnparsedControl | StatementKind::UnparsedPragma);
     if is_setting && text::split(sql).len() > 1 {
         return Err(many_statements());
     }
     let visible = text::hide_internals(sql);
-    let ((stmt, tail), facts) = guard.check(|| {
-        Stmt::prepare(db, &visible, true).map_err(|error| match error.code() {
+    let ((stmt, tail), facts) = authorizer.check(|| {
+        RawStatement::prepare(db, &visible, true).map_err(|error| match error.code() {
             "SQLITE_ERROR" => Error::invalid("SQL_PARSE_ERROR", error.message())
                 .with_extended("SQLITE_ERROR")
-                .hint(way_around(sql)),
+                .hint(workaround_hint(sql)),
             _ => error,
         })
     })?;
@@ -379,7 +376,7 @@ fn prepare(db: Db, guard: &Guard, sql: &str) -> Result<Prepared> {
 }
 
 /// What to write instead of SQL that libSQL has and SQLite has not.
-fn way_around(sql: &str) -> &'static str {
+fn workaround_hint(sql: &str) -> &'static str {
     match text::begins_with(sql, &["ALTER"]) && sql.to_ascii_uppercase().contains("ALTER COLUMN") {
         true => {
             "ALTER COLUMN is libSQL's own: make a new table, copy the rows, drop the old table and rename the new \
@@ -394,14 +391,14 @@ fn many_statements() -> Error {
         .hint("send one at a time, a batch, or a sequence")
 }
 
-fn columns(stmt: &Stmt) -> Vec<ResultColumn> {
+fn columns(stmt: &RawStatement) -> Vec<ResultColumn> {
     (0..stmt.columns())
         .map(|i| ResultColumn { name: stmt.column_name(i), decltype: stmt.column_decltype(i) })
         .collect()
 }
 
 fn walk(
-    stmt: &mut Stmt,
+    stmt: &mut RawStatement,
     want_rows: bool,
     each: &mut dyn FnMut(&Row<'_>) -> Result<()>,
 ) -> Result<()> {
@@ -426,7 +423,7 @@ fn infinite(column: &str) -> Error {
 }
 
 /// Binds a client's arguments; every parameter must have its own and every argument its parameter.
-fn bind(stmt: &mut Stmt, arguments: &Arguments) -> Result<()> {
+fn bind(stmt: &mut RawStatement, arguments: &Arguments) -> Result<()> {
     match arguments {
         Arguments::None => bind_positional(stmt, &[]),
         Arguments::Positional(values) => bind_positional(stmt, values),
@@ -434,9 +431,9 @@ fn bind(stmt: &mut Stmt, arguments: &Arguments) -> Result<()> {
     }
 }
 
-fn bind_named(stmt: &mut Stmt, values: &[(String, Value)]) -> Result<()> {
+fn bind_named(stmt: &mut RawStatement, values: &[(String, Value)]) -> Result<()> {
     let bare = |name: &str| name.trim_start_matches([':', '@', '$', '?']).to_owned();
-    // The first of a name counts.
+    // The first argument of a name wins.
     let named: HashMap<String, &Value> =
         values.iter().rev().map(|(name, value)| (bare(name), value)).collect();
     for i in 1..=stmt.parameters() {
@@ -457,7 +454,7 @@ fn bind_named(stmt: &mut Stmt, values: &[(String, Value)]) -> Result<()> {
     Ok(())
 }
 
-fn bind_positional(stmt: &mut Stmt, values: &[Value]) -> Result<()> {
+fn bind_positional(stmt: &mut RawStatement, values: &[Value]) -> Result<()> {
     let (wanted, given) = (stmt.parameters(), values.len());
     if wanted != given {
         let message =

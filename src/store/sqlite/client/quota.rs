@@ -1,40 +1,35 @@
-//! Room for the rows that a program's statements return.
+//! Limits the rows that a program's statements return.
 //!
-//! An answer has its limits, whatever of it is one statement's. And rows wait, as values, until their answer is
-//! written: as long as all steps run, and until somebody takes what came of them. So they hold a share of the
-//! node's [`Buffers`] from the row on that makes them large.
+//! The limits apply to the whole response. Rows stay in memory until the response is written, so large results also
+//! hold a share of the node's [`Buffers`].
 
 use super::statement::ResultColumn;
 use crate::buffers::{Buffers, Share};
 use crate::change::Value;
 use crate::error::{Error, Result};
 
-/// What rows took so far.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Taken {
+pub(super) struct QuotaUsage {
     rows: usize,
-    /// Bytes of an answer, about.
+    /// The estimated size of the response.
     bytes: usize,
-    /// Bytes of memory.
     memory: usize,
 }
 
-/// Room for the rows of one program.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct ResultQuota {
     rows: usize,
     bytes: usize,
-    pub(super) taken: Taken,
+    pub(super) taken: QuotaUsage,
     share: Share,
 }
 
-impl Room {
-    /// For so many rows, and `bytes` of an answer.
-    pub fn new(rows: usize, bytes: usize, buffers: &Buffers) -> Room {
-        Room { rows, bytes, taken: Taken::default(), share: buffers.share() }
+impl ResultQuota {
+    pub fn new(rows: usize, bytes: usize, buffers: &Buffers) -> ResultQuota {
+        ResultQuota { rows, bytes, taken: QuotaUsage::default(), share: buffers.share() }
     }
 
-    /// Makes room for another row.
+    /// Accounts for one more row.
     ///
     /// # Errors
     ///
@@ -50,7 +45,7 @@ impl Room {
         self.share.cover(taken.memory)
     }
 
-    /// Makes room for what the columns are called: a statement may name them at any length.
+    /// Accounts for the column names, which can be arbitrarily long.
     ///
     /// # Errors
     ///
@@ -66,7 +61,7 @@ impl Room {
         self.share.cover(self.taken.memory)
     }
 
-    /// What the rows hold, to be kept as long as they are.
+    /// The memory reservation, which must live as long as the rows.
     pub fn into_share(self) -> Share {
         self.share
     }
@@ -102,7 +97,7 @@ mod tests {
     fn rows_count_by_number_bytes_and_memory() {
         let row = |bytes: usize| vec![Value::Text("x".repeat(bytes))];
         let buffers = Buffers::new(1 << 20);
-        let mut room = Room::new(3, 2 << 20, &buffers);
+        let mut room = ResultQuota::new(3, 2 << 20, &buffers);
         room.take(&row(10)).unwrap();
         assert_eq!(buffers.free(), Some(1 << 20));
         room.take(&row(600 << 10)).unwrap();
@@ -116,11 +111,11 @@ mod tests {
         assert_eq!(buffers.free(), Some(1 << 20));
 
         let column = |bytes: usize| ResultColumn { name: "x".repeat(bytes), decltype: None };
-        let mut room = Room::new(100, 2000, &Buffers::default());
+        let mut room = ResultQuota::new(100, 2000, &Buffers::default());
         room.take_columns(&[column(900), column(900)]).unwrap();
         assert_eq!(room.take_columns(&[column(900)]).unwrap_err().code(), "RESPONSE_TOO_LARGE");
 
-        let mut room = Room::new(100, 1000, &Buffers::default());
+        let mut room = ResultQuota::new(100, 1000, &Buffers::default());
         room.take(&row(900)).unwrap();
         assert_eq!(room.take(&row(100)).unwrap_err().code(), "RESPONSE_TOO_LARGE");
     }

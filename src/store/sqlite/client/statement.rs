@@ -1,4 +1,4 @@
-//! One SQL statement, and what it gives.
+//! A SQL statement and its result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ pub enum Arguments {
     /// None.
     #[default]
     None,
-    /// By place.
+    /// By position.
     Positional(Vec<Value>),
     /// By name, with or without `:`, `@` or `$`.
     Named(Vec<(String, Value)>),
@@ -45,7 +45,7 @@ pub struct ResultColumn {
     pub decltype: Option<String>,
 }
 
-/// What a statement gave.
+/// The result of a statement.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct StatementResult {
     /// The columns; empty for a statement that returns no rows.

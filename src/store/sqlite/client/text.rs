@@ -1,38 +1,35 @@
-//! Just enough of SQL's text: where statements end, how one begins, which names it uses.
+//! A minimal SQL tokenizer that classifies, splits and rewrites statements.
 //!
-//! What a statement *does* is learned from SQLite's authorizer; this is for the three things that must
-//! be known before SQLite sees it.
+//! It covers what must be known before SQLite sees a statement. The authorizer reports what a statement does.
 
 use std::borrow::Cow;
 use std::iter::Peekable;
 
-/// A token and where it stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Token<'a> {
-    kind: Kind,
+struct SqlToken<'a> {
+    kind: TokenKind,
     text: &'a str,
     start: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum TokenKind {
     /// A bare word: keyword, name, number.
     Word,
     /// A quoted name: "…", […] or `…`.
     Quoted,
-    /// A string.
     String,
     /// One byte of anything else.
     Punctuation,
 }
 
 /// Walks over the tokens; white space and comments are passed over.
-struct Tokens<'a> {
+struct SqlTokens<'a> {
     sql: &'a str,
     at: usize,
 }
 
-impl<'a> Tokens<'a> {
+impl<'a> SqlTokens<'a> {
     fn skip_space(&mut self) {
         loop {
             let rest = &self.sql[self.at..];
@@ -66,42 +63,42 @@ impl<'a> Tokens<'a> {
     }
 }
 
-impl<'a> Iterator for Tokens<'a> {
-    type Item = Token<'a>;
+impl<'a> Iterator for SqlTokens<'a> {
+    type Item = SqlToken<'a>;
 
-    fn next(&mut self) -> Option<Token<'a>> {
+    fn next(&mut self) -> Option<SqlToken<'a>> {
         self.skip_space();
         let rest = &self.sql[self.at..];
         let first = rest.chars().next()?;
         let word = |c: char| c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
         let (kind, length) = match first {
-            '\'' => (Kind::String, Self::delimited(rest, '\'', true)),
-            '"' => (Kind::Quoted, Self::delimited(rest, '"', true)),
-            '`' => (Kind::Quoted, Self::delimited(rest, '`', true)),
-            '[' => (Kind::Quoted, Self::delimited(rest, ']', false)),
-            c if word(c) => (Kind::Word, rest.find(|c| !word(c)).unwrap_or(rest.len())),
-            c => (Kind::Punctuation, c.len_utf8()),
+            '\'' => (TokenKind::String, Self::delimited(rest, '\'', true)),
+            '"' => (TokenKind::Quoted, Self::delimited(rest, '"', true)),
+            '`' => (TokenKind::Quoted, Self::delimited(rest, '`', true)),
+            '[' => (TokenKind::Quoted, Self::delimited(rest, ']', false)),
+            c if word(c) => (TokenKind::Word, rest.find(|c| !word(c)).unwrap_or(rest.len())),
+            c => (TokenKind::Punctuation, c.len_utf8()),
         };
         let start = self.at;
         self.at += length;
-        Some(Token { kind, text: &rest[..length], start })
+        Some(SqlToken { kind, text: &rest[..length], start })
     }
 }
 
-fn tokens(sql: &str) -> Tokens<'_> {
-    Tokens { sql, at: 0 }
+fn tokens(sql: &str) -> SqlTokens<'_> {
+    SqlTokens { sql, at: 0 }
 }
 
-impl<'a> Token<'a> {
+impl<'a> SqlToken<'a> {
     fn is(&self, word: &str) -> bool {
-        self.kind == Kind::Word && self.text.eq_ignore_ascii_case(word)
+        self.kind == TokenKind::Word && self.text.eq_ignore_ascii_case(word)
     }
 
     /// The name it spells, without quotes.
     fn name(&self) -> Option<&'a str> {
         match self.kind {
-            Kind::Word => Some(self.text),
-            Kind::Quoted if self.text.len() >= 2 => Some(&self.text[1..self.text.len() - 1]),
+            TokenKind::Word => Some(self.text),
+            TokenKind::Quoted if self.text.len() >= 2 => Some(&self.text[1..self.text.len() - 1]),
             _ => None,
         }
     }
@@ -165,24 +162,19 @@ pub(crate) fn pragma(sql: &str) -> Option<(String, Option<String>)> {
     Some((name, value))
 }
 
-/// How a statement begins, as far as transactions go.
+/// A transaction control statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
-    /// BEGIN; DEFERRED unless it says more.
     Begin(Begin),
     /// COMMIT or END.
     Commit,
     /// ROLLBACK of the whole transaction.
     Rollback,
-    /// SAVEPOINT name.
     Savepoint(String),
-    /// RELEASE name.
     Release(String),
-    /// ROLLBACK TO name.
     RollbackTo(String),
 }
 
-/// The kinds of BEGIN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Begin {
     /// Takes the writer at its first write.
@@ -196,8 +188,7 @@ pub(crate) enum Begin {
 /// The first words of transaction control.
 const CONTROL: [&str; 6] = ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"];
 
-/// Recognises transaction control; none for every other text, also where more follows: what is taken for control
-/// is carried out without SQLite reading it.
+/// Accepts only a complete, single statement, because the engine executes it without SQLite parsing it.
 fn parse_control(sql: &str) -> Option<Control> {
     let [statement] = split(sql)[..] else { return None };
     let mut words = Words(tokens(statement).peekable());
@@ -205,8 +196,7 @@ fn parse_control(sql: &str) -> Option<Control> {
     words.0.next().is_none().then_some(control)
 }
 
-/// The words of a statement, taken one after the other.
-struct Words<'a>(Peekable<Tokens<'a>>);
+struct Words<'a>(Peekable<SqlTokens<'a>>);
 
 impl Words<'_> {
     /// Takes the next word if it is this one.
@@ -218,9 +208,9 @@ impl Words<'_> {
         self.0.next()?.name().map(str::to_owned)
     }
 
-    /// `TRANSACTION`, and the name that SQLite lets stand behind it.
+    /// Skips `TRANSACTION` and returns the optional name after it.
     fn transaction(&mut self) -> Option<String> {
-        let named = |token: &Token<'_>| token.name().is_some() && !token.is("TO");
+        let named = |token: &SqlToken<'_>| token.name().is_some() && !token.is("TO");
         let name = self.take("TRANSACTION").then(|| self.0.next_if(named)).flatten();
         name.and_then(|token| token.name()).map(str::to_owned)
     }
@@ -251,7 +241,7 @@ impl Words<'_> {
 
     fn begin(&mut self) -> Begin {
         let immediate = self.take("IMMEDIATE") || self.take("EXCLUSIVE");
-        // Clients of libSQL know two kinds more. CONCURRENT also finds out at its first write whether it may.
+        // libSQL adds READONLY and CONCURRENT. CONCURRENT behaves like DEFERRED here.
         let readonly = !immediate && self.take("READONLY");
         let _ = self.take("DEFERRED") || self.take("CONCURRENT");
         let name = self.transaction();
@@ -268,7 +258,7 @@ pub(crate) fn has_word(sql: &str, word: &str) -> bool {
     tokens(sql).any(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(word)))
 }
 
-/// Whether the first word is one of these (in upper case).
+/// Whether the first word is one of these, ignoring case.
 pub(crate) fn begins_with(sql: &str, words: &[&str]) -> bool {
     let first = tokens(sql).find(|t| t.text != ";");
     first.is_some_and(|first| words.iter().any(|word| first.is(word)))
@@ -284,8 +274,7 @@ pub(crate) fn names(sql: &str, most: usize) -> Vec<&str> {
     tokens(sql).take(most).map(|token| token.name().unwrap_or(token.text)).collect()
 }
 
-/// Whether the text is one statement, and no semicolon ends it. In a trigger there are some; the first END behind
-/// one of them is its last word.
+/// Whether the text is one statement without a final semicolon. A trigger ends at the first END after a semicolon.
 pub(crate) fn is_single(sql: &str, trigger: bool) -> bool {
     let (mut begins, mut ended) = (false, false);
     for token in tokens(sql) {
@@ -303,7 +292,7 @@ fn parse_pragma(sql: &str) -> Option<StatementKind> {
     let [statement] = split(sql)[..] else { return None };
     let mut words = tokens(statement).skip(1);
     let mut name = words.next()?.name()?.to_ascii_lowercase();
-    let mut rest: Vec<Token<'_>> = words.collect();
+    let mut rest: Vec<SqlToken<'_>> = words.collect();
     if rest.len() > 1 && rest[0].text == "." {
         name = rest[1].name()?.to_ascii_lowercase();
         rest.drain(..2);
@@ -371,7 +360,7 @@ pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
     if pragma(sql).is_some_and(|(name, value)| name == "table_list" && value.is_none()) {
         return Cow::Borrowed("SELECT * FROM syncline_table_list");
     }
-    let all: Vec<Token<'_>> = tokens(sql).collect();
+    let all: Vec<SqlToken<'_>> = tokens(sql).collect();
     let mut out = String::with_capacity(sql.len() + 16);
     let mut copied = 0;
     for (i, token) in all.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! What was undone or not applied: kept, listed, replayable, never dropped silently.
+//! Held commits: those that were undone or not applied. They stay until an operator replays or discards them.
 
 use super::state::int;
 use crate::change::{Commit, Decoder, Timestamp, ValueRef};
@@ -14,7 +14,7 @@ pub struct HeldCommit {
     pub id: i64,
     /// When it was held.
     pub at: Timestamp,
-    /// Why.
+    /// Why it was held.
     pub reason: String,
     /// The commit.
     pub commit: Commit,
@@ -41,7 +41,6 @@ pub(crate) fn hold(
     Ok(())
 }
 
-/// Everything held, oldest first.
 pub(crate) fn list(db: Db) -> Result<Vec<HeldCommit>> {
     db.query_all("SELECT id, at, reason, frame FROM main._syncline_held ORDER BY id", &[], |row| {
         Ok(HeldCommit {
@@ -53,12 +52,10 @@ pub(crate) fn list(db: Db) -> Result<Vec<HeldCommit>> {
     })
 }
 
-/// How many things are held.
 pub(crate) fn count(db: Db) -> Result<u64> {
     Ok(db.query_i64("SELECT count(*) FROM main._syncline_held", &[])?.unwrap_or(0) as u64)
 }
 
-/// The bodies of a held commit, part by part.
 pub(crate) fn bodies(db: Db, held: &HeldCommit) -> Result<Vec<Vec<u8>>> {
     if held.commit.parts() == 0 {
         return Ok(vec![held.commit.body().to_vec()]);
@@ -68,17 +65,17 @@ pub(crate) fn bodies(db: Db, held: &HeldCommit) -> Result<Vec<Vec<u8>>> {
 }
 
 impl SqliteStore {
-    /// Everything held, oldest first.
+    /// All held commits, oldest first.
     pub fn held(&self) -> Result<Vec<HeldCommit>> {
         list(self.db)
     }
 
-    /// How many things are held.
+    /// The number of held commits.
     pub fn held_count(&self) -> Result<u64> {
         count(self.db)
     }
 
-    /// One held thing.
+    /// The held commit with this id.
     pub fn held_one(&self, id: i64) -> Result<HeldCommit> {
         let found = self.held()?.into_iter().find(|held| held.id == id);
         found.ok_or_else(|| {
@@ -103,7 +100,7 @@ impl SqliteStore {
         hold(self.db, commit, reason, at, parts)
     }
 
-    /// Forgets a held thing.
+    /// Deletes a held commit.
     pub fn discard(&mut self, id: i64) -> Result<()> {
         self.held_one(id)?;
         self.db.execute(

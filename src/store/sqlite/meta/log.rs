@@ -7,7 +7,7 @@ use crate::change::{Chain, Commit, Position, Timestamp, ValueRef, Version};
 use crate::error::Result;
 use crate::store::frames;
 use crate::store::sqlite::connection;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::trim::Trim;
 
 /// The commits after `after`, at most about `bytes` of them, but at least one if there is one.
@@ -48,7 +48,7 @@ pub(crate) fn commit_at(db: Db, version: Version) -> Result<Option<Commit>> {
     Ok(commits.into_iter().flatten().find(|commit| commit.version() == version))
 }
 
-/// When the commit at `version` was made, if the log still has it: else the beginning of time.
+/// When the commit at `version` was made; zero if the log no longer has it.
 pub(crate) fn at(db: Db, version: Version) -> Result<Timestamp> {
     Ok(commit_at(db, version)?.map_or(Timestamp(0), |c| c.header().at))
 }
@@ -65,15 +65,14 @@ pub(crate) fn extent(db: Db) -> Result<(u64, Option<Timestamp>)> {
     Ok((state::log_bytes(db)?, oldest.map(|at| Timestamp(at as u64))))
 }
 
-/// Asks about each row, from the oldest on, until one stays.
-pub(crate) fn look_through(db: Db, trim: &mut Trim) -> Result<()> {
+/// Offers the rows to `trim`, oldest first, until it keeps one.
+pub(crate) fn plan_trim(db: Db, trim: &mut Trim) -> Result<()> {
     let mut stmt =
         db.prepare("SELECT version, at, size FROM main._syncline_log ORDER BY version")?;
     while stmt.step()? && trim.takes(Version(stmt.u64(0)), Timestamp(stmt.u64(1)), stmt.u64(2)) {}
     Ok(())
 }
 
-/// Deletes the rows up to `version`.
 pub(crate) fn delete_to(db: Db, version: Version) -> Result<()> {
     delete(db, "version <= ?1", version)
 }
@@ -101,7 +100,7 @@ pub(crate) fn delete_after(db: Db, version: Version) -> Result<()> {
     state::grow_log(db, bytes as i64)
 }
 
-pub(crate) fn prepare_insert(db: Db) -> Result<Stmt> {
+pub(crate) fn prepare_insert(db: Db) -> Result<RawStatement> {
     db.prepare(
         "INSERT INTO main._syncline_log (version, first, chain, at, size, frames) \
          VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
@@ -109,7 +108,7 @@ pub(crate) fn prepare_insert(db: Db) -> Result<Stmt> {
 }
 
 /// Stores a row, and gives its size.
-pub(crate) fn insert(stmt: &mut Stmt, commits: &[Commit], in_parts: u64) -> Result<u64> {
+pub(crate) fn insert(stmt: &mut RawStatement, commits: &[Commit], in_parts: u64) -> Result<u64> {
     let (first, last) = (&commits[0], &commits[commits.len() - 1]);
     let frames = frames::write(commits);
     let size = frames.len() as u64 + in_parts;

@@ -1,16 +1,16 @@
-//! The answers to clients' writes in a copy (see [`answers`](crate::store::answers)).
+//! The stored responses to clients' writes (see [`answers`](crate::store::answers)).
 //!
-//! How much they come to stands in `_syncline_state`, on the page that each commit writes anyway: under `version`,
-//! since whatever has `rows` there is a table.
+//! Their total size is kept in `_syncline_state`, whose page every commit writes anyway. It uses the column `version`,
+//! because a value in `rows` would mark the entry as a table.
 
 use super::state::int;
 use crate::change::{RequestId, Timestamp, ValueRef, Version};
 use crate::error::Result;
-use crate::store::answers::{Answer, EACH, KEEP, MOST, STEP};
+use crate::store::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::raw::Db;
 
-/// Adds to what the answers come to, and takes off what the one with this id did.
+/// Adds `by` to the total size and subtracts the size of the response stored under `id`.
 fn grow(db: Db, id: &RequestId, by: u64) -> Result<()> {
     let sql = "UPDATE main._syncline_state SET version = version + ?3 - coalesce( \
                    (SELECT ?4 + length(response) FROM main._syncline_request \
@@ -19,30 +19,30 @@ fn grow(db: Db, id: &RequestId, by: u64) -> Result<()> {
     db.execute(sql, &[ValueRef::Text(&id.client), int(id.sequence), int(by), int(EACH)])
 }
 
-/// Hands over the answers of commits up to `end`.
+/// Visits the answers of commits up to `end`.
 pub(crate) fn each(
     db: Db,
     end: Version,
-    each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+    each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
 ) -> Result<()> {
     let sql = "SELECT client, sequence, version, at, response FROM main._syncline_request \
                WHERE version <= ?1";
     db.query(sql, &[int(end.0)], |row| {
         let id = RequestId { client: row.text(0)?.to_owned(), sequence: row.u64(1) };
         let (version, at) = (Version(row.u64(2)), Timestamp(row.u64(3)));
-        each(Answer { id: &id, version, at, response: row.blob(4)? })
+        each(StoredResponse { id: &id, version, at, response: row.blob(4)? })
     })
 }
 
 impl SqliteStore {
-    /// What a write that brought `id` was answered, and its version.
+    /// The version and the response of the write with this id.
     pub(crate) fn answered(&self, id: &RequestId) -> Result<Option<(Version, Vec<u8>)>> {
         let sql = "SELECT version, response FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
         let args = [ValueRef::Text(&id.client), int(id.sequence)];
         self.db.query_row(sql, &args, |row| Ok((Version(row.u64(0)), row.blob(1)?.to_vec())))
     }
 
-    /// Keeps what a client's write was answered, and forgets the oldest answers if they are too many or too old.
+    /// Stores a response and expires the oldest ones.
     pub(crate) fn store_request(
         &mut self,
         id: &RequestId,
@@ -50,12 +50,11 @@ impl SqliteStore {
         version: Version,
         at: Timestamp,
     ) -> Result<()> {
-        self.keep_answer(Answer { id, version, at, response })?;
-        self.forget_answers(version, at)
+        self.insert_response(StoredResponse { id, version, at, response })?;
+        self.expire_responses(version, at)
     }
 
-    /// Keeps one, whatever else is kept.
-    pub(crate) fn keep_answer(&mut self, answer: Answer<'_>) -> Result<()> {
+    pub(crate) fn insert_response(&mut self, answer: StoredResponse<'_>) -> Result<()> {
         let id = answer.id;
         grow(self.db, id, answer.size())?;
         let sql = "INSERT OR REPLACE INTO main._syncline_request \
@@ -65,15 +64,14 @@ impl SqliteStore {
         self.db.execute(sql, &[key[0], key[1], int(answer.version.0), int(answer.at.0), response])
     }
 
-    /// The commit is undone: its client may write it again.
-    pub(crate) fn forget_answer(&mut self, id: &RequestId) -> Result<()> {
+    pub(crate) fn delete_response(&mut self, id: &RequestId) -> Result<()> {
         grow(self.db, id, 0)?;
         let sql = "DELETE FROM main._syncline_request WHERE client = ?1 AND sequence = ?2";
         self.db.execute(sql, &[ValueRef::Text(&id.client), int(id.sequence)])
     }
 
-    /// What the commit of `version`, made at `at`, makes this copy forget.
-    fn forget_answers(&mut self, version: Version, at: Timestamp) -> Result<()> {
+    /// Deletes responses that are too old or over the size limit, except those of `version`.
+    fn expire_responses(&mut self, version: Version, at: Timestamp) -> Result<()> {
         let sql = "SELECT client, sequence, at, ?2 + length(response), \
                           (SELECT version FROM main._syncline_state WHERE name = '_syncline_request') \
                    FROM main._syncline_request WHERE version <> ?1 \
@@ -90,6 +88,6 @@ impl SqliteStore {
             gone.push(RequestId { client: oldest.text(0)?.to_owned(), sequence: oldest.u64(1) });
         }
         drop(oldest);
-        gone.iter().try_for_each(|id| self.forget_answer(id))
+        gone.iter().try_for_each(|id| self.delete_response(id))
     }
 }

@@ -1,16 +1,16 @@
-//! What a copy knows of itself, in tables of its own beside the rows.
+//! The layout of Syncline's own tables, and the copy's position, lineage and digests.
 //!
 //! | table | holds |
 //! | --- | --- |
-//! | `_syncline_state` | a row for each table: its rows and digest; one for the copy as a whole: where it stands, who holds the epoch, and how many bytes the log keeps; and one with the bytes that `_syncline_request` keeps |
+//! | `_syncline_state` | a row for each table: its rows and digest; one for the copy as a whole: its position, the epoch's holder, and how many bytes the log keeps; and one with the bytes that `_syncline_request` keeps |
 //! | `_syncline_lineage` | the epochs |
 //! | `_syncline_log` | the commits, several in a row as they were grouped |
 //! | `_syncline_part` | the bodies of large commits, in parts |
 //! | `_syncline_held` | what was undone or not applied |
 //! | `_syncline_request` | clients' ids of writes, and what they were answered |
 //!
-//! Every commit writes the position and the digests of its tables: they lie in one table so that they lie
-//! on one page, as long as there are not too many tables. A page less is what a lone commit feels.
+//! Every commit writes the position and its tables' digests. They share a table so that they usually share a page,
+//! which measurably speeds up a single commit.
 
 use crate::change::{
     Chain, DatabaseDigest, Digest, Epoch, Lineage, LineageEntry, Position, TableDigest, Tag,
@@ -19,7 +19,7 @@ use crate::change::{
 use crate::error::{Error, Result};
 use crate::store::Holder;
 use crate::store::answers::EACH;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
 
 /// The version of the tables below.
@@ -50,7 +50,7 @@ CREATE TABLE IF NOT EXISTS _syncline_request (
 CREATE INDEX IF NOT EXISTS _syncline_request_at ON _syncline_request (at);
 ";
 
-/// A number that SQLite keeps as its signed twin.
+/// SQLite stores a `u64` as the `i64` with the same bits.
 pub(crate) fn int(n: u64) -> ValueRef<'static> {
     ValueRef::Integer(n as i64)
 }
@@ -63,7 +63,7 @@ pub(crate) fn create(db: Db) -> Result<()> {
                (name, layout, epoch, tag, version, chain, digest, at, verified) \
                VALUES ('_syncline_position', ?1, 0, 0, 0, ?2, ?2, 0, 0)";
     db.execute(sql, &[ValueRef::Integer(LAYOUT), ValueRef::Blob(&zero)])?;
-    // A new log, or one that older versions wrote: they did not count it.
+    // Initialise the log's size if the file has none.
     let sql = "UPDATE _syncline_state \
                SET rows = (SELECT coalesce(sum(size), 0) FROM _syncline_log) \
                WHERE name = '_syncline_position' AND rows IS NULL";
@@ -71,35 +71,32 @@ pub(crate) fn create(db: Db) -> Result<()> {
     count_requests(db)
 }
 
-/// How many bytes the log keeps: the row of the copy has them where that of a table has its rows.
+/// The log's size, which the position row keeps in the column `rows`.
 pub(crate) fn log_bytes(db: Db) -> Result<u64> {
     let sql = "SELECT rows FROM main._syncline_state WHERE name = '_syncline_position'";
     Ok(db.query_i64(sql, &[])?.unwrap_or(0) as u64)
 }
 
-/// Adds to them, or takes off. Never below nothing, as after rows that an older version wrote without counting.
+/// Adjusts the log's size. It is clamped at zero, because a file may hold uncounted log rows.
 pub(crate) fn grow_log(db: Db, bytes: i64) -> Result<()> {
     update_position(db, "rows = max(rows + ?1, 0)", &[ValueRef::Integer(bytes)])
 }
 
-/// Makes durable what was found: a commit that was not synced when the power went may be there after
-/// all, and SQLite does not sync what it recovers. Nobody must hear of a position that the next loss
-/// of power takes back.
+/// Syncs the recovered state. An unsynced commit can survive a crash, and SQLite does not sync what it recovers. The
+/// node must not report a position that the next power loss undoes.
 pub(crate) fn make_durable(db: Db) -> Result<()> {
     match update_position(db, "layout = layout", &[]) {
-        // It can still be read, and nothing can be added to it.
+        // A full disk still allows reads, and accepts no new commits.
         Err(error) if error.code() == "DISK_FULL" => Ok(()),
         done => done,
     }
 }
 
-/// Whether the tables are there.
 pub(crate) fn exists(db: Db) -> Result<bool> {
     let sql = "SELECT 1 FROM main.sqlite_schema WHERE name = '_syncline_state'";
     Ok(db.query_i64(sql, &[])?.is_some())
 }
 
-/// Sets something of the position row.
 pub(crate) fn update_position(db: Db, set: &str, args: &[ValueRef<'_>]) -> Result<()> {
     let sql = format!("UPDATE main._syncline_state SET {set} WHERE name = '_syncline_position'");
     db.execute(&sql, args)
@@ -124,8 +121,7 @@ pub(crate) const WRITE_TABLE: &str = "INSERT INTO main._syncline_state (name, ro
      VALUES (?1, ?2, ?3) ON CONFLICT (name) DO UPDATE SET rows = ?2, digest = ?3";
 pub(crate) const DELETE_TABLE: &str = "DELETE FROM main._syncline_state WHERE name = ?1";
 
-/// Reads the position row.
-pub(crate) fn read_position(row: &Stmt) -> Result<PositionRow> {
+pub(crate) fn read_position(row: &RawStatement) -> Result<PositionRow> {
     if row.i64(12) != LAYOUT {
         return Err(Error::invalid(
             "LAYOUT_UNKNOWN",
@@ -157,13 +153,11 @@ pub(crate) fn read_position(row: &Stmt) -> Result<PositionRow> {
     })
 }
 
-/// The position row, by a statement of its own.
 pub(crate) fn position(db: Db) -> Result<PositionRow> {
     let found = db.query_row(READ_POSITION, &[], read_position)?;
     found.ok_or_else(|| Error::corrupt("STATE_CORRUPT", "the database has lost its position"))
 }
 
-/// The epochs.
 pub(crate) fn lineage(db: Db) -> Result<Lineage> {
     let entries = db.query_all(
         "SELECT epoch, tag, first FROM main._syncline_lineage ORDER BY epoch",
@@ -212,7 +206,7 @@ pub(crate) fn digests(db: Db, schema: &Schema) -> Result<DatabaseDigest> {
     Ok(digest)
 }
 
-/// Counts the answers that older versions kept: they did not count them.
+/// Initialises the total size of the stored responses if the file has none.
 fn count_requests(db: Db) -> Result<()> {
     let sql = "INSERT INTO _syncline_state (name, version, digest) \
                SELECT '_syncline_request', \
@@ -222,6 +216,6 @@ fn count_requests(db: Db) -> Result<()> {
 }
 
 /// Stores a table's digest. `stmt` is [`WRITE_TABLE`].
-pub(crate) fn write_table(stmt: &mut Stmt, name: &str, table: &TableDigest) -> Result<()> {
+pub(crate) fn write_table(stmt: &mut RawStatement, name: &str, table: &TableDigest) -> Result<()> {
     stmt.execute(&[ValueRef::Text(name), int(table.rows), ValueRef::Blob(&table.digest.to_bytes())])
 }

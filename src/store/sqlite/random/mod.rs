@@ -22,18 +22,18 @@ mod tables;
 mod values;
 
 use super::tests::{assert_replicates, assert_same, dump, empty, holder, integrity};
-use super::{Budget, Failed, Point, SqliteStore, Statement, Sync};
+use super::{Budget, Point, SqliteStore, Statement, StatementFailure, Sync};
 use crate::change::{Commit, Tag, Timestamp, Version};
 use crate::store::vfs::MemoryDisk;
-use crate::store::vfs::chance::Chance;
+use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
 
 /// What is drawn from.
-pub(super) struct Dice(Chance);
+pub(super) struct Dice(Rng);
 
 impl Dice {
     fn new(seed: u64) -> Dice {
-        Dice(Chance::new(seed))
+        Dice(Rng::new(seed))
     }
 
     /// From 0 to `limit` - 1.
@@ -84,7 +84,7 @@ enum End {
     /// Committed or undone: the group goes on.
     Alone,
     /// SQLite ended the group.
-    Group,
+    OpenGroup,
 }
 
 impl Life {
@@ -98,13 +98,15 @@ impl Life {
     }
 
     /// Runs one statement; gives how it failed.
-    fn run(&mut self, sql: &str) -> Result<(), Failed> {
+    fn run(&mut self, sql: &str) -> Result<(), StatementFailure> {
         let ran = self.store.run(&Statement::new(sql, []), Budget::ample()).map(|_| ());
         self.note(match &ran {
             Ok(()) => format!("{sql};"),
-            Err(Failed::Statement(e)) => format!("{sql}; -- {}", e.message()),
-            Err(Failed::Unit(e)) => format!("{sql}; -- unit: {}", e.message()),
-            Err(Failed::Transaction(e)) => format!("{sql}; -- transaction: {}", e.message()),
+            Err(StatementFailure::Statement(e)) => format!("{sql}; -- {}", e.message()),
+            Err(StatementFailure::Unit(e)) => format!("{sql}; -- unit: {}", e.message()),
+            Err(StatementFailure::Transaction(e)) => {
+                format!("{sql}; -- transaction: {}", e.message())
+            }
         });
         ran
     }
@@ -134,7 +136,7 @@ impl Life {
         self.note("BEGIN;");
         self.store.begin().unwrap();
         for _ in 0..1 + self.dice.below(4) {
-            if body(self) == End::Group {
+            if body(self) == End::OpenGroup {
                 self.store.rollback().unwrap();
                 self.note("-- the group is gone");
                 return self.check();
@@ -151,18 +153,18 @@ impl Life {
     }
 
     /// One unit of the group.
-    fn transaction(&mut self, body: impl FnOnce(&mut Life) -> Result<(), Failed>) -> End {
+    fn transaction(&mut self, body: impl FnOnce(&mut Life) -> Result<(), StatementFailure>) -> End {
         self.transactions += 1;
         self.note("SAVEPOINT unit;");
         self.store.begin_unit(true).unwrap();
         match body(self) {
-            Ok(()) | Err(Failed::Statement(_)) if !self.dice.once_in(15) => {
+            Ok(()) | Err(StatementFailure::Statement(_)) if !self.dice.once_in(15) => {
                 match self.store.commit_unit(Timestamp(self.transactions as u64), None) {
                     Ok(_) => self.note("RELEASE unit;"),
                     Err(error) => self.undo_unit(error.message()),
                 }
             }
-            Err(Failed::Transaction(_)) => return End::Group,
+            Err(StatementFailure::Transaction(_)) => return End::OpenGroup,
             _ => self.undo_unit("the client says so"),
         }
         End::Alone
@@ -174,7 +176,7 @@ impl Life {
     }
 
     /// A transaction of a few statements, with savepoints in it.
-    fn statements(&mut self) -> Result<(), Failed> {
+    fn statements(&mut self) -> Result<(), StatementFailure> {
         let mut points: Vec<(usize, Point)> = Vec::new();
         for i in 0..1 + self.dice.below(6) {
             match self.dice.below(12) {
@@ -190,14 +192,14 @@ impl Life {
         Ok(())
     }
 
-    fn statement(&mut self) -> Result<(), Failed> {
+    fn statement(&mut self) -> Result<(), StatementFailure> {
         let sql = if self.dice.once_in(5) {
             steps::statement(&mut self.dice, &self.store)
         } else {
             rows::statement(&mut self.dice, &self.store)
         };
         match self.run(&sql) {
-            Err(Failed::Statement(_)) => Ok(()),
+            Err(StatementFailure::Statement(_)) => Ok(()),
             ran => ran,
         }
     }

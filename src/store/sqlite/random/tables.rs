@@ -11,7 +11,7 @@ const STRICT: &[&str] = &["INT", "INTEGER", "REAL", "TEXT", "BLOB", "ANY"];
 pub const CONFLICTS: &[&str] = &["ABORT", "FAIL", "IGNORE", "REPLACE", "ROLLBACK"];
 const ACTIONS: &[&str] = &["CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
 
-/// The tables that have rows and are nobody's shadow, in a fixed order.
+/// The tables that have rows and are not shadow tables, in a fixed order.
 pub fn plain(store: &SqliteStore) -> Vec<&TableShape> {
     let mut tables: Vec<_> =
         store.schema.shapes.values().filter(|shape| !shape.name.starts_with("fts")).collect();

@@ -1,30 +1,30 @@
-//! Carrying out a schema step on a copy: what the step says, and nothing else.
+//! Applies a schema step to a copy, and verifies that it did nothing else.
 //!
-//! | step | carried out as |
+//! | step | applied as |
 //! | --- | --- |
-//! | an object came | its stored text (a virtual table: its entry alone, the shadow tables come as tables) |
-//! | an object went | DROP (a virtual table: its entry alone) |
-//! | its name or text changed | the new entry in the old one's place, as ALTER itself does it |
-//! | … and a stored column went | ALTER TABLE DROP COLUMN, the only alteration that rewrites rows |
+//! | create | its stored text (a virtual table: its entry alone, the shadow tables come as tables) |
+//! | drop | DROP (a virtual table: its entry alone) |
+//! | alter | the new entry in the old one's place, as ALTER itself does it |
+//! | alter with a dropped column | ALTER TABLE DROP COLUMN, the only alteration that rewrites rows |
 //!
 //! A step's text comes from elsewhere: a backing database, another node, a held commit. It is not trusted:
 //!
-//! - The text is one statement, which makes an object of the step's kind; when it runs, SQLite asks the guard
-//!   about everything it touches, and the guard allows the making of that object alone.
+//! - The text is one statement, which makes an object of the step's kind; when it runs, SQLite asks the authorizer
+//!   about everything it touches, which allows creating that object alone.
 //! - An entry that is written is parsed by SQLite with its own checks on: the text must give that kind and name.
 //! - Afterwards the schema is the one before with the step made ([`check_outcome`]).
 //!
-//! What fails is `STEP_REFUSED`, and the transaction goes with it.
+//! A violation fails with `STEP_REFUSED` and rolls the transaction back.
 //!
 //! Left out: whether an index that was altered holds what its new text says. Its rows are in no digest.
 
 use super::{Schema, is_internal, is_virtual_sql, sequences};
 use crate::change::{Object, ObjectKind, SchemaStep, ValueRef, quoted};
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::client::authorizer::{Guard, is_module};
+use crate::store::sqlite::client::authorizer::{Authorizer, is_module};
 use crate::store::sqlite::client::text::{is_single, names};
 use crate::store::sqlite::connection::in_memory;
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 
 fn refused(object: &Object, why: &str) -> Error {
     let (kind, name) = (object.kind.as_str(), &object.name);
@@ -32,16 +32,20 @@ fn refused(object: &Object, why: &str) -> Error {
         .hint("no node writes such a step: find out who wrote to the database it came from")
 }
 
-/// Carries out a step. The caller reads the schema afterwards, and asks [`check_outcome`].
-pub(crate) fn carry_out(db: Db, guard: &Guard, step: &SchemaStep) -> Result<()> {
+/// The caller must then reload the schema and call [`check_outcome`].
+pub(crate) fn apply(db: Db, authorizer: &Authorizer, step: &SchemaStep) -> Result<()> {
     match step {
         SchemaStep::Create(object) => {
             check(object)?;
-            if is_virtual_sql(object) { enter(db, object) } else { create(db, guard, object) }
+            if is_virtual_sql(object) {
+                insert_entry(db, object)
+            } else {
+                create(db, authorizer, object)
+            }
         }
         SchemaStep::Drop(object) => {
             check_names(object)?;
-            if is_virtual_sql(object) { take_out(db, object) } else { drop_object(db, object) }
+            if is_virtual_sql(object) { delete_entry(db, object) } else { drop_object(db, object) }
         }
         SchemaStep::Alter { objects, dropped_column } => {
             objects.iter().try_for_each(|(was, is)| check_alteration(was, is))?;
@@ -73,7 +77,7 @@ fn check(object: &Object) -> Result<()> {
     let whole = is_single(&object.sql, object.kind == ObjectKind::Trigger);
     match word(0, "CREATE") && fits && whole {
         true => Ok(()),
-        false => Err(refused(object, "has a text that makes something else, or more")),
+        false => Err(refused(object, "has SQL that does not create exactly that object")),
     }
 }
 
@@ -82,18 +86,19 @@ fn check_alteration(was: &Object, is: &Object) -> Result<()> {
     check(is)?;
     match was.kind == is.kind && is_virtual_sql(was) == is_virtual_sql(is) {
         true => Ok(()),
-        false => Err(refused(was, "makes another kind of object of it")),
+        false => Err(refused(was, "changes the object's kind")),
     }
 }
 
-fn create(db: Db, guard: &Guard, object: &Object) -> Result<()> {
-    let made = guard.making(object, || match Stmt::prepare(db, &object.sql, false)? {
-        (Some(mut stmt), used) if used == object.sql.len() => {
-            while stmt.step()? {}
-            Ok(())
-        }
-        _ => Err(refused(object, "has a text that is not one statement")),
-    });
+fn create(db: Db, authorizer: &Authorizer, object: &Object) -> Result<()> {
+    let made =
+        authorizer.creating(object, || match RawStatement::prepare(db, &object.sql, false)? {
+            (Some(mut stmt), used) if used == object.sql.len() => {
+                while stmt.step()? {}
+                Ok(())
+            }
+            _ => Err(refused(object, "has a text that is not one statement")),
+        });
     made.map_err(|error| match error.kind() {
         Kind::Forbidden => refused(object, "does more than make it").source(error),
         _ => error,
@@ -101,7 +106,7 @@ fn create(db: Db, guard: &Guard, object: &Object) -> Result<()> {
 }
 
 fn drop_object(db: Db, object: &Object) -> Result<()> {
-    // Older histories name a view's triggers behind it: they are gone already.
+    // A log may drop a view's triggers after the view, when they are already gone.
     let exists = if object.kind == ObjectKind::Trigger { "IF EXISTS " } else { "" };
     db.execute_batch(&format!("DROP {} {exists}{}", object.kind.as_str(), quoted(&object.name)))
 }
@@ -110,7 +115,7 @@ fn text(text: &str) -> ValueRef<'_> {
     ValueRef::Text(text)
 }
 
-fn enter(db: Db, object: &Object) -> Result<()> {
+fn insert_entry(db: Db, object: &Object) -> Result<()> {
     with_writable_schema(db, object, || {
         let sql = "INSERT INTO main.sqlite_schema(type, name, tbl_name, rootpage, sql) \
                    VALUES ('table', ?1, ?2, 0, ?3)";
@@ -118,7 +123,7 @@ fn enter(db: Db, object: &Object) -> Result<()> {
     })
 }
 
-fn take_out(db: Db, object: &Object) -> Result<()> {
+fn delete_entry(db: Db, object: &Object) -> Result<()> {
     with_writable_schema(db, object, || {
         let sql = "DELETE FROM main.sqlite_schema WHERE type = 'table' AND name = ?1";
         db.execute(sql, &[text(&object.name)])
@@ -150,7 +155,7 @@ fn table_without<'a>(objects: &'a [(Object, Object)], column: &str) -> Result<&'
 fn has_column(table: &Object, column: &str) -> Result<bool> {
     let mut aside = in_memory()?;
     let db = Db::of(&aside);
-    create(db, &Guard::install(&mut aside)?, table)?;
+    create(db, &Authorizer::install(&mut aside)?, table)?;
     let sql = "SELECT 1 FROM pragma_table_xinfo(?1, 'main') WHERE name = ?2";
     Ok(db.query_i64(sql, &[text(&table.name), text(column)])?.is_some())
 }
@@ -167,7 +172,7 @@ fn replace_entry(db: Db, before: &Object, after: &Object) -> Result<()> {
                WHERE type = ?4 AND name = ?5";
     db.execute(sql, &args)?;
     if before.kind == ObjectKind::Table && before.name != after.name {
-        // Indexes without a text of their own carry the table's name in theirs.
+        // The names of automatic indexes contain the table's name.
         let sql = "UPDATE main.sqlite_schema SET tbl_name = ?1, name = \
                    CASE WHEN sql IS NULL THEN 'sqlite_autoindex_' || ?1 || substr(name, length(?2) + 18) \
                    ELSE name END WHERE type = 'index' AND tbl_name = ?2";
@@ -180,8 +185,8 @@ fn replace_entry(db: Db, before: &Object, after: &Object) -> Result<()> {
     Ok(())
 }
 
-/// Runs `work` with a schema that may be written, and has this connection, and by the schema cookie every
-/// other one, read it again: with SQLite's own checks, which a writable schema would switch off.
+/// Runs `work` with a writable schema, then makes all connections reload it. The reload runs with SQLite's own checks,
+/// which a writable schema disables.
 fn with_writable_schema(db: Db, object: &Object, work: impl FnOnce() -> Result<()>) -> Result<()> {
     db.execute_batch("PRAGMA writable_schema = ON")?;
     let done = work().and_then(|()| {
@@ -192,14 +197,15 @@ fn with_writable_schema(db: Db, object: &Object, work: impl FnOnce() -> Result<(
     done?;
     db.query_i64("SELECT 1 FROM main.sqlite_schema LIMIT 1", &[]).map(drop).map_err(|error| {
         match error.kind() {
-            Kind::Corrupt => refused(object, "has a text that is none of it").source(error),
+            Kind::Corrupt => {
+                refused(object, "has SQL that does not match the object").source(error)
+            }
             _ => error,
         }
     })
 }
 
-/// Whether a step led from one state of the schema to the other: what it names came, went or is another,
-/// and nothing else.
+/// Checks that a step changed exactly the objects that it names.
 pub(crate) fn check_outcome(step: &SchemaStep, before: &Schema, after: &Schema) -> Result<()> {
     let mut expected: Vec<&Object> = before.entries.iter().map(|entry| &entry.object).collect();
     let named = match step {
@@ -208,7 +214,7 @@ pub(crate) fn check_outcome(step: &SchemaStep, before: &Schema, after: &Schema) 
             Some(object)
         }
         SchemaStep::Drop(object) => {
-            expected.retain(|other| *other != object && !goes_with(object, other));
+            expected.retain(|other| *other != object && !is_dropped_with(object, other));
             Some(object)
         }
         SchemaStep::Alter { objects, .. } => {
@@ -217,35 +223,34 @@ pub(crate) fn check_outcome(step: &SchemaStep, before: &Schema, after: &Schema) 
             objects.first().map(|(was, _)| was)
         }
     };
-    match is_made_of(after, expected) && before.ours == after.ours {
+    match has_exactly(after, expected) && before.ours == after.ours {
         true => Ok(()),
         false => Err(named.map_or_else(nothing_named, |o| refused(o, "did something else"))),
     }
 }
 
 fn nothing_named() -> Error {
-    Error::diverged("STEP_REFUSED", "a schema step names nothing, and did something")
+    Error::diverged("STEP_REFUSED", "a schema step names no object but changes the schema")
 }
 
 /// An index or trigger goes with its table, a trigger with its view.
-fn goes_with(gone: &Object, other: &Object) -> bool {
+fn is_dropped_with(gone: &Object, other: &Object) -> bool {
     matches!(gone.kind, ObjectKind::Table | ObjectKind::View)
         && matches!(other.kind, ObjectKind::Index | ObjectKind::Trigger)
         && other.table.eq_ignore_ascii_case(&gone.name)
 }
 
 /// Fails if a copy that was filled has another schema than its source gave.
-pub(crate) fn check_made_of(schema: &Schema, objects: &[Object]) -> Result<()> {
-    match is_made_of(schema, objects.iter().collect()) {
+pub(crate) fn check_objects(schema: &Schema, objects: &[Object]) -> Result<()> {
+    match has_exactly(schema, objects.iter().collect()) {
         true => Ok(()),
         false => {
-            Err(Error::diverged("STEP_REFUSED", "the schema that was copied made something else"))
+            Err(Error::diverged("STEP_REFUSED", "the copied schema differs from the source's"))
         }
     }
 }
 
-/// Whether a schema has these objects, and no others.
-fn is_made_of(schema: &Schema, mut objects: Vec<&Object>) -> bool {
+fn has_exactly(schema: &Schema, mut objects: Vec<&Object>) -> bool {
     let mut entries: Vec<&Object> = schema.entries.iter().map(|entry| &entry.object).collect();
     let key = |object: &&Object| (object.kind, object.name.clone());
     objects.sort_by_cached_key(key);

@@ -1,8 +1,7 @@
-//! A schema without rows: what a store on another engine asks about SQLite's tables.
+//! A SQLite schema without rows, for stores on other engines.
 //!
-//! The texts of `sqlite_schema` are carried out in an empty database in memory, which then knows what no
-//! reading of the texts would: shapes, keys, indexes, and what a default comes to. A schema step is
-//! carried out here first, and the store compares the shapes before and after.
+//! The schema is created in an empty in-memory database, which then reports shapes, keys, indexes and default values. A
+//! store applies each schema step here first and compares the shapes before and after.
 //!
 //! Left out: virtual tables. They have an entry here, and nothing behind it.
 
@@ -12,34 +11,31 @@ use super::keys::unique_keys;
 use super::{Schema, apply_schema, keeps_values};
 use crate::change::{Object, SchemaStep, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
-use crate::store::sqlite::client::authorizer::Guard;
+use crate::store::sqlite::client::authorizer::Authorizer;
 use crate::store::sqlite::connection::in_memory;
 use crate::store::sqlite::raw::Db;
 
-/// A schema, and a database in memory that has it.
 pub(crate) struct Catalogue {
     db: Db,
     _connection: Connection,
-    guard: Guard,
+    authorizer: Authorizer,
     schema: Schema,
 }
 
 impl Catalogue {
-    /// Carries out the texts of a schema, in order.
     pub fn of<'a>(objects: impl IntoIterator<Item = &'a Object>) -> Result<Catalogue> {
         let mut connection = in_memory()?;
         let db = Db::of(&connection);
         db.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON")?;
-        let guard = Guard::install(&mut connection)?;
+        let authorizer = Authorizer::install(&mut connection)?;
         for object in objects {
-            apply_schema::carry_out(db, &guard, &SchemaStep::Create(object.clone()))?;
+            apply_schema::apply(db, &authorizer, &SchemaStep::Create(object.clone()))?;
         }
-        Ok(Catalogue { db, _connection: connection, guard, schema: Schema::load(db)? })
+        Ok(Catalogue { db, _connection: connection, authorizer, schema: Schema::load(db)? })
     }
 
-    /// Carries out a step.
     pub fn carry_out(&mut self, step: &SchemaStep) -> Result<()> {
-        apply_schema::carry_out(self.db, &self.guard, step)?;
+        apply_schema::apply(self.db, &self.authorizer, step)?;
         let after = Schema::load(self.db)?;
         let before = std::mem::replace(&mut self.schema, after);
         apply_schema::check_outcome(step, &before, &self.schema)
@@ -55,12 +51,10 @@ impl Catalogue {
         self.schema.shapes.values()
     }
 
-    /// A table's shape.
     pub fn shape(&self, table: &str) -> Option<&TableShape> {
         self.schema.shapes.get(table)
     }
 
-    /// Its unique keys beside its own.
     pub fn unique_keys(&self, shape: &TableShape) -> Result<Vec<Vec<usize>>> {
         unique_keys(self.db, shape)
     }
@@ -70,8 +64,7 @@ impl Catalogue {
         keeps_values(self.db, old, new)
     }
 
-    /// What a column that was added reads as in the rows that were there before. A default that only an
-    /// empty table may get is NULL: there are no such rows.
+    /// The value of an added column in existing rows. NULL for a default that SQLite allows only on an empty table.
     pub fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
         let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
         let args = [ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)];
@@ -79,8 +72,7 @@ impl Catalogue {
         if default.is_empty() {
             return Ok(Value::Null);
         }
-        // A word in double quotes is a text only without the brackets.
-        // A comment may end the text: the bracket stands on the next line.
+        // A double-quoted word is a string only outside parentheses. The newline ends a trailing comment.
         let default = if default.starts_with('"') { default } else { format!("({default}\n)") };
         let aside = in_memory()?;
         let db = Db::of(&aside);

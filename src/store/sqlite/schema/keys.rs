@@ -1,8 +1,7 @@
-//! Keys: how a table's rows are addressed, and which others must be unique.
+//! Primary and unique keys.
 //!
-//! Left out, and refused when a client's statement makes them: a key that stops addressing rows (the copies number
-//! their rows otherwise), and one WITHOUT
-//! ROWID that names a column twice (SQLite's hook does not tell all columns then).
+//! Left out, and refused: altering a key so that it no longer identifies rows (copies have different rowids), and a
+//! WITHOUT ROWID key that repeats a column (the hook then omits columns).
 
 use super::Schema;
 use crate::change::{
@@ -11,7 +10,6 @@ use crate::change::{
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::Db;
 
-/// How the rows of a table with these columns are addressed.
 pub(super) fn key_kind(
     db: Db,
     table: &str,
@@ -83,8 +81,8 @@ fn check_repeated(db: Db, table: &str) -> Result<()> {
         .hint("name each column once, and add a UNIQUE index for another collation"))
 }
 
-/// The unique keys of a table beside the one that addresses its rows, as places among its columns:
-/// without those of expressions, of generated columns, and of some rows only.
+/// A table's secondary unique keys, as column indexes. Omits partial keys and those on expressions or generated
+/// columns.
 pub(crate) fn unique_keys(db: Db, shape: &TableShape) -> Result<Vec<Vec<usize>>> {
     let mut indexes = Vec::new();
     let sql = "SELECT name, origin FROM pragma_index_list(?1, 'main') \

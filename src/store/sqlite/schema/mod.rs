@@ -1,4 +1,11 @@
-//! The schema: what is there, and how two states of it differ.
+//! Reads the schema and computes the difference between two states of it.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`apply_schema`] | applies a schema step to a copy |
+//! | [`keys`] | how rows are addressed |
+//! | [`sequences`] | AUTOINCREMENT counters |
+//! | `catalogue` | a schema without rows, for stores on other engines |
 //!
 //! Schema is logged as the difference of `sqlite_schema` before and after a statement, never as the
 //! client's text: the text may hold `IF NOT EXISTS`, a SELECT, or a function of the time.
@@ -28,7 +35,7 @@ fn is_ours(name: &str) -> bool {
     has_prefix(name, "_syncline_")
 }
 
-/// Refuses a step that gives a table one of our names: ALTER TABLE asks nobody about the new one.
+/// Refuses a step that uses a reserved name. The authorizer does not see the new name in ALTER TABLE.
 pub(crate) fn check_names(steps: &[SchemaStep], before: &Schema, after: &Schema) -> Result<()> {
     let is_taken = |step: &SchemaStep| match step {
         SchemaStep::Alter { objects, .. } => {
@@ -44,14 +51,14 @@ pub(crate) fn check_names(steps: &[SchemaStep], before: &Schema, after: &Schema)
     Err(Error::new(Kind::Forbidden, "BLOCKED", message).hint("choose another name"))
 }
 
-/// An entry with its place in the file: what tells a rename from a drop and a create.
+/// An object with its root page, which distinguishes a rename from a drop and a create.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct SchemaEntry {
     pub object: Object,
     pub root: i64,
 }
 
-impl Entry {
+impl SchemaEntry {
     /// A virtual table has an entry and no pages.
     pub fn is_virtual(&self) -> bool {
         self.object.kind == ObjectKind::Table && self.root == 0
@@ -59,12 +66,12 @@ impl Entry {
 }
 
 /// The replicated part of `sqlite_schema`, in the order it was created.
-pub(crate) fn entries(db: Db) -> Result<Vec<Entry>> {
+pub(crate) fn entries(db: Db) -> Result<Vec<SchemaEntry>> {
     Ok(all_entries(db)?.0)
 }
 
-/// … and how many entries are ours.
-fn all_entries(db: Db) -> Result<(Vec<Entry>, usize)> {
+/// Also returns the number of Syncline's own entries.
+fn all_entries(db: Db) -> Result<(Vec<SchemaEntry>, usize)> {
     let (mut entries, mut ours) = (Vec::new(), 0);
     let sql = "SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema ORDER BY rowid";
     db.query(sql, &[], |row| {
@@ -77,22 +84,27 @@ fn all_entries(db: Db) -> Result<(Vec<Entry>, usize)> {
                 table: row.text(2)?.to_owned(),
                 sql: row.text(4)?.to_owned(),
             };
-            entries.push(Entry { object, root: row.i64(3) });
+            entries.push(SchemaEntry { object, root: row.i64(3) });
         }
         Ok(())
     })?;
     Ok((entries, ours))
 }
 
-/// What went and changed, and what came, between two states of the schema.
+/// The steps that lead from one state of the schema to another.
 ///
-/// `altered` says that the statement was ALTER TABLE: then an object that went and one that came in
-/// its place are one that was renamed.
-pub(crate) fn difference(before: &[Entry], after: &[Entry], altered: bool) -> Vec<SchemaStep> {
-    let key = |e: &Entry| (e.object.kind, e.object.name.clone());
+/// `altered` means that the statement was ALTER TABLE. An object that replaces another at the same root page is then a
+/// rename.
+pub(crate) fn difference(
+    before: &[SchemaEntry],
+    after: &[SchemaEntry],
+    altered: bool,
+) -> Vec<SchemaStep> {
+    let key = |e: &SchemaEntry| (e.object.kind, e.object.name.clone());
     let old: BTreeMap<_, _> = before.iter().map(|e| (key(e), e)).collect();
     let new: BTreeMap<_, _> = after.iter().map(|e| (key(e), e)).collect();
-    let mut gone: Vec<&Entry> = before.iter().filter(|e| !new.contains_key(&key(e))).collect();
+    let mut gone: Vec<&SchemaEntry> =
+        before.iter().filter(|e| !new.contains_key(&key(e))).collect();
     let mut altered_objects = Vec::new();
     let mut steps = Vec::new();
     let mut came = Vec::new();
@@ -126,36 +138,34 @@ pub(crate) fn difference(before: &[Entry], after: &[Entry], altered: bool) -> Ve
     all
 }
 
-/// What a DROP has to name: an index or trigger goes with its table by itself.
-fn dropped(gone: Vec<&Entry>) -> Vec<Object> {
+/// The objects to drop explicitly. Indexes and triggers are dropped with their table.
+fn dropped(gone: Vec<&SchemaEntry>) -> Vec<Object> {
     let is_table = |name: &str| {
         gone.iter().any(|g| g.object.kind == ObjectKind::Table && g.object.name == name)
     };
-    let follows = |e: &Entry| {
+    let follows = |e: &SchemaEntry| {
         matches!(e.object.kind, ObjectKind::Index | ObjectKind::Trigger)
             && is_table(&e.object.table)
     };
     let mut objects: Vec<_> = gone.iter().filter(|e| !follows(e)).collect();
-    // A virtual table's entry goes before its shadow tables: nothing may look for them meanwhile. A view's
-    // triggers go before it: it would take them along, and undone it would not bring them back.
+    // Drop a virtual table before its shadow tables, so that it never misses them. Drop triggers before their view, so
+    // that an undo restores them.
     objects.sort_by_key(|e| (!e.is_virtual(), e.object.kind != ObjectKind::Trigger));
     objects.into_iter().map(|e| e.object.clone()).collect()
 }
 
-fn is_renamed(was: &Entry, is: &Entry) -> bool {
+fn is_renamed(was: &SchemaEntry, is: &SchemaEntry) -> bool {
     was.object.kind == is.object.kind && was.root == is.root
 }
 
-/// The schema as the store works with it.
 #[derive(Debug, Default)]
 pub(crate) struct Schema {
-    pub entries: Vec<Entry>,
+    pub entries: Vec<SchemaEntry>,
     /// Every table that has rows of its own.
     pub shapes: HashMap<String, TableShape>,
-    /// There are virtual tables: these may hold writes back.
+    /// Virtual tables may buffer writes.
     pub has_virtual: bool,
-    /// What SQLite counts changes of the schema by, if there are tables of FTS3 or FTS4: an option makes them a table
-    /// that no hook reports.
+    /// The schema cookie, if there are FTS3 or FTS4 tables. Their options can create a table that no hook reports.
     pub cookie: Option<i64>,
     /// An index or a generated column uses LIKE.
     pub stores_like: bool,
@@ -164,10 +174,9 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
-    /// Reads it all.
     pub fn load(db: Db) -> Result<Schema> {
         let (entries, ours) = all_entries(db)?;
-        let has_virtual = entries.iter().any(Entry::is_virtual);
+        let has_virtual = entries.iter().any(SchemaEntry::is_virtual);
         let mut shapes = HashMap::new();
         for entry in &entries {
             if entry.object.kind == ObjectKind::Table && !entry.is_virtual() {
@@ -175,7 +184,7 @@ impl Schema {
             }
         }
         let stores_like = entries.iter().any(|entry| may_store_like(&entry.object, &shapes));
-        let makes_tables = |entry: &Entry| {
+        let makes_tables = |entry: &SchemaEntry| {
             let sql = entry.object.sql.to_ascii_lowercase();
             entry.is_virtual() && (sql.contains("fts3") || sql.contains("fts4"))
         };
@@ -184,7 +193,7 @@ impl Schema {
     }
 }
 
-/// Another number after each change of the schema.
+/// A number that changes with every schema change.
 pub(crate) fn cookie(db: Db) -> Result<Option<i64>> {
     db.query_i64("PRAGMA main.schema_version", &[])
 }
@@ -200,8 +209,7 @@ fn may_store_like(object: &Object, shapes: &HashMap<String, TableShape>) -> bool
     stores && has_word(&object.sql, "LIKE")
 }
 
-/// Whether a column from `first` on, as ALTER TABLE adds them, gives rows that were there before a value:
-/// then it has a default. (A generated one is stored nowhere.)
+/// Whether a column from `first` on has a default other than NULL, which existing rows then take.
 fn has_defaults(db: Db, shape: &TableShape, first: usize) -> Result<bool> {
     let sql = "SELECT 1 FROM pragma_table_xinfo(?1, 'main') WHERE cid >= ?2 AND dflt_value IS NOT NULL \
                AND upper(dflt_value) <> 'NULL'";
@@ -220,7 +228,6 @@ pub(crate) fn keeps_values(db: Db, old: &TableShape, new: &TableShape) -> Result
     Ok(kept && (!added || !has_defaults(db, new, before.len())?))
 }
 
-/// Reads a table's shape.
 pub(crate) fn shape(db: Db, table: &Object) -> Result<TableShape> {
     let name = ValueRef::Text(&table.name);
     let sql = "SELECT name, type, \"notnull\", pk, hidden FROM pragma_table_xinfo(?1, 'main')";
@@ -251,7 +258,6 @@ pub(crate) fn shape(db: Db, table: &Object) -> Result<TableShape> {
     Ok(shape)
 }
 
-/// Whether the stored text makes a virtual table.
 pub(crate) fn is_virtual_sql(object: &Object) -> bool {
     object.kind == ObjectKind::Table && has_prefix(&object.sql, "CREATE VIRTUAL")
 }

@@ -1,22 +1,21 @@
-//! `sqlite_sequence`: where AUTOINCREMENT goes on. No hook reports it, so it is compared before and
-//! after. It belongs to no digest; but a copy that is promoted must go on where its source did.
+//! The AUTOINCREMENT counters in `sqlite_sequence`. No hook reports them, so they are compared before and after a unit.
+//! They are in no digest, but a promoted copy must continue where its source stopped.
 //!
 //! Clients may write it. What SQLite itself would not write there (two rows for one table, a text for
 //! the number) is refused: it would mean something else on a copy.
 
 use crate::change::ValueRef;
 use crate::error::{Error, Result};
-use crate::store::sqlite::raw::{Db, Stmt};
+use crate::store::sqlite::raw::{Db, RawStatement};
 
 const READ: &str = "SELECT name, seq, typeof(name) = 'text' AND typeof(seq) = 'integer' \
     FROM main.sqlite_sequence ORDER BY name, rowid";
 
-/// The content of `sqlite_sequence`.
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
-    /// By name.
+    /// Sorted by table name.
     pub entries: Vec<(String, i64)>,
-    /// Whether there was more than that.
+    /// There were duplicate names or values of the wrong type.
     irregular: bool,
 }
 
@@ -24,13 +23,12 @@ pub(crate) struct Sequences {
 type SequenceChange<'a> = (&'a str, Option<i64>, Option<i64>);
 
 impl Sequences {
-    /// Reads it.
     pub fn read(db: Db) -> Result<Sequences> {
         Sequences::read_by(&mut None, db)
     }
 
-    /// Reads it by a statement that is kept, and made when it is first needed.
-    pub fn read_by(stmt: &mut Option<Stmt>, db: Db) -> Result<Sequences> {
+    /// Reads through a cached statement, which is prepared on first use.
+    pub fn read_by(stmt: &mut Option<RawStatement>, db: Db) -> Result<Sequences> {
         let mut found = Sequences::default();
         if stmt.is_none() && exists(db)? {
             *stmt = Some(db.prepare(READ)?);
@@ -48,17 +46,16 @@ impl Sequences {
         Ok(found)
     }
 
-    /// A table's entry.
     pub fn get(&self, name: &str) -> Option<i64> {
         let found = self.entries.binary_search_by(|(known, _)| known.as_str().cmp(name));
         found.ok().map(|i| self.entries[i].1)
     }
 
-    /// What changed from this to `new`, and what is with the tables `also`; fails if a client made it
-    /// irregular.
+    /// The entries that differ in `new`, plus those of the tables in `also`. Fails if a client wrote an irregular
+    /// entry.
     ///
-    /// A copy counts on by itself when it inserts. An entry that a client put back to where it was, or
-    /// that was not made because the statement failed, has to be put back there, too.
+    /// A copy advances its own counters when it inserts. So it needs an entry even where a client or a failed statement
+    /// left the writer's counter unchanged.
     pub fn changes<'a>(
         &'a self,
         new: &'a Sequences,
@@ -79,11 +76,11 @@ impl Sequences {
     }
 }
 
-/// Replaces one entry.
 pub(crate) fn set(db: Db, table: &str, seq: Option<i64>) -> Result<()> {
     if !exists(db)? {
         match seq {
-            // SQLite makes it with the first table that counts, and clients may write any name there.
+            // SQLite creates `sqlite_sequence` with the first AUTOINCREMENT table, but clients may write any name to
+            // it.
             Some(_) => db.execute_batch(
                 "CREATE TABLE _syncline_counts (id INTEGER PRIMARY KEY AUTOINCREMENT); \
                  DROP TABLE _syncline_counts",
@@ -102,9 +99,9 @@ pub(crate) fn set(db: Db, table: &str, seq: Option<i64>) -> Result<()> {
     }
 }
 
-/// Runs `work`, which writes back rows of a table that SQLite counts (AUTOINCREMENT), and leaves its
-/// entry as it was: whoever took the rows away may have set it lower than they are.
-pub(crate) fn uncounted<T>(db: Db, table: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+/// Runs `work`, which restores rows of an AUTOINCREMENT table, and preserves the counter. A client may have set it
+/// below those rows' ids.
+pub(crate) fn preserving<T>(db: Db, table: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let before = entry(db, table)?;
     let done = work()?;
     if entry(db, table)? != before {
@@ -118,7 +115,6 @@ fn entry(db: Db, table: &str) -> Result<Option<i64>> {
     db.query_i64(sql, &[ValueRef::Text(table)])
 }
 
-/// Forgets all entries.
 pub(crate) fn clear(db: Db) -> Result<()> {
     if exists(db)? { db.execute_batch("DELETE FROM main.sqlite_sequence") } else { Ok(()) }
 }

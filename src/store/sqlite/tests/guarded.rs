@@ -1,6 +1,6 @@
 //! What client SQL may not do, in all the spellings that get past a look at the text.
 
-use super::super::{Budget, Failed, SqliteStore, Statement, StatementResult};
+use super::super::{Budget, SqliteStore, Statement, StatementFailure, StatementResult};
 use super::{rows, run_each, run_one, transaction, writer};
 use crate::change::{Tag, Timestamp, Version};
 use crate::store::{Source, Store};
@@ -13,7 +13,9 @@ fn ask(store: &mut SqliteStore, sql: &str) -> Result<StatementResult, String> {
     store.rollback_unit().unwrap();
     store.rollback().unwrap();
     ran.map_err(|failed| match failed {
-        Failed::Statement(e) | Failed::Unit(e) | Failed::Transaction(e) => e.code().to_owned(),
+        StatementFailure::Statement(e)
+        | StatementFailure::Unit(e)
+        | StatementFailure::Transaction(e) => e.code().to_owned(),
     })
 }
 
@@ -65,7 +67,7 @@ fn nobody_touches_our_tables() {
     assert_eq!(rows(&store, "SELECT 1 FROM sqlite_schema WHERE name LIKE '%syncline_t'").len(), 0);
 }
 
-/// What was made before somebody looks through it is refused when it is used.
+/// A view or trigger over internal tables is refused when a client uses it.
 #[test]
 fn nobody_reads_our_tables_through_what_they_made() {
     let mut store = writer();
@@ -127,7 +129,7 @@ fn the_connection_and_the_schema_stay_ours() {
     assert!(ask(&mut store, "PRAGMA journal_mode = WAL").is_ok());
 }
 
-/// A COMMIT in a spelling that nobody recognised would end the transaction of a whole group.
+/// A COMMIT in a spelling that the engine missed would end the transaction of a whole group.
 #[test]
 fn transaction_control_never_reaches_sqlite_as_a_statement() {
     let mut store = writer();
@@ -138,7 +140,7 @@ fn transaction_control_never_reaches_sqlite_as_a_statement() {
     store.begin().unwrap();
     store.begin_unit(true).unwrap();
     let commit = store.run(&Statement::new("\u{feff};/*;*/COMMIT", []), Budget::ample());
-    assert!(matches!(commit, Err(Failed::Statement(_))));
+    assert!(matches!(commit, Err(StatementFailure::Statement(_))));
     store.run(&Statement::new("INSERT INTO t VALUES (1)", []), Budget::ample()).unwrap();
     store.commit_unit(Timestamp(1), None).unwrap();
     store.commit().unwrap();

@@ -1,13 +1,13 @@
 //! Faults that random SQL or a reader of the code found, each as short as it could be made.
 
 use super::super::raw::Db;
-use super::super::{Budget, Failed, SqliteStore, Statement, Sync, connection};
+use super::super::{Budget, SqliteStore, Statement, StatementFailure, Sync, connection};
 use super::{captures, empty, rows, run_one, transaction, writer};
 use crate::change::{SchemaStep, TableShape, Tag, Timestamp, Value, Version};
 use crate::error::Result;
 use crate::store::{Refusals, RowCheck, Source, Store};
 
-/// Somebody else's connection to the same file.
+/// An external connection to the same file.
 pub(super) fn open_behind(store: &SqliteStore) -> rusqlite::Connection {
     connection::open_writable(&**store.disk(), store.path(), Sync::Off).unwrap()
 }
@@ -162,7 +162,7 @@ fn full_text_tables_read_anew_when_clients_are_served_again() {
     super::assert_replicates(&mut store);
 }
 
-/// The parts of a large commit that cannot be stored: the unit is undone, and nobody else's.
+/// The parts of a large commit that cannot be stored: the unit is undone, and no other unit.
 #[test]
 fn a_unit_that_cannot_be_sealed_leaves_the_others() {
     let mut store = writer();
@@ -221,7 +221,7 @@ fn a_failed_change_of_case_leaves_the_unit_alone() {
     store.begin_unit(true).unwrap();
     let sql = "UPDATE t SET k = upper(k), u = 5";
     let failed = store.run(&Statement::new(sql, []), Budget::ample());
-    assert!(matches!(failed, Err(Failed::Statement(_))), "{failed:?}");
+    assert!(matches!(failed, Err(StatementFailure::Statement(_))), "{failed:?}");
     store.commit_unit(Timestamp(1), None).unwrap();
     store.commit().unwrap();
     super::assert_replicates(&mut store);
@@ -385,7 +385,7 @@ fn a_drop_that_counts_broken_keys_below_zero_fails_alone() {
     store.commit_unit(Timestamp(1), None).unwrap();
     store.begin_unit(true).unwrap();
     let dropped = store.run(&Statement::new("DROP TABLE orphan", []), Budget::ample());
-    assert!(matches!(dropped, Err(Failed::Unit(_))), "{dropped:?}");
+    assert!(matches!(dropped, Err(StatementFailure::Unit(_))), "{dropped:?}");
     store.rollback_unit().unwrap();
     store.commit().unwrap();
     assert_eq!(rows(&store, "SELECT * FROM other").len(), 1);

@@ -98,14 +98,14 @@ fn body(step: &SchemaStep) -> Vec<u8> {
     body.0.0
 }
 
-/// The next commit of a store's history, with a step that somebody made up.
+/// The next commit of a store's history, with a forged step.
 fn forged(store: &SqliteStore, step: &SchemaStep) -> Commit {
     let head = store.position();
-    let reign = *store.lineage().last().unwrap();
+    let epoch_entry = *store.lineage().last().unwrap();
     let header = Header {
         previous: head.chain,
-        epoch: reign.epoch,
-        tag: reign.tag,
+        epoch: epoch_entry.epoch,
+        tag: epoch_entry.tag,
         version: head.version.next(),
         at: Timestamp(9),
         digest: head.digest,

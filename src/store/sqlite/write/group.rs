@@ -7,9 +7,8 @@
 //! commit   log, digests, position; COMMIT: the sync
 //! ```
 //!
-//! A unit's savepoint costs a copy of every page it touches first, so a lone statement goes without:
-//! SQLite itself undoes a statement that fails. Whoever finds afterwards that it must be undone all the
-//! same says so, and the group runs again with savepoints.
+//! A savepoint copies every page that the unit touches, so a single statement runs without one: SQLite itself undoes a
+//! failed statement. If the unit must be undone after all, the engine reruns the group with savepoints.
 
 use crate::change::{
     Commit, DeclaredTable, Header, LineageEntry, Position, RequestId, Tag, Timestamp, ValueRef,
@@ -18,62 +17,59 @@ use crate::error::{Error, Result};
 use crate::store::frames;
 use crate::store::history::fenced;
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::capture::{Mark, Mode};
+use crate::store::sqlite::capture::{CaptureMark, CaptureMode};
 use crate::store::sqlite::meta::log;
 use crate::store::sqlite::meta::state::{self, int};
 use crate::store::sqlite::schema::sequences::Sequences;
 use crate::store::sqlite::schema::{SETTINGS, Schema, cookie, settings};
 
 /// The open transaction.
-pub(crate) struct Group {
-    /// Where the copy will stand.
+pub(crate) struct OpenGroup {
+    /// The position after the commit.
     pub head: Position,
-    /// The commits so far, in order (what is applied lies with its source).
+    /// The commits made in this group, in order. Applied commits are not kept here.
     pub commits: Vec<Commit>,
-    /// When the last of them, or of what is applied, was made.
+    /// The time of the last commit, made or applied.
     pub at: Timestamp,
     /// Bytes that it added to the log.
     pub logged: u64,
-    /// A unit changed the schema: undoing the group reads it anew.
+    /// A rollback of the group must reload the schema.
     schema_changed: bool,
     ledger: usize,
 }
 
-/// The open unit.
-pub(crate) struct Unit {
+pub(crate) struct OpenUnit {
     ledger: usize,
     savepoint: bool,
-    /// Set by anything that no hook reports.
-    pub watch: Watch,
+    pub watch: UnhookedChanges,
     settings: [i64; 2],
     pub schema_changed: bool,
 }
 
 /// What has to be compared before and after a unit, because no hook reports it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Watch {
-    /// An AUTOINCREMENT counted on, perhaps.
+pub(crate) struct UnhookedChanges {
+    /// An AUTOINCREMENT counter may have advanced.
     pub counts: bool,
-    /// `sqlite_sequence` was written by name: entries must be told even if they are as they were.
+    /// `sqlite_sequence` was written directly, so even unchanged entries must be logged.
     pub sequence: bool,
     /// `user_version` or `application_id` was set.
     pub settings: bool,
 }
 
-/// A point inside a unit to go back to: a statement's, or a client's savepoint's.
+/// A rollback point inside a unit, for a statement or a client's savepoint.
 pub(crate) struct Point {
-    mark: Mark,
+    mark: CaptureMark,
     ledger: usize,
 }
 
 impl Point {
-    /// The tables that were declared there.
     pub(crate) fn declared_tables(&self) -> Vec<DeclaredTable> {
         self.mark.declared_tables()
     }
 }
 
-/// A table where one row breaks a deferred key: it shows whether the count was at zero before.
+/// Inserting a row here violates a deferred key, which shows whether SQLite's violation counter was negative.
 pub(crate) const PROBE: &str = "CREATE TEMP TABLE _syncline_probe (id INTEGER PRIMARY KEY, \
     parent REFERENCES _syncline_probe DEFERRABLE INITIALLY DEFERRED)";
 
@@ -97,12 +93,18 @@ impl SqliteStore {
             }
         };
         let ledger = self.ledger.mark();
-        self.group =
-            Some(Group { head, commits: Vec::new(), at, logged: 0, schema_changed: false, ledger });
+        self.group = Some(OpenGroup {
+            head,
+            commits: Vec::new(),
+            at,
+            logged: 0,
+            schema_changed: false,
+            ledger,
+        });
         Ok(())
     }
 
-    /// Gives when the last commit was made.
+    /// Returns the time of the last commit.
     fn check_fence(&mut self) -> Result<Timestamp> {
         #[cfg(feature = "planted")]
         if crate::planted("skip-fence") {
@@ -119,7 +121,7 @@ impl SqliteStore {
         }
     }
 
-    pub(crate) fn group(&mut self) -> &mut Group {
+    pub(crate) fn group(&mut self) -> &mut OpenGroup {
         self.group.as_mut().expect("a group is open")
     }
 
@@ -129,27 +131,26 @@ impl SqliteStore {
             self.statements.savepoint.execute(&[])?;
         }
         self.capture.clear();
-        self.capture.mode = Mode::Record;
+        self.capture.mode = CaptureMode::Record;
         if self.sequences.is_none() {
             self.sequences = Some(self.read_sequences()?);
         }
-        self.unit = Some(Unit {
+        self.unit = Some(OpenUnit {
             ledger: self.ledger.mark(),
             savepoint,
-            watch: Watch::default(),
+            watch: UnhookedChanges::default(),
             settings: [0; 2],
             schema_changed: false,
         });
         Ok(())
     }
 
-    /// The open unit.
-    pub(crate) fn unit(&mut self) -> &mut Unit {
+    pub(crate) fn unit(&mut self) -> &mut OpenUnit {
         self.unit.as_mut().expect("a unit is open")
     }
 
     /// To be called before the first statement that sets something no hook reports.
-    pub(crate) fn watch(&mut self, watch: Watch) -> Result<()> {
+    pub(crate) fn watch(&mut self, watch: UnhookedChanges) -> Result<()> {
         let unit = self.unit.as_mut().expect("a unit is open");
         if watch.settings && !unit.watch.settings {
             unit.settings = settings(self.db)?;
@@ -165,12 +166,10 @@ impl SqliteStore {
         !self.capture.spool.is_empty()
     }
 
-    /// Whether the unit could be undone alone.
     pub(crate) fn has_savepoint(&self) -> bool {
         self.unit.as_ref().is_some_and(|unit| unit.savepoint)
     }
 
-    /// A point inside the unit to go back to.
     pub(crate) fn point(&self) -> Point {
         Point { mark: self.capture.mark(), ledger: self.ledger.mark() }
     }
@@ -180,9 +179,9 @@ impl SqliteStore {
         self.capture.moved_since(&point.mark)
     }
 
-    /// SQLite has gone back to `point`: so does the capture.
+    /// Rolls the capture back after SQLite has rolled back to `point`.
     pub(crate) fn went_back_to(&mut self, point: &Point) -> Result<()> {
-        self.capture.cut_back(&point.mark)?;
+        self.capture.roll_back_to(&point.mark)?;
         self.ledger.undo_to(point.ledger);
         if self.unit().schema_changed {
             self.reload_schema()?;
@@ -190,28 +189,26 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// The entries captured since `point`, with the tables they may name.
     pub(crate) fn captured_since(&mut self, point: &Point) -> Result<Vec<u8>> {
         self.capture.since(&point.mark)
     }
 
-    /// Reads the schema anew; what was prepared under the old one is forgotten.
     pub(crate) fn reload_schema(&mut self) -> Result<()> {
         self.schema = Schema::load(self.db)?;
-        self.schema_is_new();
+        self.schema_changed();
         Ok(())
     }
 
-    pub(crate) fn schema_is_new(&mut self) {
+    pub(crate) fn schema_changed(&mut self) {
         self.capture.set_schema(self.db, &self.schema);
         self.appliers.clear();
         self.statements.sequences = None;
         let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
-        self.client.schema_is_new(counted.map(|shape| shape.name.clone()).collect());
+        self.client.schema_changed(counted.map(|shape| shape.name.clone()).collect());
     }
 
-    /// Fails if SQLite counts fewer than no broken keys, as after the DROP of a table whose rows named
-    /// a table that was not there. It tells nobody before the COMMIT, which fails for everybody then.
+    /// Fails if SQLite's count of foreign-key violations is negative, as after dropping a table whose rows referenced a
+    /// missing table. SQLite would report it only at COMMIT, failing the whole group.
     pub(crate) fn check_key_count(&mut self) -> Result<()> {
         if !self.db.enforces_keys() || self.db.has_broken_keys() {
             return Ok(());
@@ -223,7 +220,7 @@ impl SqliteStore {
         self.db.execute_batch("DELETE FROM temp._syncline_probe")
     }
 
-    /// Ends the unit well: gives its position, or none if it changed nothing.
+    /// Commits the unit and returns its position, or `None` if it changed nothing.
     ///
     /// Fails, with the unit still open, if a deferred foreign key is broken.
     pub(crate) fn commit_unit(
@@ -242,8 +239,8 @@ impl SqliteStore {
             let version = self.group().head.version.next();
             self.store_request(id, response, version, at)?;
         }
-        self.capture.settle(&mut self.ledger);
-        // Sealed while the unit is open: whatever fails up to the release, it can still be undone.
+        self.capture.flush_digests(&mut self.ledger);
+        // Seal before the release, so that a failure can still undo the unit.
         let commit = match self.capture.spool.is_empty() {
             true => None,
             false => Some(self.seal(at)?),
@@ -252,7 +249,7 @@ impl SqliteStore {
             self.statements.release.execute(&[])?;
         }
         self.unit = None;
-        self.capture.mode = Mode::Off;
+        self.capture.mode = CaptureMode::Off;
         let Some(commit) = commit else { return Ok(None) };
         self.capture.clear();
         let group = self.group();
@@ -261,18 +258,17 @@ impl SqliteStore {
         Ok(Some(self.group().head))
     }
 
-    /// Full-text tables keep what was written in memory until the transaction ends, or a savepoint
-    /// begins. Their shadow tables must change while the capture listens, and in the statement that
-    /// wrote: else the next one's rows could not be told from these when it fails.
+    /// Full-text tables buffer writes until a commit or a savepoint. Flushing after each statement lets the capture
+    /// attribute their shadow rows to it, so that a later failure does not discard them.
     pub(crate) fn flush_virtual_tables(&mut self) -> Result<()> {
         if self.schema.has_virtual {
             self.db.execute_batch("SAVEPOINT _syncline_flush; RELEASE _syncline_flush")?;
-            self.hook_failed()?;
+            self.check_hook()?;
         }
         Ok(())
     }
 
-    /// Captures what the hook has not told, or not whole, of what was run.
+    /// Captures the changes that the hook reported incompletely or not at all.
     pub(crate) fn complete_capture(&mut self) -> Result<()> {
         self.flush_virtual_tables()?;
         let has_new_tables = std::mem::take(&mut self.capture.has_new_tables);
@@ -281,7 +277,7 @@ impl SqliteStore {
         {
             self.capture_schema(false)?;
         }
-        self.capture.resolve_doubts(self.db)
+        self.capture.read_back_uncertain(self.db)
     }
 
     fn seal(&mut self, at: Timestamp) -> Result<Commit> {
@@ -326,7 +322,7 @@ impl SqliteStore {
     /// Undoes the unit. It must have a savepoint, or have done nothing that SQLite did not undo.
     pub(crate) fn rollback_unit(&mut self) -> Result<()> {
         let Some(unit) = self.unit.take() else { return Ok(()) };
-        self.capture.mode = Mode::Off;
+        self.capture.mode = CaptureMode::Off;
         self.capture.clear();
         self.sequences = None;
         self.ledger.undo_to(unit.ledger);
@@ -369,7 +365,6 @@ impl SqliteStore {
         wrote
     }
 
-    /// Commits what was prepared.
     pub(crate) fn finish_commit(&mut self) -> Result<Position> {
         self.statements.commit.execute(&[])?;
         let group = self.group.take().expect("a group is open");
@@ -423,7 +418,7 @@ impl SqliteStore {
     pub(crate) fn rollback(&mut self) -> Result<()> {
         self.unit = None;
         self.sequences = None;
-        self.capture.mode = Mode::Off;
+        self.capture.mode = CaptureMode::Off;
         self.capture.clear();
         let ended = match self.db.is_autocommit() {
             true => Ok(()),
@@ -437,18 +432,17 @@ impl SqliteStore {
         ended
     }
 
-    /// The group changes the schema: undoing it reads the schema anew.
-    pub(crate) fn group_schema_changes(&mut self) {
+    /// A rollback of the group must reload the schema.
+    pub(crate) fn mark_schema_changed(&mut self) {
         self.group().schema_changed = true;
     }
 
-    /// Where the copy will stand, if it is not by commits of the group, and since when.
+    /// Sets the resulting position directly, for a fill or a rewind.
     pub(crate) fn set_head(&mut self, head: Position, at: Timestamp) {
         let group = self.group();
         (group.head, group.at) = (head, at);
     }
 
-    /// The commits of the open group.
     pub(crate) fn group_commits(&self) -> &[Commit] {
         self.group.as_ref().map_or(&[], |group| &group.commits)
     }

@@ -11,10 +11,10 @@
 //! | `user_version`, `application_id` | if it was as it was |
 //! | a request | if the client did not make it again; it is answered as it was then |
 //!
-//! Left out: foreign keys (a row whose parent was undone too waits for that commit to be replayed; nobody
-//! asks whether it was), and columns that were renamed or exchanged since: a row has values, not names.
+//! Left out: foreign keys (a row is replayed even if its undone parent was not), and columns that were renamed or
+//! swapped since (a row has values, not names).
 
-use super::group::Watch;
+use super::group::UnhookedChanges;
 use crate::change::{
     BodyReader, Change, DeclaredTable, Decoder, Object, RequestId, RowChange, SchemaStep,
     Timestamp, Version,
@@ -24,16 +24,15 @@ use crate::store::history::diverged;
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::client::authorizer::check_name;
 use crate::store::sqlite::schema::sequences::{self, Sequences};
-use crate::store::sqlite::schema::{Entry, SETTINGS, is_virtual_sql, settings};
+use crate::store::sqlite::schema::{SETTINGS, SchemaEntry, is_virtual_sql, settings};
 
 fn conflict(what: impl Into<String>) -> Error {
     Error::new(Kind::Diverged, "REPLAY_CONFLICT", what)
 }
 
 impl SqliteStore {
-    /// Applies the entries of a commit's body in the open unit, as if clients had made the changes; fails
-    /// if anything is not as it was before them. The connection must [`follow`](Self::follow).
-    /// What clients were answered for them is kept as of `at`.
+    /// Replays a commit's body in the open unit, and fails if any before-image does not match. The store must be in
+    /// [`follow`](Self::follow) mode. Responses are stored with the time `at`.
     pub(crate) fn replay_entries(&mut self, body: &[u8], at: Timestamp) -> Result<()> {
         let point = self.point();
         let version = self.position.version.next();
@@ -48,7 +47,7 @@ impl SqliteStore {
                 }
                 other => self.replay_other(&other)?,
             }
-            self.hook_failed()?;
+            self.check_hook()?;
         }
         if !same_changes(body, &self.captured_since(&point)?)? {
             return Err(conflict("a row that it changes is not as it was before it"));
@@ -82,19 +81,19 @@ impl SqliteStore {
     fn replay_other(&mut self, change: &Change<'_>) -> Result<()> {
         match change {
             Change::Schema(step) => {
-                self.refuse_unless_it_fits(step)?;
+                self.check_step_fits(step)?;
                 self.apply_step(step)?;
                 self.unit().schema_changed = true;
                 self.capture.record_step(step);
                 self.capture.spool.entry_ended()
             }
             Change::Sequence { table, after, .. } => {
-                self.watch(Watch { counts: true, ..Watch::default() })?;
+                self.watch(UnhookedChanges { counts: true, ..UnhookedChanges::default() })?;
                 let here = Sequences::read(self.db)?.get(table);
                 sequences::set(self.db, table, here.max(*after))
             }
             Change::Setting { name, before, after } => {
-                self.watch(Watch { settings: true, ..Watch::default() })?;
+                self.watch(UnhookedChanges { settings: true, ..UnhookedChanges::default() })?;
                 let here = SETTINGS.iter().position(|setting| setting == name);
                 match here.map(|i| Ok(settings(self.db)?[i])).transpose()? {
                     Some(here) if here != *before => {
@@ -116,10 +115,10 @@ impl SqliteStore {
         }
     }
 
-    fn refuse_unless_it_fits(&self, step: &SchemaStep) -> Result<()> {
+    fn check_step_fits(&self, step: &SchemaStep) -> Result<()> {
         let is_here = |object: &Object| self.schema.entries.iter().any(|e| e.object == *object);
         let name_is_taken = |object: &Object| {
-            let name = |e: &Entry| e.object.name.eq_ignore_ascii_case(&object.name);
+            let name = |e: &SchemaEntry| e.object.name.eq_ignore_ascii_case(&object.name);
             is_virtual_sql(object) && self.schema.entries.iter().any(name)
         };
         let gone = |object: &Object| {
@@ -127,7 +126,7 @@ impl SqliteStore {
             Err(conflict(format!("the {kind} {name:?} is not as it was before it")))
         };
         match step {
-            // SQLite itself refuses what is there, of the others.
+            // For other objects SQLite itself refuses a duplicate name.
             SchemaStep::Create(object) if name_is_taken(object) => {
                 Err(conflict(format!("there is a {:?} already", object.name)))
             }
@@ -152,7 +151,7 @@ fn same_changes(one: &[u8], other: &[u8]) -> Result<bool> {
     loop {
         let [mine, theirs] = &mut readers;
         let [ours, others] = &mut decoders;
-        let (a, b) = (next_that_counts(mine, ours)?, next_that_counts(theirs, others)?);
+        let (a, b) = (next_row_or_step(mine, ours)?, next_row_or_step(theirs, others)?);
         let same = match (&a, &b) {
             (None, None) => return Ok(true),
             (Some(Change::Row(a)), Some(Change::Row(b))) => {
@@ -167,7 +166,7 @@ fn same_changes(one: &[u8], other: &[u8]) -> Result<bool> {
     }
 }
 
-fn next_that_counts<'a>(
+fn next_row_or_step<'a>(
     reader: &mut BodyReader,
     decoder: &mut Decoder<'a>,
 ) -> Result<Option<Change<'a>>> {

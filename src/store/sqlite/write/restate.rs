@@ -1,4 +1,4 @@
-//! Rows that are not what the history says: bringing them back, or making them the history.
+//! Handles rows that differ from the history: repairs them from the log, or adopts them as a new commit.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::change::{
 use crate::error::{Error, Kind, Result};
 use crate::store::history::rows_invalid;
 use crate::store::ledger::Ledger;
-use crate::store::sqlite::capture::Mode;
+use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::schema::sequences;
 use crate::store::sqlite::{SqliteStore, Sync, recount};
@@ -17,8 +17,7 @@ use crate::store::vfs::MemoryDisk;
 use crate::store::{Source, Store};
 
 impl SqliteStore {
-    /// The tables whose rows do not give the digest they should.
-    fn disagreeing(&mut self) -> Result<Vec<(String, TableDigest)>> {
+    fn mismatched_tables(&mut self) -> Result<Vec<(String, TableDigest)>> {
         let found: DatabaseDigest = recount::database(self.db)?;
         let wrong = |(name, table): (&str, &TableDigest)| {
             (self.ledger.get(name) != Some(table)).then(|| (name.to_owned(), *table))
@@ -26,18 +25,18 @@ impl SqliteStore {
         Ok(found.tables().filter_map(wrong).collect())
     }
 
-    /// Takes the digests that the rows give for those that count.
+    /// Replaces the digests with recounted ones.
     pub(crate) fn count_again(&mut self) -> Result<()> {
         self.ledger = Ledger::new(recount::database(self.db)?);
         Ok(())
     }
 
-    /// In the open unit: each table that disagrees is dropped and made again, with the rows that are
-    /// there, in the log alone.
+    /// Logs each mismatched table in the open unit as dropped and recreated with its current rows. The table is not
+    /// touched.
     pub(crate) fn restate_tables(&mut self) -> Result<()> {
-        // Made again, a table with AUTOINCREMENT would count on from its rows.
+        // Recreating a table would reset its AUTOINCREMENT counter to its highest row.
         self.unit().watch.sequence = true;
-        for (name, found) in self.disagreeing()? {
+        for (name, found) in self.mismatched_tables()? {
             let of_table: Vec<_> = self
                 .schema
                 .entries
@@ -48,12 +47,12 @@ impl SqliteStore {
                 .collect();
             let table = of_table.iter().find(|object| object.kind == ObjectKind::Table);
             let Some(table) = table.cloned() else { continue };
-            self.capture.settle(&mut self.ledger);
+            self.capture.flush_digests(&mut self.ledger);
             self.capture.record_step(&SchemaStep::Drop(table.clone()));
             self.capture.record_step(&SchemaStep::Create(table.clone()));
             self.ledger.set(&name, TableDigest::empty(found.fingerprint));
             self.capture.record_table(self.db, &name)?;
-            self.capture.settle(&mut self.ledger);
+            self.capture.flush_digests(&mut self.ledger);
             for object in of_table.into_iter().filter(|object| object.kind != ObjectKind::Table) {
                 self.capture.record_step(&SchemaStep::Create(object));
             }
@@ -61,16 +60,15 @@ impl SqliteStore {
         Ok(())
     }
 
-    /// Commits the rows that are there (see [`restate_tables`](Self::restate_tables)), of a copy that follows:
-    /// gives the commit, if any table disagrees.
+    /// Commits [`restate_tables`](Self::restate_tables) on a copy in follow mode. Returns `None` if all tables match.
     ///
     /// Fails if one of those tables breaks a CHECK, NOT NULL or a foreign key.
     pub(crate) fn restated(&mut self, at: Timestamp) -> Result<Option<Commit>> {
-        let wrong = self.disagreeing()?;
+        let wrong = self.mismatched_tables()?;
         if wrong.is_empty() {
             return Ok(None);
         }
-        // Whoever follows is not asked about constraints.
+        // Constraints are not checked in follow mode.
         self.serve_clients()?;
         self.check_constraints(&wrong)?;
         self.follow()?;
@@ -110,8 +108,8 @@ impl SqliteStore {
     pub(crate) fn repair_tables(&mut self) -> Result<()> {
         let db = self.db;
         let mut history = self.replayed_history()?;
-        for (name, _) in self.disagreeing()? {
-            self.capture.mode = Mode::Off;
+        for (name, _) in self.mismatched_tables()? {
+            self.capture.mode = CaptureMode::Off;
             db.execute_batch(&format!("DELETE FROM main.{}", quoted(&name)))?;
             let rows: &mut SqliteStore = &mut history;
             let Some(shape) = rows.schema.shapes.get(&name).cloned() else { continue };
@@ -123,11 +121,11 @@ impl SqliteStore {
                 })
             };
             match shape.autoincrement {
-                true => sequences::uncounted(db, &name, write_back)?,
+                true => sequences::preserving(db, &name, write_back)?,
                 false => write_back()?,
             }
         }
-        let still = self.disagreeing()?;
+        let still = self.mismatched_tables()?;
         match still.first() {
             None => Ok(()),
             Some((name, _)) => Err(repair_impossible(&format!("{name:?} still disagrees"))),

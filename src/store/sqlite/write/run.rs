@@ -2,26 +2,26 @@
 
 use std::collections::HashMap;
 
-use super::group::{Point, Watch};
+use super::group::{Point, UnhookedChanges};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::error::{Error, Result};
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::capture::{CapturedTable, Mode};
+use crate::store::sqlite::capture::{CaptureMode, CapturedTable};
 use crate::store::sqlite::client::Budget;
-use crate::store::sqlite::client::authorizer::Facts;
+use crate::store::sqlite::client::authorizer::StatementEffects;
 use crate::store::sqlite::client::like::stored_like;
 use crate::store::sqlite::client::statement::{Statement, StatementResult};
 use crate::store::sqlite::recount::stored_row;
 use crate::store::sqlite::schema::keys::key_of;
 
-/// How far the damage of a statement that failed goes.
+/// How much a failed statement invalidates.
 #[derive(Debug)]
-pub(crate) enum Failed {
+pub(crate) enum StatementFailure {
     /// The statement failed; the unit goes on with what it had (or with what OR FAIL kept).
     Statement(Error),
     /// The statement left something that must not stay: the unit has to be undone.
     Unit(Error),
-    /// SQLite ended the whole transaction, with everybody's units in it.
+    /// SQLite rolled back the transaction, with all units of the group.
     Transaction(Error),
 }
 
@@ -31,86 +31,88 @@ impl SqliteStore {
         &mut self,
         statement: &Statement,
         budget: Budget<'_>,
-    ) -> Result<StatementResult, Failed> {
-        let prepared = self.client.prepared(&statement.sql).map_err(Failed::Statement)?;
+    ) -> Result<StatementResult, StatementFailure> {
+        let prepared = self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?;
         let (facts, readonly) = (prepared.facts, prepared.readonly);
         let stores_like = prepared.stores_like || self.schema.stores_like;
         let counts_rows = !readonly && !prepared.changes_schema();
         self.context.stream().changed_before = self.db.total_changes();
         if readonly {
             let ran = self.client.run(statement, budget, &self.deadline);
-            return ran.map_err(Failed::Statement);
+            return ran.map_err(StatementFailure::Statement);
         }
         if self.client.has_case_sensitive_like() && stores_like {
-            return Err(Failed::Statement(stored_like()));
+            return Err(StatementFailure::Statement(stored_like()));
         }
         let point = self.point();
-        let Facts { counts, sequence, pragma, .. } = facts;
-        let watch = Watch { counts, sequence, settings: pragma };
-        self.watch(watch).map_err(Failed::Unit)?;
-        // The rows of what a statement makes are read back; an ALTER changes none that are reported.
-        self.capture.mode = if facts.creates || facts.alters { Mode::Off } else { Mode::Record };
+        let StatementEffects { counts, sequence, pragma, .. } = facts;
+        let watch = UnhookedChanges { counts, sequence, settings: pragma };
+        self.watch(watch).map_err(StatementFailure::Unit)?;
+        // Rows of created tables are read back afterwards, and ALTER reports no rows.
+        self.capture.mode =
+            if facts.creates || facts.alters { CaptureMode::Off } else { CaptureMode::Record };
         let ran = self.client.run(statement, budget, &self.deadline);
-        self.capture.mode = Mode::Record;
+        self.capture.mode = CaptureMode::Record;
         if counts_rows {
             let mut stream = self.context.stream();
             stream.changes = self.db.changes();
             stream.total_changes += self.db.total_changes() - stream.changed_before;
             stream.changed_before = self.db.total_changes();
         }
-        let unheard = self.capture.take_failure();
+        let hook_error = self.capture.take_failure();
         if self.db.is_autocommit() {
-            let error = ran.err().or(unheard);
-            return Err(Failed::Transaction(error.unwrap_or_else(transaction_ended)));
+            let error = ran.err().or(hook_error);
+            return Err(StatementFailure::Transaction(error.unwrap_or_else(transaction_ended)));
         }
-        let unheard = unheard.or_else(|| self.capture.store_decimals(self.db, &self.schema).err());
-        match (ran, unheard) {
-            (_, Some(error)) => Err(Failed::Unit(error)),
+        let hook_error =
+            hook_error.or_else(|| self.capture.store_decimals(self.db, &self.schema).err());
+        match (ran, hook_error) {
+            (_, Some(error)) => Err(StatementFailure::Unit(error)),
             (Ok(result), None) => {
                 if facts.is_schema() {
-                    self.capture_schema(facts.alters).map_err(Failed::Unit)?;
+                    self.capture_schema(facts.alters).map_err(StatementFailure::Unit)?;
                 }
                 if facts.drops {
-                    self.check_key_count().map_err(Failed::Unit)?;
+                    self.check_key_count().map_err(StatementFailure::Unit)?;
                 }
-                self.complete_capture().map_err(Failed::Unit)?;
+                self.complete_capture().map_err(StatementFailure::Unit)?;
                 Ok(result)
             }
             (Err(error), None) => {
                 // OR FAIL keeps rows, of full-text tables too, but not what AUTOINCREMENT counted.
                 self.unit().watch.sequence |= facts.counts;
-                self.flush_virtual_tables().map_err(Failed::Unit)?;
+                self.flush_virtual_tables().map_err(StatementFailure::Unit)?;
                 Err(self.after_failure(error, &point))
             }
         }
     }
 
-    /// SQLite undid the statement, or kept its rows (OR FAIL); the hook heard of neither.
-    fn after_failure(&mut self, error: Error, point: &Point) -> Failed {
+    /// Finds out whether SQLite undid the statement or kept its rows (OR FAIL). The hook reports neither.
+    fn after_failure(&mut self, error: Error, point: &Point) -> StatementFailure {
         if !self.moved_since(point) {
             return self
                 .capture
-                .resolve_doubts(self.db)
-                .map_or_else(Failed::Unit, |()| Failed::Statement(error));
+                .read_back_uncertain(self.db)
+                .map_or_else(StatementFailure::Unit, |()| StatementFailure::Statement(error));
         }
         #[cfg(feature = "planted")]
         if crate::planted("phantom-rows") {
-            return Failed::Statement(error);
+            return StatementFailure::Statement(error);
         }
         if !error.code().starts_with("SQLITE_") {
-            return Failed::Unit(error);
+            return StatementFailure::Unit(error);
         }
         let recovered = match self.kept(point) {
-            Ok(Kept::All) => self.capture.resolve_doubts(self.db),
-            Ok(Kept::Nothing) => self.went_back_to(point),
-            Ok(Kept::Some) => return Failed::Unit(error),
+            Ok(RowsKept::All) => self.capture.read_back_uncertain(self.db),
+            Ok(RowsKept::Nothing) => self.went_back_to(point),
+            Ok(RowsKept::Some) => return StatementFailure::Unit(error),
             Err(other) => Err(other),
         };
-        recovered.map_or_else(Failed::Unit, |()| Failed::Statement(error))
+        recovered.map_or_else(StatementFailure::Unit, |()| StatementFailure::Statement(error))
     }
 
     /// Compares what was captured since `point` with what is stored.
-    fn kept(&mut self, point: &Point) -> Result<Kept> {
+    fn kept(&mut self, point: &Point) -> Result<RowsKept> {
         let body = self.captured_since(point)?;
         let tables: Vec<_> = self.capture.declared_tables().to_vec();
         let effects = net_effects(&body, point, &tables)?;
@@ -122,9 +124,9 @@ impl SqliteStore {
             nothing &= stored == effect.before;
         }
         Ok(match (all, nothing) {
-            (true, _) => Kept::All,
-            (false, true) => Kept::Nothing,
-            (false, false) => Kept::Some,
+            (true, _) => RowsKept::All,
+            (false, true) => RowsKept::Nothing,
+            (false, false) => RowsKept::Some,
         })
     }
 }
@@ -133,7 +135,7 @@ fn transaction_ended() -> Error {
     Error::invalid("TRANSACTION_ENDED", "the statement ended the whole transaction")
 }
 
-enum Kept {
+enum RowsKept {
     All,
     Nothing,
     Some,

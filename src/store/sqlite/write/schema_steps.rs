@@ -1,19 +1,18 @@
 //! Capturing what a statement did to the schema, which no hook reports.
 //!
-//! The schema is read before and after; the difference goes into the body as steps, and what they mean
-//! for the digests is followed. Rows that come with a step (CREATE TABLE AS, a virtual table's own
-//! tables) are read back. Left out: whatever `sqlite_*` objects do.
+//! The schema is read before and after; the difference goes into the body as steps, and the digests are updated. Rows
+//! that come with a step (CREATE TABLE AS, a virtual table's own tables) are read back. Left out: whatever `sqlite_*`
+//! objects do.
 
 use crate::change::{Column, ObjectKind, SchemaStep, TableShape, quoted};
 use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::capture::Mode;
+use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::schema::{self, Schema, keys};
 
 impl SqliteStore {
-    /// Captures what a statement did to the schema: `before` is what it was, `altered` whether the
-    /// statement was ALTER TABLE.
+    /// Captures a statement's schema changes. `altered` means that it was ALTER TABLE.
     pub(crate) fn capture_schema(&mut self, altered: bool) -> Result<()> {
         let (before, after) = (&self.schema, Schema::load(self.db)?);
         let mut steps = schema::difference(&before.entries, &after.entries, altered);
@@ -28,20 +27,20 @@ impl SqliteStore {
             return Ok(());
         }
         self.unit().schema_changed = true;
-        self.group_schema_changes();
-        self.capture.settle(&mut self.ledger);
-        self.schema_is_new();
+        self.mark_schema_changed();
+        self.capture.flush_digests(&mut self.ledger);
+        self.schema_changed();
         for step in &steps {
             self.capture.record_step(step);
         }
         self.capture.spool.entry_ended()?;
-        self.follow_steps(&steps, &before)?;
+        self.update_digests(&steps, &before)?;
         self.read_back_created(&steps)
     }
 
     /// CREATE TABLE AS and a virtual table's own tables come with rows that no hook reports.
     fn read_back_created(&mut self, steps: &[SchemaStep]) -> Result<()> {
-        self.capture.mode = Mode::Off;
+        self.capture.mode = CaptureMode::Off;
         let mut created = steps.iter().filter_map(|step| match step {
             SchemaStep::Create(object) if object.kind == ObjectKind::Table => Some(&object.name),
             _ => None,
@@ -50,7 +49,7 @@ impl SqliteStore {
             .clone()
             .filter_map(|name| self.schema.shapes.get(name))
             .try_for_each(|shape| store_under_affinity(self.db, shape))?;
-        self.capture.mode = Mode::Record;
+        self.capture.mode = CaptureMode::Record;
         created.try_for_each(|name| self.capture.record_table(self.db, name))
     }
 }

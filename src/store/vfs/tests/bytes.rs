@@ -1,13 +1,13 @@
 //! What becomes of single sectors: the model under the crashes, without SQLite.
 
 use super::super::handle::Handle;
-use super::super::volume::Opening;
+use super::super::volume::OpenMode;
 use super::*;
 
 const NAME: &str = "/file";
 
 fn raw(disk: &MemoryDisk) -> Handle {
-    let opening = Opening { create: true, ..Opening::default() };
+    let opening = OpenMode { create: true, ..OpenMode::default() };
     disk.volume.open(NAME, opening).unwrap()
 }
 
@@ -142,7 +142,7 @@ fn a_sync_that_succeeds_after_one_that_failed_promises_nothing() {
         times: Times::Once,
         file: None,
     });
-    assert_eq!(file.sync(), Err(Failure::Io));
+    assert_eq!(file.sync(), Err(DiskFailure::Io));
     file.sync().unwrap();
     assert!(outcomes(&disk.kill()).contains(&vec![1; 512]), "gone in spite of the sync");
 }
@@ -155,11 +155,11 @@ fn a_failed_sync_is_told_to_every_open_handle_once() {
     other.write(&[1; 512], 0).unwrap();
     let (on, error, times) = (FaultOn::Sync, FaultError::Io, Times::Once);
     disk.fail(Fault { on, nth: 1, error, times, file: None });
-    assert_eq!(failing.sync(), Err(Failure::Io));
+    assert_eq!(failing.sync(), Err(DiskFailure::Io));
     let later = raw(&disk);
     failing.sync().unwrap();
     later.sync().unwrap();
-    assert_eq!(other.sync(), Err(Failure::Io), "it has not heard of it yet");
+    assert_eq!(other.sync(), Err(DiskFailure::Io), "it has not heard of it yet");
     other.sync().unwrap();
 }
 
@@ -175,7 +175,7 @@ fn what_is_written_again_after_a_failed_sync_can_be_synced() {
         times: Times::Once,
         file: None,
     });
-    assert_eq!(file.sync(), Err(Failure::Full));
+    assert_eq!(file.sync(), Err(DiskFailure::Full));
     file.write(&[1; 512], 0).unwrap();
     file.sync().unwrap();
     assert_eq!(outcomes(&disk).into_iter().collect::<Vec<_>>(), [vec![1; 512]]);
@@ -192,11 +192,11 @@ fn a_disk_freezes_after_exactly_so_many_operations() {
     assert!(!disk.is_frozen());
     file.write(b"b", 0).unwrap();
     assert!(disk.is_frozen());
-    assert_eq!(file.write(b"c", 0), Err(Failure::Frozen));
-    assert_eq!(file.sync(), Err(Failure::Frozen));
-    assert_eq!(file.truncate(0), Err(Failure::Frozen));
-    assert_eq!(disk.volume.remove(NAME), Err(Failure::Frozen));
-    assert_eq!(disk.volume.rename(NAME, "/other"), Err(Failure::Frozen));
+    assert_eq!(file.write(b"c", 0), Err(DiskFailure::Frozen));
+    assert_eq!(file.sync(), Err(DiskFailure::Frozen));
+    assert_eq!(file.truncate(0), Err(DiskFailure::Frozen));
+    assert_eq!(disk.volume.remove(NAME), Err(DiskFailure::Frozen));
+    assert_eq!(disk.volume.rename(NAME, "/other"), Err(DiskFailure::Frozen));
     assert!(disk.write_atomic(Path::new("/new"), b"").is_err());
     assert_eq!(disk.operations(), 4);
     assert_eq!(disk.snapshot(NAME), b"b", "it can still be read");

@@ -47,8 +47,8 @@ impl Mode {
 
 /// What the row `id` holds at `version`: anyone can check it.
 fn body(id: i64, version: i64) -> Vec<u8> {
-    let mut chance = Chance::new((id << 32 | version) as u64);
-    (0..chance.below(3000)).map(|_| chance.below(256) as u8).collect()
+    let mut rng = Rng::new((id << 32 | version) as u64);
+    (0..rng.below(3000)).map(|_| rng.below(256) as u8).collect()
 }
 
 /// Commit `n`: a new row, an old one changed, one in nine a big change.
@@ -90,12 +90,12 @@ fn recovered(mode: Mode, disk: &MemoryDisk) -> rusqlite::Result<Option<i64>> {
 fn toll(mode: Mode, seeds: std::ops::Range<u64>) -> Toll {
     let mut toll = Toll::default();
     for seed in seeds {
-        let mut chance = Chance::new(seed);
+        let mut rng = Rng::new(seed);
         let mut disk = MemoryDisk::power_loss();
         mode.prepare(&disk);
         let mut last = 0;
         for _ in 0..3 {
-            disk.crash_at(chance.below(250));
+            disk.crash_at(rng.below(250));
             let acknowledged = work(mode, &disk, last);
             let started = Instant::now();
             disk = disk.crash(seed);

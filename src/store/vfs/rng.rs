@@ -1,14 +1,13 @@
-//! Numbers from a seed (SplitMix64): the same seed, the same crash.
+//! A seeded random number generator (SplitMix64), which makes crashes reproducible.
 
-/// A source of numbers that look random and are not.
-pub(in crate::store) struct Chance(u64);
+pub(in crate::store) struct Rng(u64);
 
-impl Chance {
-    pub(in crate::store) fn new(seed: u64) -> Chance {
-        Chance(seed)
+impl Rng {
+    pub(in crate::store) fn new(seed: u64) -> Rng {
+        Rng(seed)
     }
 
-    /// A number from 0 to `limit` - 1. Slightly uneven for huge limits, which nobody here needs.
+    /// A number below `limit`. It is slightly biased for huge limits.
     pub(in crate::store) fn below(&mut self, limit: u64) -> u64 {
         self.next() % limit
     }
