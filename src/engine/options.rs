@@ -11,7 +11,7 @@ use crate::change::{Clock, SystemClock};
 use crate::dial::Peers;
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
-use crate::store::sqlite::Room;
+use crate::store::sqlite::ResultQuota;
 
 /// A node's role for a database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,13 +117,13 @@ pub struct Limits {
 
 impl Limits {
     /// Room for the rows of one answer.
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn room(&self) -> ResultQuota {
         self.room_for(usize::MAX)
     }
 
     /// The same, for no more than so many bytes.
-    pub(crate) fn room_for(&self, bytes: usize) -> Room {
-        Room::new(self.response_rows, self.response_bytes.min(bytes), &self.buffers)
+    pub(crate) fn room_for(&self, bytes: usize) -> ResultQuota {
+        ResultQuota::new(self.response_rows, self.response_bytes.min(bytes), &self.buffers)
     }
 }
 

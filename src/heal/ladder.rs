@@ -143,15 +143,15 @@ mod tests {
     impl History {
         fn standing(&self) -> Standing {
             let version = self.chains.len() as u64 - 1;
-            let reign = self.lineage.last().unwrap();
+            let entry = self.lineage.last().unwrap();
             Standing {
                 position: Position {
-                    epoch: reign.epoch,
+                    epoch: entry.epoch,
                     version: Version(version),
                     chain: Chain(*self.chains.last().unwrap()),
                     digest: Digest(0),
                 },
-                tag: reign.tag,
+                tag: entry.tag,
                 at: Timestamp(0),
                 verified: Version(0),
                 holder: None,

@@ -160,9 +160,9 @@ impl Maintenance {
         let size = options.disk.len(&beside(file, "-wal")).ok().flatten().unwrap_or(0);
         let shrink = size > SHRINK * options.checkpoint_at;
         let passed = lock(&checkpointer).pass();
-        passed.inspect_err(|_| lock(&checkpointer).let_go())?;
+        passed.inspect_err(|_| lock(&checkpointer).release_snapshot())?;
         self.between_groups(move |leader| {
-            lock(&checkpointer).let_go();
+            lock(&checkpointer).release_snapshot();
             leader.checkpoint(shrink)
         })
     }

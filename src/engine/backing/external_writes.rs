@@ -26,7 +26,7 @@ use crate::engine::state::health::State;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::heal::recount::VerifyReport;
-use crate::store::sqlite::Reader;
+use crate::store::sqlite::ReadConnection;
 use crate::store::{Source, Store};
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
@@ -86,7 +86,7 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
 /// Recounts the backing database over a connection of its own.
 pub(super) fn recount_backing(shared: &Shared) -> Result<VerifyReport> {
     Ok(VerifyReport::of(match &shared.options.backing {
-        BackingPlace::File(path) => Reader::open(&shared.options.disk, path)?.recount()?,
+        BackingPlace::File(path) => ReadConnection::open(&shared.options.disk, path)?.recount()?,
         BackingPlace::Server(place) => {
             let mut server = open_backing_server(shared, place.as_ref())?;
             (server.standing()?, server.digests()?, server.recount()?)

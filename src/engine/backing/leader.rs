@@ -150,7 +150,7 @@ impl BackedLeader {
     pub fn serve(&mut self) -> Result<()> {
         self.replica.store.serve_clients()?;
         if let Backing::Server(server) = &self.backing {
-            self.replica.store.refuse_what(server.refusals());
+            self.replica.store.set_refusals(server.refusals());
         }
         self.replica.serve()
     }

@@ -95,7 +95,7 @@ impl Mark {
             file: (0, 0),
             log: None,
             page: None,
-            boot_id: disk.run_of_the_machine(),
+            boot_id: disk.boot_id(),
             intact_since: Epoch::default(),
         }
     }
@@ -140,7 +140,7 @@ pub(super) fn intact_since(options: &DatabaseOptions, epoch: Epoch) -> Result<Ep
     let (disk, file) = (options.disk.as_ref(), options.backing.file());
     let beside = file.map(|file| read(disk, &path_beside(file))).transpose()?;
     let marks = [read_own(options)?, beside.flatten()];
-    let run = disk.run_of_the_machine();
+    let run = disk.boot_id();
     let same_run = |mark: &Mark| mark.boot_id.is_some() && mark.boot_id == run;
     match marks.iter().flatten().all(same_run) {
         true => Ok(marks.iter().flatten().map(|mark| mark.intact_since).max().unwrap_or_default()),

@@ -36,7 +36,10 @@ use crate::engine::write::write_queue::{WriteQueue, WriterThread};
 use crate::error::{Error, Result};
 use crate::ship::Report;
 use crate::store::Store;
-use crate::store::sqlite::Reader;
+use crate::store::sqlite::ReadConnection;
+
+/// A request to a node that has no copy yet waits this long for it.
+const FIRST_COPY: Duration = Duration::from_secs(2);
 
 /// The threads of a writer.
 pub(crate) struct WriterRole {
@@ -161,7 +164,10 @@ impl Database {
         self.0.shared.writer_url()
     }
 
-    pub(crate) fn with_reader<T>(&self, work: impl FnOnce(&mut Reader) -> Result<T>) -> Result<T> {
+    pub(crate) fn with_reader<T>(
+        &self,
+        work: impl FnOnce(&mut ReadConnection) -> Result<T>,
+    ) -> Result<T> {
         let (generation, mut reader) = self.0.readers.checkout()?;
         let done = work(&mut reader);
         self.0.readers.checkin(generation, reader);
@@ -198,6 +204,15 @@ impl Database {
     /// This reader's signed report for its writer.
     pub fn report(&self) -> Report {
         self.shared().report()
+    }
+
+    /// Waits a moment for a reader that has just started and has no copy yet. Needs Tokio's timer.
+    pub(crate) async fn wait_for_first_copy(&self) {
+        if self.0.shared.serving.file().is_err() {
+            let mut positions = self.watch();
+            let loaded = positions.wait_for(|_| self.0.shared.serving.file().is_ok());
+            let _ = tokio::time::timeout(FIRST_COPY, loaded).await;
+        }
     }
 
     /// Makes a reader poll its source now.

@@ -19,7 +19,7 @@ use crate::change::{Position, RequestId, quoted};
 use crate::engine::options::Role;
 use crate::engine::read::pool::{ReadResult, ReadTransaction};
 use crate::engine::read::row_stream::Sink;
-use crate::engine::sql::program::{Condition, Outcome, Program, Step};
+use crate::engine::sql::program::{ClassifiedProgram, Condition, Outcome, Program, Step};
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
 use crate::engine::sql::stream::Stream;
@@ -32,9 +32,6 @@ use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{self, Begin, Control};
 use crate::store::sqlite::{Arguments, Description, Statement};
 use crate::store::{Source, Store};
-
-/// A read at a node that has no copy yet waits so long for it.
-const FIRST_COPY: Duration = Duration::from_secs(2);
 
 /// Options of one request, from headers or from SQL functions.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -74,38 +71,6 @@ impl Drop for Session {
     }
 }
 
-/// Where a program has to run, as far as its text tells.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Destination {
-    ReadPool,
-    Writer,
-}
-
-fn destination(program: &Program) -> Destination {
-    let reads = |step: &Step| {
-        let sql = &step.statement.sql;
-        match text::control(sql) {
-            Some(Control::Begin(begin)) => begin != Begin::Immediate,
-            Some(_) => true,
-            None => {
-                let reads = ["SELECT", "VALUES", "EXPLAIN", "WITH", "PRAGMA"];
-                text::begins_with(sql, &reads) || text::is_empty(sql)
-            }
-        }
-    };
-    if program.steps.iter().all(reads) { Destination::ReadPool } else { Destination::Writer }
-}
-
-/// Whether a program begins a transaction that may write later.
-fn may_write(program: &Program) -> bool {
-    program.steps.iter().any(|step| {
-        matches!(
-            text::control(&step.statement.sql),
-            Some(Control::Begin(Begin::Deferred | Begin::Immediate) | Control::Savepoint(_))
-        )
-    })
-}
-
 fn unlocked<T>(mutex: Mutex<T>) -> T {
     mutex.into_inner().unwrap_or_else(|e| e.into_inner())
 }
@@ -136,8 +101,8 @@ impl Session {
     }
 
     /// A read-only caller never reaches the writer: the read connections refuse its writes.
-    fn is_for_the_writer(&self, program: &Program) -> bool {
-        self.stream.rights > Rights::Read && destination(program) == Destination::Writer
+    fn is_for_the_writer(&self, program: &ClassifiedProgram) -> bool {
+        self.stream.rights > Rights::Read && !program.seems_to_read()
     }
 
     /// Runs a program. On a node that is not the writer, a program that writes (or opens a
@@ -154,14 +119,14 @@ impl Session {
         options: &RequestOptions,
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
-        let ran = self.run_somewhere(program, options, sink).await;
+        let ran = self.run_somewhere(ClassifiedProgram::of(program), options, sink).await;
         self.database.shared().meters.ran(&ran);
         ran
     }
 
     async fn run_somewhere(
         &mut self,
-        program: Program,
+        program: ClassifiedProgram,
         options: &RequestOptions,
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
@@ -178,13 +143,13 @@ impl Session {
 
     async fn read(
         &mut self,
-        program: Program,
+        program: ClassifiedProgram,
         options: &RequestOptions,
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         let asked = self.read_options(options);
         let writer = self.database.role() == Role::Writer;
-        let may_write = self.stream.rights > Rights::Read && may_write(&program);
+        let may_write = self.stream.rights > Rights::Read && program.may_write_later();
         // An open transaction goes on where its snapshot is, which nothing makes newer.
         if self.open.is_none() {
             if !writer && (asked.writer || asked.linearizable || may_write) {
@@ -206,10 +171,10 @@ impl Session {
 
     async fn read_somewhere(
         &self,
-        program: Program,
+        program: ClassifiedProgram,
         transaction: Option<Box<ReadTransaction>>,
         sink: Option<Box<dyn Sink>>,
-    ) -> Result<(Program, ReadResult)> {
+    ) -> Result<(ClassifiedProgram, ReadResult)> {
         let readers = self.database.readers();
         if self.may_block && sink.is_none() {
             let read = readers.run_here(&program, self.stream.clone(), transaction)?;
@@ -232,9 +197,6 @@ impl Session {
     }
 
     async fn prepare_read(&self, asked: &ReadOptions, options: &RequestOptions) -> Result<()> {
-        if self.database.role() == Role::Reader && self.database.shared().serving.file().is_err() {
-            self.first_copy(options.timeout.unwrap_or(FIRST_COPY).min(FIRST_COPY)).await;
-        }
         if let Some(receipt) = asked.after {
             let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
             self.database.reached(receipt, within).await?;
@@ -253,14 +215,6 @@ impl Session {
         Ok(())
     }
 
-    /// Waits a moment for a reader that has just been started.
-    async fn first_copy(&self, within: Duration) {
-        let deadline = Instant::now() + within;
-        while self.database.shared().serving.file().is_err() && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    }
-
     fn not_writer(&self) -> Error {
         let writer = self.database.writer_url().unwrap_or_else(|| "unknown".into());
         Error::new(
@@ -273,7 +227,7 @@ impl Session {
 
     async fn write(
         &mut self,
-        program: Program,
+        program: ClassifiedProgram,
         options: &RequestOptions,
         transaction: Option<u64>,
     ) -> Result<Outcome> {
@@ -288,7 +242,7 @@ impl Session {
         check_request(&program, options)?;
         let caller = self.stream.caller.as_deref();
         let request =
-            options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program));
+            options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
         let (program, snapshot, passed) = self.take_over_reading(program)?;
         let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
         let level = options.acknowledge.or(self.stream.acknowledge);
@@ -316,8 +270,8 @@ impl Session {
     #[allow(clippy::type_complexity)]
     fn take_over_reading(
         &mut self,
-        mut program: Program,
-    ) -> Result<(Program, Option<Option<Position>>, usize)> {
+        mut program: ClassifiedProgram,
+    ) -> Result<(ClassifiedProgram, Option<Option<Position>>, usize)> {
         let Some(SessionTransaction::Reading(open)) = &mut self.open else {
             return Ok((program, None, 0));
         };
@@ -332,8 +286,10 @@ impl Session {
                 shift(condition, passed);
             }
         }
-        steps.append(&mut program.steps);
-        Ok((Program { steps }, Some(open.open.snapshot), passed))
+        let mut whole = ClassifiedProgram::of(Program { steps });
+        whole.steps.append(&mut program.steps);
+        whole.kinds.append(&mut program.kinds);
+        Ok((whole, Some(open.open.snapshot), passed))
     }
 
     /// Runs a text of several statements, stopping at the first that fails.
@@ -421,10 +377,9 @@ fn shift(condition: &mut Condition, by: usize) {
 }
 
 /// A write that brings its own id must be one transaction: its id is kept in it.
-fn check_request(program: &Program, options: &RequestOptions) -> Result<()> {
-    let begins =
-        |step: &Step| matches!(text::control(&step.statement.sql), Some(Control::Begin(_)));
-    if options.request.is_some() && program.steps.len() > 1 && !program.steps.iter().any(begins) {
+fn check_request(program: &ClassifiedProgram, options: &RequestOptions) -> Result<()> {
+    let begins = |control: &Control| matches!(control, Control::Begin(_));
+    if options.request.is_some() && program.steps.len() > 1 && !program.has_control(begins) {
         return Err(Error::invalid(
             "IDEMPOTENCY_NEEDS_TRANSACTION",
             "a batch with an Idempotency-Key must be one transaction",

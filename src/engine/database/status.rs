@@ -108,7 +108,7 @@ impl Database {
     /// storage.
     pub fn digests(&self) -> Result<(Position, Vec<TableSummary>)> {
         self.with_reader(|reader| {
-            let (standing, digests) = reader.stands()?;
+            let (standing, digests) = reader.standing_and_digests()?;
             Ok((standing.position, tables_of(&digests)))
         })
     }

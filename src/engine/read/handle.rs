@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::change::{Position, Value};
 use crate::engine::state::Shared;
 use crate::error::Result;
-use crate::store::sqlite::{Reader, Row};
+use crate::store::sqlite::{ReadConnection, Row};
 
 /// A read connection for one thread; make one with [`Database::reader`](crate::engine::Database::reader).
 ///
@@ -13,18 +13,18 @@ use crate::store::sqlite::{Reader, Row};
 pub struct ReadHandle {
     shared: Arc<Shared>,
     generation: u64,
-    reader: Reader,
+    reader: ReadConnection,
 }
 
 impl ReadHandle {
     pub(crate) fn new(shared: Arc<Shared>) -> Result<ReadHandle> {
-        let (generation, reader) = shared.serving.open(Reader::open)?;
+        let (generation, reader) = shared.serving.open(ReadConnection::open)?;
         Ok(ReadHandle { shared, generation, reader })
     }
 
-    fn current(&mut self) -> Result<&mut Reader> {
+    fn current(&mut self) -> Result<&mut ReadConnection> {
         if self.shared.serving.file()?.generation != self.generation {
-            (self.generation, self.reader) = self.shared.serving.open(Reader::open)?;
+            (self.generation, self.reader) = self.shared.serving.open(ReadConnection::open)?;
         }
         Ok(&mut self.reader)
     }

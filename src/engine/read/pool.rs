@@ -20,14 +20,14 @@ use super::run::ReadRun;
 use crate::background::Background;
 use crate::change::Position;
 use crate::engine::options::Limits;
-use crate::engine::sql::program::{Outcome, Program, Step, StepOutcome};
+use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::task::{Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::store::sqlite::text::{self, Begin, Control};
-use crate::store::sqlite::{Description, Reader, Room};
+use crate::store::sqlite::text::{Begin, Control, StatementKind};
+use crate::store::sqlite::{Description, ReadConnection, ResultQuota};
 
 /// Transactions that may read (and statements that may wait for their clients) at the same time, each
 /// with a connection of its own.
@@ -55,7 +55,7 @@ pub struct OpenTransactions {
 
 /// A transaction that only reads, so far, with its connection.
 pub(crate) struct ReadTransaction {
-    reader: Reader,
+    reader: ReadConnection,
     generation: u64,
     pub open: OpenRead,
 }
@@ -84,7 +84,7 @@ pub(crate) struct OpenRead {
 
 impl OpenRead {
     /// To be called before each read: the first one takes the snapshot.
-    pub fn note_snapshot(&mut self, reader: &Reader) -> Result<()> {
+    pub fn note_snapshot(&mut self, reader: &ReadConnection) -> Result<()> {
         if self.snapshot.is_none() {
             self.snapshot = Some(reader.position()?);
         }
@@ -124,7 +124,7 @@ pub(crate) type Described = (Result<Description>, Option<Box<ReadTransaction>>);
 #[derive(Default)]
 struct PoolState {
     work: VecDeque<Task<ReadPool>>,
-    idle: Vec<(u64, Reader)>,
+    idle: Vec<(u64, ReadConnection)>,
     /// When each slot was taken, by number: the first is the oldest.
     open: BTreeMap<u64, Instant>,
     slots_taken: u64,
@@ -239,7 +239,7 @@ impl ReadPool {
     }
 
     /// A connection to the copy that serves now.
-    pub fn checkout(&self) -> Result<(u64, Reader)> {
+    pub fn checkout(&self) -> Result<(u64, ReadConnection)> {
         let place = self.shared.serving.file()?;
         let mut inner = lock(&self.pool.inner);
         inner.idle.retain(|(generation, _)| *generation == place.generation);
@@ -247,11 +247,11 @@ impl ReadPool {
             return Ok(idle);
         }
         drop(inner);
-        self.shared.serving.open(Reader::open)
+        self.shared.serving.open(ReadConnection::open)
     }
 
     /// Gives a connection back.
-    pub fn checkin(&self, generation: u64, reader: Reader) {
+    pub fn checkin(&self, generation: u64, reader: ReadConnection) {
         let current = self.shared.serving.file().is_ok_and(|place| place.generation == generation);
         let mut inner = lock(&self.pool.inner);
         if current && !inner.closed && inner.idle.len() < IDLE && reader.db.is_autocommit() {
@@ -263,11 +263,11 @@ impl ReadPool {
     /// unless a sink got that.
     pub fn run(
         &self,
-        program: Program,
+        program: ClassifiedProgram,
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
         sink: Option<Box<dyn Sink>>,
-    ) -> Result<TaskResult<(Program, ReadResult)>> {
+    ) -> Result<TaskResult<(ClassifiedProgram, ReadResult)>> {
         self.submit(move |readers| {
             let row_stream = sink.map(|sink| RowStream::new(sink, readers.clone()));
             let read =
@@ -279,7 +279,7 @@ impl ReadPool {
     /// The same on the caller's thread, which may block.
     pub fn run_here(
         &self,
-        program: &Program,
+        program: &ClassifiedProgram,
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
     ) -> Result<ReadResult> {
@@ -305,7 +305,7 @@ impl ReadPool {
     }
 
     /// How long each statement may run, and the room for all their rows.
-    fn allowance(&self) -> (Duration, Room) {
+    fn allowance(&self) -> (Duration, ResultQuota) {
         let limits = self.limits();
         (limits.statement, limits.room())
     }
@@ -314,14 +314,13 @@ impl ReadPool {
     /// rows where only those are wanted.
     pub fn run_briefly(
         &self,
-        program: &Program,
+        program: &ClassifiedProgram,
         stream: &Stream,
         few: bool,
     ) -> Option<Result<ReadResult>> {
-        let [step] = program.steps.as_slice() else { return None };
-        let sql = &step.statement.sql;
+        let [kind] = program.kinds.as_slice() else { return None };
         let idle = !lock(&self.pool.inner).idle.is_empty();
-        if !idle || text::control(sql).is_some() || self.follows_long_read() {
+        if !idle || matches!(kind, StatementKind::Control(_)) || self.follows_long_read() {
             return None;
         }
         let (began, limit) = (Instant::now(), self.shared.options.limits.statement);
@@ -360,10 +359,10 @@ impl ReadPool {
 
     fn read(
         &self,
-        program: &Program,
+        program: &ClassifiedProgram,
         stream: Stream,
         transaction: Option<Box<ReadTransaction>>,
-        (time, room): (Duration, Room),
+        (time, room): (Duration, ResultQuota),
         row_stream: Option<RowStream>,
     ) -> Result<ReadResult> {
         let (generation, mut reader, open) = match transaction {
@@ -377,7 +376,7 @@ impl ReadPool {
         };
         let readonly = open.as_ref().is_some_and(|open| open.readonly);
         let may_write = !readonly && stream.rights > Rights::Read;
-        if may_write && program.steps.iter().any(|step| writes(&mut reader, step)) {
+        if may_write && program.iter().any(|(step, kind)| writes(&mut reader, step, kind)) {
             let transaction = self.put_back(generation, reader, open)?;
             return Ok(ReadResult { ran: None, transaction });
         }
@@ -396,7 +395,7 @@ impl ReadPool {
     fn put_back(
         &self,
         generation: u64,
-        reader: Reader,
+        reader: ReadConnection,
         open: Option<OpenRead>,
     ) -> Result<Option<Box<ReadTransaction>>> {
         let Some(mut open) = open else {
@@ -439,12 +438,11 @@ impl ReadResult {
 
 /// Whether a step writes: then the whole program belongs to the writer. A statement that does not
 /// prepare is taken for a read: it fails here as it would there.
-fn writes(reader: &mut Reader, step: &Step) -> bool {
+fn writes(reader: &mut ReadConnection, step: &Step, kind: &StatementKind) -> bool {
     let sql = &step.statement.sql;
-    match text::control(sql) {
-        Some(Control::Begin(begin)) => begin == Begin::Immediate,
-        Some(_) => false,
-        None if Stream::default().pragma(sql, TransactionKind::Nothing).is_some() => false,
-        None => reader.client.prepared(sql).is_ok_and(|prepared| !prepared.readonly),
+    match kind {
+        StatementKind::Control(control) => *control == Control::Begin(Begin::Immediate),
+        _ if Stream::default().pragma(kind, TransactionKind::Nothing).is_some() => false,
+        _ => reader.client.prepared(sql).is_ok_and(|prepared| !prepared.readonly),
     }
 }

@@ -8,31 +8,33 @@ use std::time::{Duration, Instant};
 use super::pool::OpenRead;
 use super::row_stream::RowStream;
 use crate::change::quoted;
-use crate::engine::sql::program::{Program, StepOutcome, misplaced, write_in_readonly};
+use crate::engine::sql::program::{ClassifiedProgram, StepOutcome, misplaced, write_in_readonly};
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Settings, Stream, TransactionKind};
 use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::text::{self, Begin, Control};
-use crate::store::sqlite::{Budget, Reader, Room, Statement, StatementResult, check_name};
+use crate::store::sqlite::text::{Begin, Control, StatementKind};
+use crate::store::sqlite::{
+    Budget, ReadConnection, ResultQuota, Statement, StatementResult, check_name,
+};
 
 /// A program on its way through a read connection.
 pub(super) struct ReadRun<'a> {
     pub shared: &'a Shared,
-    pub reader: &'a mut Reader,
+    pub reader: &'a mut ReadConnection,
     pub stream: Stream,
     pub open: Option<OpenRead>,
     /// How long each statement may run.
     pub time: Duration,
     /// Where their rows go, if they are collected.
-    pub room: Room,
+    pub room: ResultQuota,
     /// Where rows and ends go as they come; what each statement gives is collected, if none.
     pub row_stream: Option<RowStream>,
 }
 
 impl ReadRun<'_> {
     /// Runs the steps whose conditions hold.
-    pub fn program(&mut self, program: &Program) -> Result<Vec<StepOutcome>> {
+    pub fn program(&mut self, program: &ClassifiedProgram) -> Result<Vec<StepOutcome>> {
         let snapshot = self.open.as_ref().and_then(|open| open.snapshot);
         let position = snapshot.unwrap_or_else(|| self.shared.position());
         let context = self.reader.context.clone();
@@ -43,9 +45,9 @@ impl ReadRun<'_> {
             self.stream.settings.apply(self.reader.db, &mut self.reader.client)?;
         }
         let mut outcomes = Vec::with_capacity(program.steps.len());
-        for step in &program.steps {
+        for (step, kind) in program.iter() {
             let ran = step.runs(&outcomes, self.open.is_none()).then(|| {
-                let result = self.step(outcomes.len(), &step.statement)?;
+                let result = self.step(outcomes.len(), &step.statement, kind)?;
                 self.stream.leave(&context).map(|()| result)
             });
             let mut outcome = match ran {
@@ -65,13 +67,18 @@ impl ReadRun<'_> {
         Ok(outcomes)
     }
 
-    fn step(&mut self, index: usize, statement: &Statement) -> Result<StatementResult> {
-        if let Some(control) = text::control(&statement.sql) {
-            return self.control(&control);
+    fn step(
+        &mut self,
+        index: usize,
+        statement: &Statement,
+        kind: &StatementKind,
+    ) -> Result<StatementResult> {
+        if let StatementKind::Control(control) = kind {
+            return self.control(control);
         }
         let opened =
             if self.open.is_some() { TransactionKind::Reading } else { TransactionKind::Nothing };
-        if let Some(answer) = self.stream.pragma(&statement.sql, opened) {
+        if let Some(answer) = self.stream.pragma(kind, opened) {
             return Ok(answer);
         }
         if let Some(open) = &mut self.open {

@@ -3,7 +3,7 @@
 use crate::buffers::Share;
 use crate::change::Position;
 use crate::error::Error;
-use crate::store::sqlite::text::Control;
+use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{Statement, StatementResult};
 
 /// When a step of a program runs.
@@ -43,6 +43,53 @@ impl Program {
     /// A program of one statement.
     pub fn single(statement: Statement) -> Self {
         Program { steps: vec![Step { statement, condition: None }] }
+    }
+}
+
+/// A program with the kind of each statement. The session classifies it once, and no later stage reads the text.
+pub(crate) struct ClassifiedProgram {
+    pub steps: Vec<Step>,
+    pub kinds: Vec<StatementKind>,
+}
+
+impl ClassifiedProgram {
+    pub fn of(Program { steps }: Program) -> ClassifiedProgram {
+        let kinds = steps.iter().map(|step| StatementKind::of(&step.statement.sql)).collect();
+        ClassifiedProgram { steps, kinds }
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Step, &StatementKind)> {
+        self.steps.iter().zip(&self.kinds)
+    }
+
+    pub fn has_control(&self, wanted: fn(&Control) -> bool) -> bool {
+        self.kinds.iter().any(|kind| matches!(kind, StatementKind::Control(c) if wanted(c)))
+    }
+
+    /// Whether it only reads, as far as its text tells. Preparing a WITH or a PRAGMA may still show a write.
+    pub fn seems_to_read(&self) -> bool {
+        use StatementKind::{Empty, Pragma, Query, UnparsedPragma};
+        self.kinds.iter().all(|kind| match kind {
+            StatementKind::Control(control) => *control != Control::Begin(Begin::Immediate),
+            _ => matches!(kind, Empty | Query | Pragma { .. } | UnparsedPragma),
+        })
+    }
+
+    /// Whether it begins a transaction that may write later.
+    pub fn may_write_later(&self) -> bool {
+        self.has_control(|c| {
+            matches!(c, Control::Begin(Begin::Deferred | Begin::Immediate) | Control::Savepoint(_))
+        })
+    }
+
+    /// Whether it leaves neither a transaction nor a setting on the connection, as far as its text tells.
+    pub fn ends_by_itself(&self) -> bool {
+        let opens = self.has_control(|c| matches!(c, Control::Begin(_) | Control::Savepoint(_)));
+        let ends = self.has_control(|c| {
+            matches!(c, Control::Commit | Control::Rollback | Control::Release(_))
+        });
+        (!opens || ends)
+            && !self.kinds.iter().any(|kind| matches!(kind, StatementKind::Pragma { .. }))
     }
 }
 

@@ -9,7 +9,8 @@ use super::rights::{Caller, Rights};
 use crate::acknowledge::Level;
 use crate::change::{Position, Value};
 use crate::error::Result;
-use crate::store::sqlite::{Client, Context, Db, ResultColumn, StatementResult, text};
+use crate::store::sqlite::text::StatementKind;
+use crate::store::sqlite::{Context, Db, ResultColumn, StatementResult, StatementRunner};
 
 /// Settings of a stream. SQLite keeps them per connection, and connections are shared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +28,7 @@ impl Default for Settings {
 
 impl Settings {
     /// Sets them on a connection, outside any transaction.
-    pub fn apply(&self, db: Db, client: &mut Client) -> Result<()> {
+    pub fn apply(&self, db: Db, client: &mut StatementRunner) -> Result<()> {
         let on = |on: bool| if on { "ON" } else { "OFF" };
         let (keys, triggers) = (on(self.foreign_keys), on(self.recursive_triggers));
         db.execute_batch(&format!(
@@ -116,8 +117,12 @@ pub(crate) enum TransactionKind {
 
 impl Stream {
     /// Answers a PRAGMA that concerns the stream alone; none if SQLite has to.
-    pub fn pragma(&mut self, sql: &str, opened: TransactionKind) -> Option<StatementResult> {
-        let (name, value) = text::pragma(sql)?;
+    pub fn pragma(
+        &mut self,
+        kind: &StatementKind,
+        opened: TransactionKind,
+    ) -> Option<StatementResult> {
+        let StatementKind::Pragma { name, value } = kind else { return None };
         if let Some((name, settled)) = FIXED_PRAGMAS.iter().find(|(n, _)| *n == name) {
             let settled = settled.parse().map_or(Value::Text((*settled).into()), Value::Integer);
             return Some(one(name, settled));
@@ -128,18 +133,18 @@ impl Stream {
         if name == "defer_foreign_keys" && opened != TransactionKind::Writing {
             return Some(match value {
                 Some(value) => {
-                    self.defer_next = is_on(&value);
+                    self.defer_next = is_on(value);
                     StatementResult::default()
                 }
-                None => one(&name, Value::Integer(self.defer_next.into())),
+                None => one(name, Value::Integer(self.defer_next.into())),
             });
         }
-        let field = self.settings.field(&name)?;
+        let field = self.settings.field(name)?;
         match value {
             // Inside a transaction SQLite ignores it silently, and so do clients expect.
             Some(_) if opened != TransactionKind::Nothing && name == "foreign_keys" => {}
-            Some(value) => *field = is_on(&value),
-            None => return Some(one(&name, Value::Integer((*field).into()))),
+            Some(value) => *field = is_on(value),
+            None => return Some(one(name, Value::Integer((*field).into()))),
         }
         Some(StatementResult::default())
     }
@@ -204,21 +209,36 @@ mod tests {
     #[test]
     fn foreign_keys_are_the_streams_own_and_fixed_inside_a_transaction() {
         let mut stream = Stream::default();
-        assert!(stream.pragma("PRAGMA foreign_keys = off", TransactionKind::Reading).is_some());
+        assert!(
+            stream
+                .pragma(&StatementKind::of("PRAGMA foreign_keys = off"), TransactionKind::Reading)
+                .is_some()
+        );
         assert!(stream.has_default_settings(), "ignored inside a transaction");
-        assert!(stream.pragma("PRAGMA foreign_keys = off", TransactionKind::Nothing).is_some());
+        assert!(
+            stream
+                .pragma(&StatementKind::of("PRAGMA foreign_keys = off"), TransactionKind::Nothing)
+                .is_some()
+        );
         assert!(!stream.has_default_settings());
-        let answer = stream.pragma("PRAGMA foreign_keys", TransactionKind::Nothing).unwrap();
+        let answer = stream
+            .pragma(&StatementKind::of("PRAGMA foreign_keys"), TransactionKind::Nothing)
+            .unwrap();
         assert_eq!(answer.rows, [[Value::Integer(0)]]);
     }
 
     #[test]
     fn settled_pragmas_answer_what_is() {
         let mut stream = Stream::default();
-        let answer =
-            stream.pragma("PRAGMA journal_mode = DELETE", TransactionKind::Nothing).unwrap();
+        let answer = stream
+            .pragma(&StatementKind::of("PRAGMA journal_mode = DELETE"), TransactionKind::Nothing)
+            .unwrap();
         assert_eq!(answer.rows, [[Value::Text("wal".into())]]);
-        assert!(stream.pragma("PRAGMA table_info(t)", TransactionKind::Nothing).is_none());
-        assert!(stream.pragma("SELECT 1", TransactionKind::Nothing).is_none());
+        assert!(
+            stream
+                .pragma(&StatementKind::of("PRAGMA table_info(t)"), TransactionKind::Nothing)
+                .is_none()
+        );
+        assert!(stream.pragma(&StatementKind::of("SELECT 1"), TransactionKind::Nothing).is_none());
     }
 }

@@ -11,7 +11,7 @@ use super::job::{JobResult, WriteJob};
 use super::leader::Leader;
 use crate::buffers::Share;
 use crate::change::{Decoder, Encoder, RequestId};
-use crate::engine::sql::program::{Condition, Outcome, Program, StepOutcome};
+use crate::engine::sql::program::{Condition, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Caller;
 use crate::error::{Error, Result};
 use crate::store::sqlite::{Arguments, ResultColumn, StatementResult};
@@ -35,11 +35,10 @@ pub(crate) struct IdempotentRequest {
 }
 
 impl IdempotentRequest {
-    /// The write `program` of `caller`.
-    pub fn of(id: &RequestId, caller: Option<&dyn Caller>, program: &Program) -> IdempotentRequest {
+    pub fn of(id: &RequestId, caller: Option<&dyn Caller>, steps: &[Step]) -> IdempotentRequest {
         let mut encoder = Encoder::default();
         encoder.bytes(&caller.map(Caller::identity).unwrap_or_default());
-        for step in &program.steps {
+        for step in steps {
             encode_condition(&mut encoder, step.condition.as_ref());
             encoder.bytes(step.statement.sql.as_bytes());
             encode_arguments(&mut encoder, &step.statement.arguments);
@@ -233,7 +232,7 @@ mod tests {
     fn keyed(sql: &str, arguments: Arguments) -> IdempotentRequest {
         let statement = Statement { sql: sql.into(), arguments, want_rows: true };
         let id = RequestId { client: "c".into(), sequence: 1 };
-        IdempotentRequest::of(&id, None, &Program::single(statement))
+        IdempotentRequest::of(&id, None, &[Step { statement, condition: None }])
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::idempotency::IdempotentRequest;
 use super::leader::Leader;
 use crate::acknowledge::Level;
 use crate::change::Position;
-use crate::engine::sql::program::{Outcome, Program};
+use crate::engine::sql::program::{ClassifiedProgram, Outcome};
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
 use crate::error::Result;
@@ -36,12 +36,12 @@ pub(crate) struct JobReply {
     pub ran: Result<JobResult>,
     /// It goes back to the thread that made it: freeing what another thread allocated is slow, and the
     /// writer has enough to do.
-    pub _program: Program,
+    pub _program: ClassifiedProgram,
 }
 
 /// A program, with the channel for its result.
 pub(crate) struct WriteJob {
-    pub program: Program,
+    pub program: ClassifiedProgram,
     pub stream: Stream,
     pub options: JobOptions,
     /// The open transaction that it belongs to.
@@ -55,7 +55,7 @@ pub(crate) struct WriteJob {
 
 impl WriteJob {
     pub fn new(
-        program: Program,
+        program: ClassifiedProgram,
         stream: Stream,
         options: JobOptions,
         transaction: Option<u64>,
@@ -63,26 +63,10 @@ impl WriteJob {
     ) -> (Box<WriteJob>, oneshot::Receiver<JobReply>) {
         let (reply, answer) = oneshot::channel();
         let continues = transaction.is_some() || snapshot.is_some();
-        let is_groupable = !continues && stream.has_default_settings() && ends_by_itself(&program);
+        let is_groupable = !continues && stream.has_default_settings() && program.ends_by_itself();
         let job = WriteJob { program, stream, options, transaction, snapshot, is_groupable, reply };
         (Box::new(job), answer)
     }
-}
-
-/// Whether a program leaves, as far as its text tells, nothing behind that concerns others.
-fn ends_by_itself(program: &Program) -> bool {
-    let mut opens = false;
-    let mut ends = false;
-    for step in &program.steps {
-        match text::control(&step.statement.sql) {
-            Some(Control::Begin(_) | Control::Savepoint(_)) => opens = true,
-            Some(Control::Commit | Control::Rollback | Control::Release(_)) => ends = true,
-            Some(Control::RollbackTo(_)) => {}
-            None if text::pragma(&step.statement.sql).is_some() => return false,
-            None => {}
-        }
-    }
-    !opens || ends
 }
 
 pub(super) enum WriterMessage {

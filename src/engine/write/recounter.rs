@@ -19,7 +19,7 @@ use crate::engine::state::task::no_thread;
 use crate::error::{Kind, Result};
 use crate::heal::recount::VerifyReport;
 use crate::heal::schedule::recount_pause;
-use crate::store::sqlite::Reader;
+use crate::store::sqlite::ReadConnection;
 
 pub(crate) struct Recounter {
     pub shared: Arc<Shared>,
@@ -62,14 +62,14 @@ impl Recounter {
         if !self.is_ok() {
             return Ok(());
         }
-        let recount = |mut reader: Reader| {
+        let recount = |mut reader: ReadConnection| {
             reader.ends_with(stop.0.clone())?;
             reader.recount().map(VerifyReport::of)
         };
-        let report = recount(self.shared.serving.open(Reader::open)?.1)?;
+        let report = recount(self.shared.serving.open(ReadConnection::open)?.1)?;
         let difference = match &self.mirror {
             Some(path) if report.equal => {
-                recount(Reader::open(&self.shared.options.disk, path)?)?.difference()
+                recount(ReadConnection::open(&self.shared.options.disk, path)?)?.difference()
             }
             _ => report.difference(),
         };

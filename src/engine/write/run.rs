@@ -15,14 +15,15 @@ use super::leader::Leader;
 use crate::acknowledge::Level;
 use crate::change::{Position, quoted};
 use crate::engine::sql::program::{
-    Program, Step, StepOutcome, misplaced, no_savepoint, write_in_readonly,
+    ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, write_in_readonly,
 };
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::text::{self, Begin, Control};
+use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{
-    Budget, Failed, Point, Room, Statement, StatementResult, broken_key, check_name,
+    Budget, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
+    check_name,
 };
 
 /// Why a program could not go on in its group.
@@ -66,7 +67,7 @@ pub(crate) struct Runner<'a> {
     /// Transactions ended well or badly so far.
     pub units: usize,
     /// Where rows go.
-    pub room: Room,
+    pub room: ResultQuota,
     /// What the steps so far gave, for a retry of a write that brought its own id.
     pub answers: StoredAnswers,
 }
@@ -113,13 +114,13 @@ impl<'a> Runner<'a> {
     }
 
     /// Runs the steps whose conditions hold.
-    pub fn program(&mut self, program: &Program) -> Result<Vec<StepOutcome>, GroupAbort> {
+    pub fn program(&mut self, program: &ClassifiedProgram) -> Result<Vec<StepOutcome>, GroupAbort> {
         let context = self.leader.store().context.clone();
         let position = self.leader.store().position();
         self.stream.enter(&context, &self.leader.shared().options.node, position);
         let mut outcomes: Vec<StepOutcome> = Vec::with_capacity(program.steps.len());
-        for step in &program.steps {
-            let mut outcome = self.conditional(step, &outcomes)?;
+        for (step, kind) in program.iter() {
+            let mut outcome = self.conditional(step, kind, &outcomes)?;
             if let Err(error) = self.stream.leave(&context) {
                 outcome = StepOutcome::Failed(error);
             }
@@ -134,35 +135,37 @@ impl<'a> Runner<'a> {
     fn conditional(
         &mut self,
         step: &Step,
+        kind: &StatementKind,
         outcomes: &[StepOutcome],
     ) -> Result<StepOutcome, GroupAbort> {
         if !step.runs(outcomes, self.transaction.is_none()) {
             return Ok(StepOutcome::Skipped);
         }
-        match self.step(&step.statement) {
+        match self.step(&step.statement, kind) {
             Ok(result) => Ok(StepOutcome::Done(result)),
             Err(Stop::Step(error)) => Ok(StepOutcome::Failed(error)),
             Err(Stop::Group(interrupt)) => Err(interrupt),
         }
     }
 
-    fn step(&mut self, statement: &Statement) -> Stepped {
-        if let Some(control) = text::control(&statement.sql) {
-            return self.control(&control);
+    fn step(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
+        if let StatementKind::Control(control) = kind {
+            return self.control(control);
         }
         let opened = if self.transaction.is_some() {
             TransactionKind::Writing
         } else {
             TransactionKind::Nothing
         };
-        if let Some(answer) = self.stream.pragma(&statement.sql, opened) {
+        if let Some(answer) = self.stream.pragma(kind, opened) {
             return Ok(answer);
         }
-        self.leader.replica().deferred_keys |= is_deferral(&statement.sql);
+        self.leader.replica().deferred_keys |=
+            matches!(kind, StatementKind::Pragma { name, .. } if name == "defer_foreign_keys");
         let is_schema = self.authorize(statement)?;
         let ran = match self.transaction {
-            Some(_) => self.in_transaction(statement),
-            None => self.autocommit(statement),
+            Some(_) => self.in_transaction(statement, kind),
+            None => self.autocommit(statement, kind),
         };
         self.stream.audit.schema |= ran.is_ok() && is_schema;
         ran
@@ -181,9 +184,14 @@ impl<'a> Runner<'a> {
     }
 
     /// Runs a statement in the open unit, within its limits.
-    fn bounded(&mut self, statement: &Statement) -> Result<StatementResult, Failed> {
+    fn bounded(
+        &mut self,
+        statement: &Statement,
+        kind: &StatementKind,
+    ) -> Result<StatementResult, StatementFailure> {
         let limits = &self.leader.shared().options.limits;
-        let time = if is_schema(statement) { limits.schema_statement } else { limits.statement };
+        let time =
+            if *kind == StatementKind::Schema { limits.schema_statement } else { limits.statement };
         let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
         // Between statements the log's own rows are inserted.
         let db = self.leader.store().db();
@@ -245,25 +253,27 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    fn autocommit(&mut self, statement: &Statement) -> Stepped {
+    fn autocommit(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
         self.open(false)?;
-        match self.bounded(statement) {
+        match self.bounded(statement, kind) {
             Ok(result) => self.close_or_undo(&result).map(|()| result),
             // SQLite goes on counting the broken deferred keys of rows that it undid: only a savepoint takes the count
             // back, and it would refuse the whole group.
-            Err(Failed::Statement(error)) if self.leader.store().db().has_broken_keys() => {
+            Err(StatementFailure::Statement(error))
+                if self.leader.store().db().has_broken_keys() =>
+            {
                 self.leader.store().context.stream().changes = 0;
                 let keeps_rows = self.leader.store().unit_moved() && may_keep_rows(&error);
                 self.undo_for(if keeps_rows { broken_key() } else { error }.into())
             }
-            Err(Failed::Statement(error)) if self.leader.store().unit_moved() => {
+            Err(StatementFailure::Statement(error)) if self.leader.store().unit_moved() => {
                 if !may_keep_rows(&error) {
                     return self.undo_for(error.into());
                 }
                 self.close_or_undo(&StatementResult::default())?;
                 Err(error.into())
             }
-            Err(Failed::Statement(error)) => {
+            Err(StatementFailure::Statement(error)) => {
                 self.leader.store().rollback_unit()?;
                 self.units += 1;
                 if self.mode == RunMode::Alone {
@@ -271,8 +281,8 @@ impl<'a> Runner<'a> {
                 }
                 Err(error.into())
             }
-            Err(Failed::Unit(error)) => self.undo_for(error.into()),
-            Err(Failed::Transaction(error)) => self.lost(error),
+            Err(StatementFailure::Unit(error)) => self.undo_for(error.into()),
+            Err(StatementFailure::Transaction(error)) => self.lost(error),
         }
     }
 
@@ -308,20 +318,20 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn in_transaction(&mut self, statement: &Statement) -> Stepped {
+    fn in_transaction(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
         if self.open_transaction().readonly
             && !self.leader.store().client.prepared(&statement.sql)?.readonly
         {
             return Err(write_in_readonly().into());
         }
-        match self.bounded(statement) {
+        match self.bounded(statement, kind) {
             Ok(result) => Ok(result),
-            Err(Failed::Statement(error)) => Err(error.into()),
-            Err(Failed::Unit(error)) => {
+            Err(StatementFailure::Statement(error)) => Err(error.into()),
+            Err(StatementFailure::Unit(error)) => {
                 *self.transaction = None;
                 self.undo_for(error.into())
             }
-            Err(Failed::Transaction(error)) => self.lost(error),
+            Err(StatementFailure::Transaction(error)) => self.lost(error),
         }
     }
 
@@ -420,14 +430,4 @@ fn may_keep_rows(error: &Error) -> bool {
         "SQLITE_CONSTRAINT_VTAB",
     ];
     CONSTRAINTS.contains(&error.extended())
-}
-
-/// Whether it changes the schema, or what is kept about it, by its first word.
-fn is_schema(statement: &Statement) -> bool {
-    text::begins_with(&statement.sql, &["CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE"])
-}
-
-/// Whether it is PRAGMA defer_foreign_keys.
-fn is_deferral(sql: &str) -> bool {
-    text::pragma(sql).is_some_and(|(name, _)| name == "defer_foreign_keys")
 }

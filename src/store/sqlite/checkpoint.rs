@@ -97,7 +97,7 @@ impl Checkpointer {
     }
 
     /// Releases the snapshot.
-    pub fn let_go(&mut self) {
+    pub fn release_snapshot(&mut self) {
         let _ = Db::of(&self.snapshot).execute_batch("ROLLBACK");
     }
 }

@@ -165,7 +165,7 @@ impl SqliteStore {
     }
 
     /// Makes statements fail if the backing store would refuse their changes.
-    pub(crate) fn refuse_what(&mut self, refusals: Arc<dyn Refusals>) {
+    pub(crate) fn set_refusals(&mut self, refusals: Arc<dyn Refusals>) {
         self.capture.set_refusals(self.db, refusals, &self.schema);
     }
 

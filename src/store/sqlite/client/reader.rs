@@ -89,7 +89,7 @@ impl ReadConnection {
     }
 
     /// The metadata and the stored digests, from one snapshot.
-    pub fn stands(&self) -> Result<(Standing, DatabaseDigest)> {
+    pub fn standing_and_digests(&self) -> Result<(Standing, DatabaseDigest)> {
         source::in_snapshot(self.db, || Ok((source::standing(self.db)?, source::digests(self.db)?)))
     }
 

@@ -156,12 +156,6 @@ pub(crate) fn control(sql: &str) -> Option<Control> {
     Some(control)
 }
 
-/// Shorthand for a caller that only needs [`StatementKind::Pragma`].
-pub(crate) fn pragma(sql: &str) -> Option<(String, Option<String>)> {
-    let StatementKind::Pragma { name, value } = StatementKind::of(sql) else { return None };
-    Some((name, value))
-}
-
 /// A transaction control statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Control {
@@ -357,7 +351,8 @@ pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
     if !VIEWS.iter().any(|(name, _)| lower.contains(name)) && !lower.contains("table_list") {
         return Cow::Borrowed(sql);
     }
-    if pragma(sql).is_some_and(|(name, value)| name == "table_list" && value.is_none()) {
+    if matches!(StatementKind::of(sql), StatementKind::Pragma { name, value: None } if name == "table_list")
+    {
         return Cow::Borrowed("SELECT * FROM syncline_table_list");
     }
     let all: Vec<SqlToken<'_>> = tokens(sql).collect();
@@ -388,6 +383,11 @@ pub(crate) fn has_prefix(name: &str, prefix: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn pragma(sql: &str) -> Option<(String, Option<String>)> {
+        let StatementKind::Pragma { name, value } = StatementKind::of(sql) else { return None };
+        Some((name, value))
+    }
 
     #[test]
     fn statements_are_classified_by_their_first_word() {

@@ -436,7 +436,7 @@ fn rounding_a_decimal_leaves_a_row_whose_key_differs_only_in_case() {
         }
     }
     let mut store = captures(&[CASED_KEYS], &[]);
-    store.refuse_what(std::sync::Arc::new(Cents));
+    store.set_refusals(std::sync::Arc::new(Cents));
     run_one(&mut store, "INSERT INTO t VALUES ('a', 1.5), ('A', 5.35 + 0.10)").unwrap();
     assert_eq!(
         rows(&store, "SELECT v FROM t ORDER BY v"),
