@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::arguments::{Promote, Resolve, Side, Target, Verify};
-use super::block_on;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, say_line};
+use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 
 /// These recount or rebuild a whole database.

@@ -3,65 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 
 use super::compared::duration;
 use super::exit::Failure;
 use crate::client::{Client, Endpoint};
 use crate::endpoint::http::Login;
-
-/// Keeps SQL tables in step: across processes, servers and datacenters.
-///
-/// Exit codes: 0 yes or done; 1 no, different, unhealthy; 2 usage, configuration, unreachable;
-/// 3 outcome unknown; 4 needs a decision; 5 storage failed (a restart is safe).
-#[derive(Debug, Parser)]
-#[command(name = "syncline", version, max_term_width = 100)]
-pub struct Cli {
-    /// What to do.
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-/// What to do.
-#[derive(Debug, Subcommand)]
-pub enum Command {
-    /// Shows a writer and two readers at work on real data.
-    Demo(Demo),
-    /// Runs a node.
-    Serve(Serve),
-    /// Runs SQL on a node.
-    Shell(Shell),
-    /// Shows how a node and its databases are doing.
-    Status(Status),
-    /// Asks whether a node is alive, or may be used.
-    Health(Health),
-    /// Says what a configuration promises, and what each failure costs.
-    Explain(Explain),
-    /// Checks or shows a configuration.
-    Config(Config),
-    /// Brings the rows of a CSV file, or all of a SQLite file, into a database.
-    Import(super::import::Import),
-    /// Recounts every row of a copy and compares.
-    Verify(Verify),
-    /// Shows, replays or discards what a copy could not apply or had to undo.
-    Held(Held),
-    /// Makes a reader the writer.
-    Promote(Promote),
-    /// Decides a restore: which side to keep.
-    Resolve(Resolve),
-    /// Makes a backing database of a PostgreSQL database that has tables already.
-    Adopt(Adopt),
-    /// Removes every trace of Syncline from a PostgreSQL database. The rows stay.
-    Release(Release),
-    /// Says whether two databases are equal, and which rows are not.
-    Diff(super::diff::Diff),
-    /// Makes one database equal to another.
-    Sync(super::sync::Sync),
-    /// Makes, lists or revokes the tokens of a node or gateway.
-    Token(super::token::Token),
-    /// Stands beside a database, so that `diff` and `sync` elsewhere reach it over a thin line.
-    Gateway(super::gateway::Gateway),
-}
 
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
@@ -360,15 +307,4 @@ pub struct Release {
     /// One JSON object a line.
     #[arg(long)]
     pub json: bool,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_arguments_do_not_contradict_each_other() {
-        Cli::command().debug_assert();
-    }
 }

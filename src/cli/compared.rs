@@ -51,9 +51,7 @@ impl Selected {
             versions: split(versions, '=', "--version-column TABLE=COLUMN")?,
         })
     }
-}
 
-impl Selected {
     /// What a verdict is limited to; empty: to nothing.
     pub fn limits(&self) -> &'static str {
         match (self.filters.is_empty(), self.columns.is_empty()) {

@@ -2,9 +2,9 @@
 
 use super::admin::connect;
 use super::arguments::{Held, HeldAction, HeldOne};
-use super::block_on;
 use super::exit::{Exit, Outcome};
 use super::output::{say, say_line};
+use super::runtime::block_on;
 use super::shell::table;
 use crate::client::HeldItem;
 

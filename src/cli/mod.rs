@@ -19,6 +19,7 @@
 mod admin;
 mod adopt;
 mod arguments;
+mod command;
 mod compared;
 mod configure;
 mod demo;
@@ -32,6 +33,7 @@ mod import;
 mod log;
 mod output;
 mod reference;
+mod runtime;
 mod serve;
 mod service;
 mod shell;
@@ -41,9 +43,7 @@ mod sync;
 mod token;
 mod watch;
 
-use std::future::Future;
-
-pub use arguments::{Cli, Command};
+pub use command::{Cli, Command};
 pub use exit::{Exit, Failure, Outcome};
 pub use reference::reference;
 
@@ -76,9 +76,4 @@ pub fn run(command: Command) -> Outcome {
 /// How many syncs a file for `sync -c` holds, if it is right.
 pub fn check_sync_file(file: &std::path::Path) -> crate::error::Result<usize> {
     service::count(file)
-}
-
-/// Runs a client's future on this thread.
-fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future)
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::CommandFactory;
 
-use super::arguments::Cli;
+use super::command::Cli;
 
 /// The page.
 pub fn reference() -> String {

@@ -6,9 +6,9 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::arguments::{Health, NodeRole, Status};
-use super::block_on;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{say, say_line};
+use super::runtime::block_on;
 use super::shell::table;
 use super::watch;
 use crate::client::{Asked, Client, DatabaseStatus, NodeStatus};

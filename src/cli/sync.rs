@@ -1,21 +1,20 @@
 //! `sync`: makes one database equal to another, once, again and again, or as a service for several.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::{Value as Json, json};
-use tokio::signal::unix::SignalKind;
 
 use super::compared::{
     Opened, Progress, Selected, cost, counted, duration, not_compared, number, open_both, refused,
     traffic,
 };
 use super::diff::not_compared_line;
-use super::exit::{Exit, Failure, Outcome};
+use super::exit::{Exit, Outcome};
 use super::output::{note, printable, say, say_line};
+use super::runtime::stop_on_signals;
 use super::service;
 use super::shell::table;
 use crate::config::units;
@@ -155,35 +154,6 @@ pub fn run(arguments: &Sync) -> Outcome {
     }
 }
 
-/// Ends after the batch that is being written; at the second signal, at once: a transaction that is not committed
-/// leaves nothing.
-pub fn stop_on_signals() -> Result<Arc<AtomicBool>, Failure> {
-    let stop = Arc::new(AtomicBool::new(false));
-    let set = stop.clone();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    std::thread::Builder::new().name("signals".into()).spawn(move || {
-        runtime.block_on(async {
-            let listen = tokio::signal::unix::signal;
-            let (mut end, mut interrupt) =
-                match (listen(SignalKind::terminate()), listen(SignalKind::interrupt())) {
-                    (Ok(end), Ok(interrupt)) => (end, interrupt),
-                    _ => return,
-                };
-            loop {
-                tokio::select! {
-                    _ = end.recv() => {}
-                    _ = interrupt.recv() => {}
-                }
-                if set.swap(true, Ordering::Relaxed) {
-                    std::process::exit(Exit::No as i32);
-                }
-                note("\nstopping after this batch; once more to stop at once");
-            }
-        });
-    })?;
-    Ok(stop)
-}
-
 /// One sync: from where to where, and how.
 pub struct Job<'j> {
     /// Where from.
@@ -267,8 +237,8 @@ impl Job<'_> {
                     if said != last_error {
                         note(format_args!(
                             "{} → {}: {error}; trying again every {}",
-                            self.a_shown(),
-                            self.b_shown(),
+                            without_secrets(self.a),
+                            without_secrets(self.b),
                             units::show_duration(every)
                         ));
                     }
@@ -303,20 +273,12 @@ impl Job<'_> {
             tables.iter().try_for_each(|table| say_line(table_line(table)))?;
         } else {
             for table in tables {
-                let (a, b) = (self.a_shown(), self.b_shown());
+                let (a, b) = (without_secrets(self.a), without_secrets(self.b));
                 say_line(format_args!("{a} → {b}: {}", sentence(table)))?;
             }
         }
         *opened = Some(ends);
         Ok(())
-    }
-
-    fn a_shown(&self) -> String {
-        without_secrets(self.a)
-    }
-
-    fn b_shown(&self) -> String {
-        without_secrets(self.b)
     }
 }
 

@@ -21,9 +21,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 
 use super::arguments::Demo;
-use super::block_on;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{say, say_line, tell};
+use super::runtime::block_on;
 use crate::client::{PositionAnswer, Stream};
 use nodes::{Node, Nodes};
 use view::{Seen, Verdict};

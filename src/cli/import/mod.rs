@@ -42,10 +42,10 @@ use tokio::sync::mpsc::channel;
 pub use arguments::Import;
 use arguments::Reading;
 
-use super::block_on;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::note;
-use super::sync::stop_on_signals;
+use super::runtime::block_on;
+use super::runtime::stop_on_signals;
 use crate::client::Client;
 use items::{Packer, Place, changed};
 use show::Show;

@@ -27,9 +27,9 @@ use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
 
 use super::arguments::{Format, Shell};
-use super::block_on;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, say, tell};
+use super::runtime::block_on;
 use crate::change::Value;
 use crate::client::{Client, Part, Rows, SqlError, Stream};
 use crate::store::sqlite::text::begins_with;
