@@ -12,7 +12,7 @@ use super::exit::{Exit, Failure, Outcome};
 use super::log;
 use super::serve::bind;
 use crate::api::{Gateway as Served, HttpLimits, Opener, Server};
-use crate::config::{Config, Flag, Origin};
+use crate::config::{Config, Flag, keys};
 use crate::endpoint::open::open;
 use crate::endpoint::sqlite::Access;
 
@@ -47,7 +47,7 @@ pub fn run(arguments: &Gateway) -> Outcome {
 
 fn begun(arguments: &Gateway) -> Outcome {
     let listen = arguments.listen.clone();
-    let flags = listen.map(|value| Flag { flag: "--listen", key: "node.listen", value });
+    let flags = listen.map(|value| Flag { flag: "--listen", key: keys::LISTEN, value });
     let config = configure::load_gateway(arguments.config.as_deref(), flags.into_iter().collect())?;
     // Whoever connects is not the one who can mend a wrong address.
     let address = open(&arguments.endpoint, Access::Read)?.address().to_owned();
@@ -67,10 +67,9 @@ fn server(config: &Config, door: &Doorway, arguments: &Gateway) -> Server {
 }
 
 fn limits(config: &Config) -> HttpLimits {
-    let setting = config.written.get("limits.request");
-    let is_said = setting.is_some_and(|setting| setting.origin != Origin::Default);
+    let is_explicit = config.written.is_explicit(keys::REQUEST_LIMIT);
     let limits = config.limits.http.clone();
-    if is_said { limits } else { HttpLimits { body: REQUEST, ..limits } }
+    if is_explicit { limits } else { HttpLimits { body: REQUEST, ..limits } }
 }
 
 async fn serve(config: &Config, door: Doorway, server: Server, address: &str) -> Outcome {

@@ -23,7 +23,7 @@ use super::doorway::{Doorway, Signals, scheme};
 use super::exit::{Exit, Failure, Outcome};
 use super::{log, supervisor};
 use crate::api::{HttpLimits, Server, record_metrics};
-use crate::config::{Address, Config, Flag};
+use crate::config::{Address, Config, Flag, keys};
 use crate::engine::{BackingPlace, Database, DatabaseOptions};
 use crate::error::{Error, Kind};
 
@@ -61,10 +61,10 @@ fn begun(arguments: &Serve) -> Outcome {
 fn flags(arguments: &Serve) -> Vec<Flag> {
     let data_dir = arguments.data_dir.as_ref().map(|dir| dir.display().to_string());
     [
-        ("--data-dir", "node.data_dir", data_dir),
-        ("--listen", "node.listen", arguments.listen.clone()),
-        ("--admin-listen", "node.admin_listen", arguments.admin_listen.clone()),
-        ("--peer-listen", "node.peer_listen", arguments.peer_listen.clone()),
+        ("--data-dir", keys::DATA_DIR, data_dir),
+        ("--listen", keys::LISTEN, arguments.listen.clone()),
+        ("--admin-listen", keys::ADMIN_LISTEN, arguments.admin_listen.clone()),
+        ("--peer-listen", keys::PEER_LISTEN, arguments.peer_listen.clone()),
     ]
     .into_iter()
     .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))

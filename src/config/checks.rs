@@ -1,7 +1,9 @@
 //! How keys relate: what cannot be combined, why, and what to write instead.
 
-use super::meant::{Address, Auth, Config, Database, Tls};
-use super::written::{Origin, Raw, Written};
+use super::keys;
+use super::raw::{Origin, Raw, Written};
+use super::resolved::Config;
+use super::sections::{Address, Auth, Database, Tls};
 use crate::acknowledge::Level;
 use crate::api::RESERVED;
 use crate::engine::Role;
@@ -40,25 +42,19 @@ const NONSENSE: &[Nonsense] = &[
         why: "many writers will disagree, and `refuse` has no answer to that",
         instead: "write merge = \"last-writer\"",
     },
-    Nonsense {
-        one: ("merge", "last-writer"),
-        other: ("order", "leader"),
-        why: "one writer has nothing to merge",
-        instead: "leave merge out, or write order = \"clock\"",
-    },
-    Nonsense {
-        one: ("merge", "versions"),
-        other: ("order", "leader"),
-        why: "one writer has nothing to merge",
-        instead: "leave merge out, or write order = \"clock\"",
-    },
-    Nonsense {
-        one: ("merge", "rule"),
-        other: ("order", "leader"),
-        why: "one writer has nothing to merge",
-        instead: "leave merge out, or write order = \"clock\"",
-    },
+    needless_merge("last-writer"),
+    needless_merge("versions"),
+    needless_merge("rule"),
 ];
+
+const fn needless_merge(merge: &'static str) -> Nonsense {
+    Nonsense {
+        one: ("merge", merge),
+        other: ("order", "leader"),
+        why: "one writer has nothing to merge",
+        instead: "leave merge out, or write order = \"clock\"",
+    }
+}
 
 /// Checks what can be said before the values are read: keys without effect, and each database's
 /// answers to the five questions.
@@ -80,9 +76,8 @@ fn policy_of(written: &Written, name: &str) -> Vec<Error> {
     if !nonsense.is_empty() {
         return nonsense;
     }
-    let later = ["preset", "order", "ship", "topology", "merge"];
     let mut found: Vec<Error> =
-        later.iter().filter_map(|part| not_yet(written, &key(part), part)).collect();
+        keys::POLICY.iter().filter_map(|key| not_yet(written, &key.replace('*', name))).collect();
     if written.text(&key("role")) == Some("follower") {
         found.push(follower(written, &key("role")));
     }
@@ -99,11 +94,11 @@ impl Nonsense {
 
 /// Keys that say something only under another key's value.
 const BELONGS: &[(&str, &str, &str)] = &[
-    ("tls.cert", "tls.mode", "files"),
-    ("tls.key", "tls.mode", "files"),
-    ("auth.tokens_file", "auth.mode", "tokens"),
-    ("auth.jwt_key", "auth.mode", "jwt"),
-    ("auth.jwt_audience", "auth.mode", "jwt"),
+    (keys::TLS_CERT, keys::TLS_MODE, "files"),
+    (keys::TLS_KEY, keys::TLS_MODE, "files"),
+    (keys::TOKENS_FILE, keys::AUTH_MODE, "tokens"),
+    (keys::JWT_KEY, keys::AUTH_MODE, "jwt"),
+    (keys::JWT_AUDIENCE, keys::AUTH_MODE, "jwt"),
 ];
 
 /// A key that would do nothing, while whoever wrote it relies on it.
@@ -118,11 +113,11 @@ fn idle(written: &Written) -> impl Iterator<Item = Error> {
 }
 
 /// An answer that is planned, but not in this version.
-fn not_yet(written: &Written, key: &str, part: &str) -> Option<Error> {
+fn not_yet(written: &Written, key: &str) -> Option<Error> {
     let setting = written.get(key)?;
     let Raw::Text(value) = &setting.raw else { return None };
-    let default = super::keys::find(key)?.default?;
-    let (what, hint) = match (part, value.as_str()) {
+    let default = keys::find(key)?.default?;
+    let (what, hint) = match (key.rsplit('.').next()?, value.as_str()) {
         (_, value) if value == default => return None,
         ("preset", "leader") => ("followers with copies of their own", LATER),
         ("preset", "quorum") => ("consensus", LATER),
@@ -173,8 +168,8 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
 /// A gateway has one address, and can check tokens and end TLS.
 pub(super) fn gateway(config: &Config) -> Vec<Error> {
     let mut found: Vec<Error> =
-        ajar(config, "node.listen", &config.node.listen).into_iter().collect();
-    if config.written.get("tls.ca").is_some() {
+        ajar(config, keys::LISTEN, &config.node.listen).into_iter().collect();
+    if config.written.get(keys::TLS_CA).is_some() {
         let what = "tls.ca: a gateway asks nobody for a certificate yet";
         found.push(
             Error::invalid("CONFIG_NOT_YET", what).hint("remove it; tokens say who comes in"),
@@ -185,8 +180,9 @@ pub(super) fn gateway(config: &Config) -> Vec<Error> {
 
 /// Somebody wrote that a proxy or a firewall sees to it.
 fn is_decided(config: &Config) -> bool {
-    let said = |key| config.written.get(key).is_some_and(|s| s.origin != Origin::Default);
-    config.auth == Auth::None && said("auth.mode") && config.tls == Tls::External
+    config.auth == Auth::None
+        && config.written.is_explicit(keys::AUTH_MODE)
+        && config.tls == Tls::External
 }
 
 fn conflict(message: String, hint: &str) -> Error {
@@ -197,9 +193,9 @@ fn conflict(message: String, hint: &str) -> Error {
 fn open_door(config: &Config) -> Vec<Error> {
     let node = &config.node;
     let places = [
-        ("node.listen", &node.listen),
-        ("node.admin_listen", &node.admin_listen),
-        ("node.peer_listen", &node.peer_listen),
+        (keys::LISTEN, &node.listen),
+        (keys::ADMIN_LISTEN, &node.admin_listen),
+        (keys::PEER_LISTEN, &node.peer_listen),
     ];
     places.into_iter().filter_map(|(key, address)| ajar(config, key, address)).collect()
 }
@@ -283,7 +279,7 @@ fn writer_of_a_writer(database: &Database) -> Option<Error> {
 }
 
 fn reader_without_backing(config: &Config, database: &Database) -> Option<Error> {
-    let key = format!("databases.{}.backing", database.name);
+    let key = keys::BACKING.replace('*', &database.name);
     let missing = config.written.text(&key).is_none_or(str::is_empty);
     missing.then(|| {
         let message = format!("{key} is missing: a reader follows the database that the writer writes");

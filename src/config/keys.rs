@@ -1,7 +1,12 @@
-//! Every key there is: its kind, its default, and what it means.
+//! The one declaration of each configuration key: path, kind, default, description and target field.
 //!
-//! One table feeds four readers: the check for unknown keys, the defaults, `config show`, and the
-//! generated page `docs/reference/config.md`. `*` stands for the name of a database.
+//! Parsing, defaults, the check for unknown keys, `config show` and `docs/reference/config.md` all derive from this
+//! table. In a path, `*` stands for the name of a database.
+
+use super::sections::{Database, Node};
+use super::typed::SettingReader;
+use crate::api::HttpLimits;
+use crate::engine;
 
 /// What a key's value must look like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,72 +67,108 @@ const fn secret(path: &'static str, kind: Kind, about: &'static str) -> Key {
 
 use Kind::*;
 
-/// All of them, in the order in which they are shown.
-#[rustfmt::skip]
-pub const KEYS: &[Key] = &[
-    key("node.name", Text, None, "The node's name in status, receipts and leases. Default: the host name."),
-    key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
-    key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
-    key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve."),
-    key("node.peer_listen", Address, Some("127.0.0.1:8081"), "Where other nodes connect. Nothing listens there in this version: readers share the backing database."),
-    key("node.advertise", Url, None, "How others reach `listen`; stands in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
+/// Expands to [`KEYS`] and to one function per block that builds the block's struct.
+///
+/// In front of a key, `[.field]` names the field that it fills (the field's type selects the parser), and `[NAME]`
+/// defines a constant with its path. `with` supplies the fields that have no key.
+macro_rules! declare_keys {
+    ($(fn $function:ident($read:ident $(, $argument:ident: $type:ty)?) -> $($target:ident)::+ {
+        $([$(.$field:ident)? $($name:ident)?] $key:expr,)*
+    } with { $($rest:tt)* })*) => {
+        /// All keys, in display order.
+        pub const KEYS: &[Key] = &[$($($key,)*)*];
+        $($($(pub(crate) const $name: &str = $key.path;)?)*)*
+        $(pub(super) fn $function($read: &mut SettingReader<'_> $(, $argument: $type)?) -> $($target)::+ {
+            $($target)::+ { $($($field: $read.get($key.path),)?)* $($rest)* }
+        })*
+    };
+}
 
-    key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
-    key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
-    key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
+declare_keys! {
+    fn node(read) -> Node {
+        [.name NODE_NAME] key("node.name", Text, None, "The node's name in status, receipts and leases. Default: the host name."),
+        [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
+        [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
+        [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve."),
+        [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "Where other nodes connect. Nothing listens there in this version: readers share the backing database."),
+        [.advertise] key("node.advertise", Url, None, "How others reach `listen`; stands in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
+        [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
+        [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
+        [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
 
-    key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front ends TLS. `files`: this process does, at `listen` and `admin_listen`."),
-    key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again when it is exchanged, and at SIGHUP."),
-    key("tls.key", Path, None, "Its private key in PEM (with `files`)."),
-    key("tls.ca", Path, None, "Who may have signed the certificates of other nodes, in PEM. Default: whom the system trusts."),
+        // `resolved` reads these by name, because the two modes decide which of them apply.
+        [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front ends TLS. `files`: this process does, at `listen` and `admin_listen`."),
+        [TLS_CERT] key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again when it is exchanged, and at SIGHUP."),
+        [TLS_KEY] key("tls.key", Path, None, "Its private key in PEM (with `files`)."),
+        [TLS_CA] key("tls.ca", Path, None, "Who may have signed the certificates of other nodes, in PEM. Default: whom the system trusts."),
+        [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "Who may connect: everyone, or who shows a token of `tokens_file`, or one that is signed with `jwt_key`."),
+        [TOKENS_FILE] key("auth.tokens_file", Path, None, "Hashed tokens (with `tokens`), as `syncline token create` writes them. Read again when it changes, and at SIGHUP."),
+        [JWT_KEY] secret("auth.jwt_key", Text, "What checks signed tokens (with `jwt`): a public key in PEM, or the secret of `HS256`."),
+        [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
+        [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: it is not looked at."),
+        [NODE_TOKEN] secret("auth.node_token", Text, "What this node shows other nodes: a token with the scope `replicate`."),
+    } with { admin_may_move: read.written.get(ADMIN_LISTEN).is_none() }
 
-    key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "Who may connect: everyone, or who shows a token of `tokens_file`, or one that is signed with `jwt_key`."),
-    key("auth.tokens_file", Path, None, "Hashed tokens (with `tokens`), as `syncline token create` writes them. Read again when it changes, and at SIGHUP."),
-    secret("auth.jwt_key", Text, "What checks signed tokens (with `jwt`): a public key in PEM, or the secret of `HS256`."),
-    key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
-    key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: it is not looked at."),
-    secret("auth.node_token", Text, "What this node shows other nodes: a token with the scope `replicate`."),
+    fn http_limits(read) -> HttpLimits {
+        [.body REQUEST_LIMIT] key("limits.request", Size, Some("8MiB"), "The largest request body."),
+        [.buffers] key("limits.buffers", Size, Some("256MiB"), "All large bodies, results and answers that are under way, together."),
+        [.connections] key("limits.connections", Count, Some("4096"), "Open connections."),
+        [.streams] key("limits.streams", Count, Some("4096"), "Open streams: clients that hold a baton."),
+        [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
+        [.forward_wait] key("limits.forward_wait", Duration, Some("2s"), "A forwarded write waits so long at most for a writer to be known, and then for the own copy to show it."),
+        [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
+    } with { ..HttpLimits::default() }
 
-    key("limits.request", Size, Some("8MiB"), "The largest request body."),
-    key("limits.buffers", Size, Some("256MiB"), "All large bodies, results and answers that are under way, together."),
-    key("limits.connections", Count, Some("4096"), "Open connections."),
-    key("limits.streams", Count, Some("4096"), "Open streams: clients that hold a baton."),
-    key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
-    key("limits.forward_wait", Duration, Some("2s"), "A forwarded write waits so long at most for a writer to be known, and then for the own copy to show it."),
-    key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
-    key("limits.response", Size, Some("10MiB"), "The largest answer."),
-    key("limits.response_rows", Count, Some("100000"), "The most rows in one answer."),
-    key("limits.statement", Duration, Some("5s"), "How long a statement may run."),
-    key("limits.schema_statement", Duration, Some("10m"), "How long a schema step may run."),
-    key("limits.idle_transaction", Duration, Some("10s"), "How long a transaction may be idle."),
-    key("limits.contended_idle_transaction", Duration, Some("1s"), "How long it may be idle while others wait for the writer."),
-    key("limits.total_transaction", Duration, Some("30s"), "How long a transaction may last."),
-    key("limits.busy_timeout", Duration, Some("5s"), "How long a write waits for the writer."),
-    key("limits.commit", Size, Some("4GiB"), "The largest commit."),
-    key("limits.queue", Count, Some("10000"), "How many writes may wait; one more is refused with `WRITER_BUSY`."),
+    fn engine_limits(read, http: &HttpLimits) -> engine::Limits {
+        [.response_bytes] key("limits.response", Size, Some("10MiB"), "The largest answer."),
+        [.response_rows] key("limits.response_rows", Count, Some("100000"), "The most rows in one answer."),
+        [.statement] key("limits.statement", Duration, Some("5s"), "How long a statement may run."),
+        [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema step may run."),
+        [.idle_transaction] key("limits.idle_transaction", Duration, Some("10s"), "How long a transaction may be idle."),
+        [.contended_idle_transaction] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long it may be idle while others wait for the writer."),
+        [.total_transaction] key("limits.total_transaction", Duration, Some("30s"), "How long a transaction may last."),
+        [.busy_timeout] key("limits.busy_timeout", Duration, Some("5s"), "How long a write waits for the writer."),
+        [.commit_bytes] key("limits.commit", Size, Some("4GiB"), "The largest commit."),
+        [.queue] key("limits.queue", Count, Some("10000"), "How many writes may wait; one more is refused with `WRITER_BUSY`."),
+    } with { buffers: http.buffers.clone() }
 
-    key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "The combination of answers that people want. Only `readers` is in this version."),
-    key("databases.*.role", Choice(&["writer", "reader", "follower"]), Some("writer"), "What this node is to the database."),
-    secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
-    key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
-    key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
-    key("databases.*.default", Bool, None, "Whether it is the one at the root of `listen`. Default: true for an only database."),
-    key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: which write comes first?"),
-    key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when may we say \"done\"? `memory`, `disk`, `{ followers = N }`, `all` or `quorum`."),
-    key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel?"),
-    key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: who feeds whom."),
-    key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
-    key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
-    key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
-    key("databases.*.lease", Duration, Some("10s"), "How long a writer that fell silent keeps its place."),
-    key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
-    key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader looks at the backing database when nothing wakes it."),
-    key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
-    key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
-    key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
-    key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, whoever still needs it."),
-    key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
-];
+    fn database(read) -> Database {
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "The combination of answers that people want. Only `readers` is in this version."),
+        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "follower"]), Some("writer"), "What this node is to the database."),
+        [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
+        [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
+        [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
+        [.default DEFAULT] key("databases.*.default", Bool, None, "Whether it is the one at the root of `listen`. Default: true for an only database."),
+        [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: which write comes first?"),
+        [.acknowledge] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when may we say \"done\"? `memory`, `disk`, `{ followers = N }`, `all` or `quorum`."),
+        [SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel?"),
+        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: who feeds whom."),
+        [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
+        [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
+        [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
+        [.lease] key("databases.*.lease", Duration, Some("10s"), "How long a writer that fell silent keeps its place."),
+        [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
+        [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader looks at the backing database when nothing wakes it."),
+        [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
+        [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
+        [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
+        [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, whoever still needs it."),
+        [.reader_expiry] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
+    } with { name: read.database.into() }
+}
+
+/// The keys that select a replication policy. Only their defaults are implemented.
+pub(super) const POLICY: [&str; 5] = [PRESET, ORDER, SHIP, TOPOLOGY, MERGE];
+
+/// Every key with its path, in display order. Database keys are repeated for each of `databases`.
+pub(super) fn expand(databases: &[String]) -> impl Iterator<Item = (&'static Key, String)> {
+    let global = of_database(false).map(|key| (key, key.path.to_owned()));
+    global.chain(
+        databases
+            .iter()
+            .flat_map(|name| of_database(true).map(move |key| (key, key.path.replace('*', name)))),
+    )
+}
 
 /// The key that stands at `path`, where a database's own name stands for `*`.
 pub fn find(path: &str) -> Option<&'static Key> {

@@ -19,21 +19,23 @@
 
 mod checks;
 pub mod keys;
-mod meant;
+mod raw;
+mod resolved;
+mod sections;
 mod server;
 mod show;
 mod typed;
 pub mod units;
-mod written;
 
 use std::fmt;
 
 use crate::error::Error;
 
-pub use meant::{Address, Auth, Config, Database, Limits, Node, Tls};
+pub use raw::{Flag, Origin, Raw, Setting, Sources, Written};
+pub use resolved::Config;
+pub use sections::{Address, Auth, Database, Limits, Node, Tls};
 pub use server::server_place;
 pub use show::reference;
-pub use written::{Flag, Origin, Raw, Setting, Sources, Written};
 
 /// Everything that is wrong with a configuration; never empty.
 #[derive(Debug)]
@@ -69,9 +71,9 @@ impl Config {
     ) -> Result<Config, Problems> {
         let mut problems = Vec::new();
         let mut written = Written::merge(sources, &mut problems);
-        meant::fill_defaults(&mut written, &sources.host);
+        resolved::fill_defaults(&mut written, &sources.host);
         problems.extend(checks::policy(&written));
-        let config = meant::resolve(written, &mut problems);
+        let config = resolved::resolve(written, &mut problems);
         problems.extend(relations(&config));
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }

@@ -2,24 +2,16 @@
 
 use std::fmt::Write as _;
 
-use super::keys::{KEYS, Key, Kind};
+use super::keys::{KEYS, Key, Kind, expand};
+use super::raw::{Raw, Setting, Written};
 use super::typed::split_list;
-use super::written::{Raw, Setting, Written};
 use crate::dial::discreet;
 
 impl Written {
     /// As meant, in TOML that can be used again, with the origin of each value; secrets hidden.
     pub fn show(&self) -> String {
-        let mut lines: Vec<(String, String, Setting)> = Vec::new();
-        for key in KEYS.iter().filter(|key| !key.path.starts_with("databases.")) {
-            lines.extend(self.line(key, key.path));
-        }
-        for name in self.databases() {
-            for key in KEYS.iter().filter(|key| key.path.starts_with("databases.")) {
-                lines.extend(self.line(key, &key.path.replace('*', name)));
-            }
-        }
-        render(&lines)
+        let lines = expand(self.databases()).filter_map(|(key, path)| self.line(key, &path));
+        render(&lines.collect::<Vec<_>>())
     }
 
     /// Section, assignment and setting of a key, if it has a value.

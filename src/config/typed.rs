@@ -4,26 +4,36 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::keys::{self, Kind};
-use super::meant::Address;
+use super::raw::{Raw, Setting, Written};
+use super::sections::Address;
 use super::server::server_place;
 use super::units;
-use super::written::{Raw, Setting, Written};
 use crate::acknowledge::Level;
+use crate::buffers::Buffers;
 use crate::dial::discreet;
 use crate::dial::http::Target;
-use crate::engine::BackingPlace;
+use crate::engine::{BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
 use crate::error::Error;
 
 /// Reads typed values; what is wrong is noted, and reading goes on with the default.
-pub(super) struct Reader<'a> {
+pub(super) struct SettingReader<'a> {
     pub written: &'a Written,
     pub problems: &'a mut Vec<Error>,
+    /// The database that `*` in a key stands for.
+    pub database: &'a str,
+    /// The base of a relative `backing` path.
+    pub data_dir: &'a Path,
 }
 
-impl Reader<'_> {
+impl SettingReader<'_> {
+    pub fn get<T: FromSetting>(&mut self, key: &str) -> T {
+        let key = key.replace('*', self.database);
+        T::parse(self, &key)
+    }
+
     /// The value at `key` if `parse` takes it, else the default's.
     fn value<T>(&mut self, key: &str, hint: &str, parse: impl Fn(&Raw) -> Option<T>) -> T {
-        let known = keys::find(key).expect("only known keys are read");
+        let known = declared(key);
         if let Some(setting) = self.written.get(key) {
             if let Some(value) = parse(&setting.raw) {
                 return value;
@@ -34,100 +44,127 @@ impl Reader<'_> {
         parse(&default).expect("defaults can be read")
     }
 
-    pub fn text(&mut self, key: &str) -> String {
-        self.value(key, "write a text in quotes, not an empty one", |raw| match raw {
-            Raw::Text(text) if !text.is_empty() || keys::find(key)?.default.is_none() => {
-                Some(text.clone())
-            }
-            _ => None,
-        })
+    /// Like [`Self::value`], for a value that must be a string.
+    fn text<T>(&mut self, key: &str, hint: &str, parse: impl Fn(&str) -> Option<T>) -> T {
+        self.value(key, hint, |raw| if let Raw::Text(text) = raw { parse(text) } else { None })
     }
 
-    /// A file that must be named, because the mode asks for it.
-    pub fn path(&mut self, key: &str) -> PathBuf {
-        match self.written.text(key) {
-            Some(path) if !path.is_empty() => PathBuf::from(path),
-            _ => {
-                self.missing(key, "name the file, or choose another mode");
-                PathBuf::new()
-            }
-        }
+    /// A path that the chosen mode requires.
+    pub fn file(&mut self, key: &str) -> PathBuf {
+        self.get::<Option<PathBuf>>(key).unwrap_or_else(|| {
+            self.missing(key, "name the file, or choose another mode");
+            PathBuf::new()
+        })
     }
 
     pub fn missing(&mut self, key: &str, hint: &str) {
         let missing = Error::invalid("CONFIG_MISSING", format!("{key} is missing"));
         self.problems.push(missing.hint(hint));
     }
+}
 
-    /// A file that may be named.
-    pub fn maybe_path(&self, key: &str) -> Option<PathBuf> {
-        self.written.text(key).filter(|path| !path.is_empty()).map(PathBuf::from)
+fn declared(key: &str) -> &'static keys::Key {
+    keys::find(key).expect("only declared keys are read")
+}
+
+/// A type that a key can fill.
+pub(super) trait FromSetting {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self;
+}
+
+impl FromSetting for String {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if let Kind::Choice(words) = declared(key).kind {
+            let hint = format!("write one of: {}", words.join(", "));
+            return read.text(key, &hint, |text| words.contains(&text).then(|| text.into()));
+        }
+        read.text(key, "write a text in quotes, not an empty one", |text| {
+            (!text.is_empty() || declared(key).default.is_none()).then(|| text.into())
+        })
     }
+}
 
-    pub fn duration(&mut self, key: &str) -> Duration {
+impl FromSetting for PathBuf {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        String::parse(read, key).into()
+    }
+}
+
+impl FromSetting for Option<PathBuf> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.written.text(key).filter(|path| !path.is_empty()).map(PathBuf::from)
+    }
+}
+
+impl FromSetting for Duration {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint =
             "write a number above zero and a unit: \"250ms\", \"40s\", \"5m\", \"24h\", \"7d\"";
-        self.value(key, hint, |raw| match raw {
-            Raw::Text(text) => units::duration(text).filter(|duration| !duration.is_zero()),
-            _ => None,
-        })
+        read.text(key, hint, |text| units::duration(text).filter(|time| !time.is_zero()))
     }
+}
 
-    pub fn size(&mut self, key: &str) -> u64 {
+/// A size in bytes.
+impl FromSetting for u64 {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint = "write a number above zero and a unit: \"64KiB\", \"8MiB\", \"10GiB\"";
-        self.value(key, hint, |raw| match raw {
-            Raw::Text(text) => units::size(text).filter(|size| *size > 0),
-            _ => None,
-        })
+        read.text(key, hint, |text| units::size(text).filter(|size| *size > 0))
     }
+}
 
-    pub fn count(&mut self, key: &str) -> usize {
-        self.value(key, "write a whole number above zero", |raw| match raw {
+impl FromSetting for usize {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if declared(key).kind == Kind::Size {
+            return u64::parse(read, key) as usize;
+        }
+        read.value(key, "write a whole number above zero", |raw| match raw {
             Raw::Integer(n) => usize::try_from(*n).ok().filter(|n| *n > 0),
             Raw::Text(text) => text.parse().ok().filter(|n| *n > 0),
             _ => None,
         })
     }
+}
 
-    pub fn bool(&mut self, key: &str) -> bool {
-        self.value(key, "write true or false", |raw| match raw {
+impl FromSetting for Buffers {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        Buffers::new(read.get(key))
+    }
+}
+
+impl FromSetting for bool {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.value(key, "write true or false", |raw| match raw {
             Raw::Bool(b) => Some(*b),
             Raw::Text(text) if text.is_empty() => Some(false),
             Raw::Text(text) => text.parse().ok(),
             _ => None,
         })
     }
+}
 
-    pub fn list(&mut self, key: &str) -> Vec<String> {
-        self.value(key, "write [\"a\", \"b\"]", |raw| match raw {
+impl FromSetting for Vec<String> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.value(key, "write [\"a\", \"b\"]", |raw| match raw {
             Raw::List(items) => Some(items.clone()),
             Raw::Text(text) => Some(split_list(text)),
             _ => None,
         })
     }
+}
 
-    pub fn choice(&mut self, key: &str) -> String {
-        let Some(Kind::Choice(words)) = keys::find(key).map(|known| known.kind) else {
-            unreachable!("{key} is no choice")
-        };
-        self.value(key, &format!("write one of: {}", words.join(", ")), |raw| match raw {
-            Raw::Text(text) => words.contains(&text.as_str()).then(|| text.clone()),
-            _ => None,
-        })
-    }
-
-    pub fn address(&mut self, key: &str) -> Address {
+impl FromSetting for Address {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint = "write HOST:PORT, for example \"127.0.0.1:8080\" or \"[::1]:8080\"";
-        self.value(key, hint, |raw| match raw {
-            Raw::Text(text) => Address::parse(text),
-            _ => None,
-        })
+        read.text(key, hint, Address::parse)
     }
+}
 
-    pub fn url(&mut self, key: &str) -> Option<String> {
-        self.written.get(key)?;
+/// A node's URL.
+impl FromSetting for Option<String> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.written.get(key)?;
         let hint = "write \"http://HOST:PORT\" or \"https://HOST:PORT\"";
-        self.value(key, hint, |raw| match raw {
+        read.value(key, hint, |raw| match raw {
             Raw::Text(text) if text.is_empty() => Some(None),
             Raw::Text(text) => {
                 let url = text.trim_end_matches('/');
@@ -138,45 +175,61 @@ impl Reader<'_> {
             _ => None,
         })
     }
+}
 
-    pub fn level(&mut self, key: &str) -> Level {
+impl FromSetting for Level {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint = "write \"memory\", \"disk\", { followers = 1 }, \"all\" or \"quorum\"";
-        self.value(key, hint, |raw| match raw {
+        read.value(key, hint, |raw| match raw {
             Raw::Text(text) => text.parse().ok(),
             Raw::Followers(n) => u32::try_from(*n).ok().filter(|n| *n > 0).map(Level::Followers),
             _ => None,
         })
     }
+}
 
-    pub fn backing(&mut self, key: &str, data_dir: &Path) -> BackingPlace {
-        if let Some(url) = self.written.text(key).filter(|text| is_postgres(text)) {
-            return self.server(key, url);
+impl FromSetting for Role {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "writer" { Self::Writer } else { Self::Reader }
+    }
+}
+
+impl FromSetting for WorkingCopy {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "memory" { Self::Memory } else { Self::Disk }
+    }
+}
+
+impl FromSetting for FullMode {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "always" { Self::Always } else { Self::Compare }
+    }
+}
+
+impl FromSetting for OnRestore {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "adopt" { Self::Adopt } else { Self::Stop }
+    }
+}
+
+impl FromSetting for BackingPlace {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if let Some(Setting { raw: Raw::Text(url), origin }) = read.written.get(key)
+            && is_postgres(url)
+        {
+            return server_place(url).map(Self::Server).unwrap_or_else(|error| {
+                let message = format!("{key} ({origin}): {}", error.message());
+                let hint = error.hint_text();
+                read.problems.push(Error::invalid("CONFIG_INVALID", message).hint(hint));
+                Self::File(PathBuf::new())
+            });
         }
         let hint = "write \"sqlite:PATH\" (a relative PATH lies in node.data_dir) or \"postgres://USER@HOST/DATABASE\"";
-        BackingPlace::File(self.value(key, hint, |raw| match raw {
-            Raw::Text(text) if text.is_empty() => Some(PathBuf::new()),
-            Raw::Text(text) => {
-                let path = text.strip_prefix("sqlite:").filter(|path| !path.is_empty())?;
-                Some(data_dir.join(path))
-            }
-            _ => None,
+        let data_dir = read.data_dir;
+        Self::File(read.text(key, hint, |text| match text.strip_prefix("sqlite:") {
+            Some(path) => (!path.is_empty()).then(|| data_dir.join(path)),
+            None => text.is_empty().then(PathBuf::new),
         }))
-    }
-
-    fn server(&mut self, key: &str, url: &str) -> BackingPlace {
-        match server_place(url) {
-            Ok(place) => BackingPlace::Server(place),
-            Err(error) => {
-                let message = format!("{key} ({}): {}", self.origin(key), error.message());
-                let hint = error.hint_text();
-                self.problems.push(Error::invalid("CONFIG_INVALID", message).hint(hint));
-                BackingPlace::File(PathBuf::new())
-            }
-        }
-    }
-
-    fn origin(&self, key: &str) -> String {
-        self.written.get(key).map(|setting| setting.origin.to_string()).unwrap_or_default()
     }
 }
 

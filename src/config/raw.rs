@@ -142,6 +142,11 @@ impl Written {
         self.settings.get(key)
     }
 
+    /// Whether the file, the environment or a flag sets the key.
+    pub(crate) fn is_explicit(&self, key: &str) -> bool {
+        self.get(key).is_some_and(|setting| setting.origin != Origin::Default)
+    }
+
     /// The text at a key, if it is one.
     pub(super) fn text(&self, key: &str) -> Option<&str> {
         match &self.get(key)?.raw {

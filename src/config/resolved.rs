@@ -1,0 +1,132 @@
+//! The second step: what was meant.
+
+use std::path::{Path, PathBuf};
+
+use super::keys;
+use super::raw::Written;
+use super::sections::{Auth, Database, Limits, Node, Secret, Tls};
+use super::typed::SettingReader;
+use crate::api::Jwt;
+use crate::dial::Peers;
+use crate::engine::DatabaseOptions;
+use crate::error::Error;
+
+/// A configuration as meant: every default resolved, every relation checked.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// `[node]`
+    pub node: Node,
+    /// `[tls]`
+    pub tls: Tls,
+    /// `[auth]`
+    pub auth: Auth,
+    /// What this node shows other nodes, and whom it believes.
+    pub peers: Peers,
+    /// `[limits]`
+    pub limits: Limits,
+    /// `[databases.*]`, in the order in which they were written.
+    pub databases: Vec<Database>,
+    /// As written, with the defaults.
+    pub written: Written,
+}
+
+impl Database {
+    /// What the engine opens. `advertise` is known only once the node listens.
+    pub fn options(&self, config: &Config, advertise: &str, take_over: bool) -> DatabaseOptions {
+        DatabaseOptions {
+            name: self.name.clone(),
+            node: config.node.name.clone(),
+            data_dir: config.node.data_dir.clone(),
+            advertise: advertise.into(),
+            role: self.role,
+            backing: self.backing.clone(),
+            working_copy: self.working_copy,
+            writer: self.writer.clone(),
+            acknowledge: self.acknowledge,
+            flush_every: self.flush_every,
+            check_every: self.check_every,
+            full_every: self.full_every,
+            full: self.full,
+            on_restore: self.on_restore,
+            log_keep_for: self.keep_for,
+            log_keep_size: self.keep_size,
+            reader_expiry: self.reader_expiry,
+            lease: self.lease,
+            take_over,
+            readers: self.read_connections,
+            peers: config.peers.clone(),
+            limits: config.limits.engine.clone(),
+            ..DatabaseOptions::writer(PathBuf::new())
+        }
+    }
+}
+
+/// Fills in the defaults, so that all later steps read one table.
+pub(super) fn fill_defaults(written: &mut Written, host: &str) {
+    let names = written.databases().to_vec();
+    for (key, path) in keys::expand(&names) {
+        if let Some(default) = key.default {
+            written.set_default(path, default.into());
+        }
+    }
+    written.set_default(keys::NODE_NAME.into(), host.into());
+    for name in &names {
+        let path = |key: &str| key.replace('*', name);
+        written.set_default(path(keys::DEFAULT), (names.len() == 1).to_string());
+        if written.text(&path(keys::ROLE)) == Some("writer") {
+            written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
+        }
+    }
+}
+
+/// Parses every value into its type.
+pub(super) fn resolve(written: Written, problems: &mut Vec<Error>) -> Config {
+    let mut read =
+        SettingReader { written: &written, problems, database: "", data_dir: Path::new("") };
+    let node = keys::node(&mut read);
+    let (tls, auth) = (tls(&mut read), auth(&mut read));
+    let token = written.text(keys::NODE_TOKEN).filter(|token| !token.is_empty());
+    let peers = Peers::new(token.map(String::from), read.get(keys::TLS_CA));
+    let http = keys::http_limits(&mut read);
+    let limits = Limits { engine: keys::engine_limits(&mut read, &http), http };
+    read.data_dir = &node.data_dir;
+    let mut databases = Vec::new();
+    for name in written.databases() {
+        read.database = name;
+        // Each has one supported value (see `checks::policy`), so they are validated but not stored.
+        for key in keys::POLICY {
+            read.get::<String>(key);
+        }
+        databases.push(keys::database(&mut read));
+    }
+    Config { node, tls, auth, peers, limits, databases, written }
+}
+
+fn tls(read: &mut SettingReader<'_>) -> Tls {
+    match read.get::<String>(keys::TLS_MODE).as_str() {
+        "external" => Tls::External,
+        "files" => Tls::Files { cert: read.file(keys::TLS_CERT), key: read.file(keys::TLS_KEY) },
+        _ => Tls::Off,
+    }
+}
+
+fn auth(read: &mut SettingReader<'_>) -> Auth {
+    match read.get::<String>(keys::AUTH_MODE).as_str() {
+        "tokens" => Auth::Tokens(read.file(keys::TOKENS_FILE)),
+        "jwt" => jwt(read),
+        _ => Auth::None,
+    }
+}
+
+/// Validates the key now, so that an unusable one fails the start and not the first login.
+fn jwt(read: &mut SettingReader<'_>) -> Auth {
+    let algorithm: String = read.get(keys::JWT_ALGORITHM);
+    let key = Secret(read.written.text(keys::JWT_KEY).unwrap_or_default().to_owned());
+    if key.0.is_empty() {
+        read.missing(keys::JWT_KEY, "give it by auth.jwt_key_file, or choose another mode");
+    } else if let Err(error) = Jwt::new(&algorithm, &key.0) {
+        read.problems.push(error);
+    }
+    let audience = read.written.text(keys::JWT_AUDIENCE).map(str::to_owned);
+    Auth::Jwt { algorithm, key, audience }
+}
