@@ -107,7 +107,7 @@ declare_keys! {
         [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
         [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: it is not looked at."),
         [NODE_TOKEN] secret("auth.node_token", Text, "What this node shows other nodes: a token with the scope `replicate`."),
-    } with { admin_may_move: read.written.get(ADMIN_LISTEN).is_none() }
+    } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn http_limits(read) -> HttpLimits {
         [.body REQUEST_LIMIT] key("limits.request", Size, Some("8MiB"), "The largest request body."),

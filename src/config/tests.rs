@@ -57,6 +57,13 @@ fn without_a_file_there_is_one_writer_with_the_engines_defaults() {
     assert_eq!(format!("{:?}", config.limits.http), format!("{http:?}"));
 }
 
+/// A second node on a machine finds the default admin port taken.
+#[test]
+fn only_the_default_admin_address_may_move() {
+    assert!(load("").node.admin_may_move);
+    assert!(!load("[node]\nadmin_listen = '127.0.0.1:8079'").node.admin_may_move);
+}
+
 #[test]
 fn a_reader_is_read_as_written() {
     let config = load(
