@@ -1,4 +1,4 @@
-//! `import` against running nodes: what goes in is what plain SQLite would hold, whoever is killed meanwhile.
+//! `import` against running nodes: what goes in is what plain SQLite would hold, whichever process is killed.
 
 mod cluster;
 
@@ -363,7 +363,7 @@ fn lossy_line(node: &Node) -> (String, Arc<AtomicUsize>) {
     (url, lost)
 }
 
-/// The node does what it is asked, and nobody hears of it: sent again, it must count once.
+/// The node does what it is asked, and the response is lost: sent again, it must count once.
 #[test]
 fn a_transaction_whose_answer_is_lost_counts_once() {
     let dir = tempfile::tempdir().unwrap();

@@ -201,7 +201,7 @@ fn a_wrong_address_says_what_to_write() {
     assert!(text.contains("ENDPOINT_NOT_FOUND"), "{text}");
 }
 
-/// Clients write all the time: nothing that is on its way is reported, and nobody has to wait.
+/// Clients write all the time: nothing that is on its way is reported, and no client has to wait.
 #[test]
 fn rows_in_flight_are_no_difference() {
     let pair = Pair::start();
@@ -240,7 +240,7 @@ fn rows_in_flight_are_no_difference() {
     expect(0, &["diff", &writer, &reader]);
 }
 
-/// A node that is asked to end does, whoever still compares.
+/// A node that is asked to end does, even while a client still compares.
 #[test]
 fn a_session_keeps_no_node_from_ending() {
     use syncline::endpoint::Endpoint;

@@ -259,7 +259,7 @@ fn wait_healthy(node: &mut Node) -> i32 {
     wait_until("the node has opened its databases", || {
         let status = syncline(&["status", &url]);
         code = status.status.code();
-        // Nobody listens, or what is there says that it is not ready.
+        // The port is closed, or what is there says that it is not ready.
         code != Some(2) && !texts(&status).1.contains("NOT_READY")
     });
     code.unwrap()
@@ -362,8 +362,8 @@ fn free_ports(range: u16) -> u16 {
     (start..start + 2_000).step_by(20).find(all).expect("six free ports")
 }
 
-/// A large copy in memory loads for minutes; whoever watches the process must not take it for dead. Here
-/// the node's id comes from a pipe, and nobody has written into it yet.
+/// A large copy in memory loads for minutes; the supervisor must not take it for dead. Here
+/// the node's id comes from a pipe, and the test has not written to it yet.
 #[test]
 fn a_node_answers_while_its_databases_are_opened() {
     let dir = tempfile::tempdir().unwrap();

@@ -18,7 +18,7 @@ fn full() -> Stdio {
     File::options().write(true).open("/dev/full").unwrap().into()
 }
 
-/// The end of a pipe that nobody reads.
+/// The end of a pipe whose reading end is closed.
 fn closed() -> Stdio {
     let (reading, writing) = std::io::pipe().unwrap();
     drop(reading);

@@ -206,7 +206,7 @@ fn next_step(kind: &str) -> (&'static str, &'static str) {
         "Corrupt" => ("stop using this copy", "no"),
         "Unavailable" => ("wait: it may come back by itself", "yes"),
         "Unknown" => ("ask with the receipt or the idempotency key", "unknown"),
-        "Forbidden" => ("ask whoever may", "no"),
+        "Forbidden" => ("ask an operator for access", "no"),
         "Usage" => ("change what was asked for", ""),
         "No" | "Decision" => ("see the message", ""),
         "Storage" => ("the process stops; a restart is safe", "unknown"),

@@ -48,7 +48,7 @@ impl Watched {
         Watched { dir, listen, process, said: String::new() }
     }
 
-    /// Nobody else on the machine reads rows past the node.
+    /// Other users of the machine cannot read the node's files.
     fn is_for_its_owner_alone(&self) {
         let data = self.file("data");
         let files = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path());

@@ -84,7 +84,7 @@ fn a_supervisor_may_listen_in_the_abstract_namespace() {
 fn a_node_that_waits_for_its_server_is_not_ready() {
     let dir = tempfile::tempdir().unwrap();
     let supervisor = Supervisor::at_a_path(dir.path());
-    // Whoever connects is not answered, as by a server that starts up.
+    // Connections are not answered, as by a server that starts up.
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let at = server.local_addr().unwrap();
     let backing = format!("backing = \"postgres://u@{at}/d\"\nworking_copy = \"memory\"");
@@ -103,7 +103,7 @@ fn a_node_that_waits_for_its_server_is_not_ready() {
 
 /// A supervisor that is gone is no reason to stop serving clients.
 /// What lies in the database's place is none. No restart makes it one, so a supervisor must not try for ever; and
-/// whoever looks finds out which file it is.
+/// the operator finds out which file it is.
 #[test]
 fn a_backing_file_that_is_no_database_waits_for_a_person() {
     let dir = tempfile::tempdir().unwrap();

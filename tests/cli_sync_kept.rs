@@ -200,7 +200,7 @@ fn a_held_row_at_the_end_keeps_no_position_back() {
     assert_eq!(place.rows("b.db", "SELECT id FROM t").len(), 2);
 }
 
-/// Somebody's lock is no fault of a row.
+/// Another client's lock is no fault of a row.
 #[test]
 fn a_lock_holds_no_row_for_good() {
     let place = Place::with(TABLE);

@@ -401,7 +401,7 @@ fn a_dump_of_several_pages_is_whole() {
     assert_eq!(digest(&a), digest(&b));
 }
 
-/// Half of a database is none: whoever reads what a dump had printed until then makes nothing of it.
+/// Half of a database is none: loading a truncated dump commits nothing.
 #[test]
 fn a_dump_that_breaks_off_makes_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -467,7 +467,7 @@ fn an_export_ends_when_nobody_reads_it() {
     assert!(child.wait().unwrap().success());
 }
 
-/// A NULL in place of infinity would be another value, and nobody would hear of it.
+/// A NULL in place of infinity would be another value, and the user would not notice.
 #[test]
 fn what_answers_have_no_form_for_is_refused() {
     let dir = tempfile::tempdir().unwrap();
@@ -579,7 +579,7 @@ fn a_node_is_watched_through_a_pipe() {
         wait(back);
         node.wait_ready();
         drop(lines);
-        // Nobody reads any more: it ends by itself.
+        // The pipe is closed: it ends by itself.
         assert!(child.wait().unwrap().success());
     }
 }

@@ -1,19 +1,19 @@
-//! `verify`, `promote` and `resolve`: what operators decide.
+//! The operator commands `verify`, `promote` and `resolve`.
 
 use std::time::Duration;
 
-use super::arguments::{Promote, Resolve, Side, Target, Verify};
+use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide, VerifyArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, say_line};
+use super::output::{note, print_line};
 use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 
-/// These recount or rebuild a whole database.
-const PATIENCE: Duration = Duration::from_secs(3600);
+/// Long, because these commands recount or rebuild a whole database.
+const TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A client of the node, and the database that is meant.
-pub async fn connect(target: &Target) -> Result<(Client, String, NodeStatus), Failure> {
-    let client = target.node.client(PATIENCE)?;
+/// Connects to the node and selects the database.
+pub async fn connect(target: &DatabaseArgs) -> Result<(Client, String, NodeStatus), Failure> {
+    let client = target.node.client(TIMEOUT)?;
     let status = client.status().await?;
     let given = target.database.clone().or_else(|| client.endpoint().database.clone());
     let names: Vec<&str> = status.databases.iter().map(|db| db.name.as_str()).collect();
@@ -38,7 +38,7 @@ fn which(names: &[&str]) -> Failure {
 }
 
 /// Recounts every row and compares.
-pub fn verify(arguments: &Verify) -> Outcome {
+pub fn verify(arguments: &VerifyArgs) -> Outcome {
     let mode = match (arguments.adopt, arguments.repair) {
         (true, _) => "adopt",
         (_, true) => "repair",
@@ -48,11 +48,13 @@ pub fn verify(arguments: &Verify) -> Outcome {
         let (client, database, _) = connect(&arguments.target).await?;
         let answer = client.verify(&database, mode).await?;
         for finding in &answer.findings {
-            say_line(finding)?;
+            print_line(finding)?;
         }
         match answer.equal {
-            true => say_line(format_args!("{database}: every row agrees at {}", answer.position))?,
-            false => say_line(format_args!(
+            true => {
+                print_line(format_args!("{database}: every row agrees at {}", answer.position))?
+            }
+            false => print_line(format_args!(
                 "{database}: rows do not give the digest at {}",
                 answer.position
             ))?,
@@ -67,14 +69,14 @@ pub fn verify(arguments: &Verify) -> Outcome {
 }
 
 /// Makes a reader the writer.
-pub fn promote(arguments: &Promote) -> Outcome {
+pub fn promote(arguments: &PromoteArgs) -> Outcome {
     block_on(async {
         let (client, database, status) = connect(&arguments.target).await?;
         if let Some(to) = arguments.to.as_ref().filter(|to| **to != status.node) {
             return Err(other_node(&status.node, to));
         }
         let position = client.promote(&database, arguments.accept_loss).await?;
-        say_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
+        print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
         note(
             "  hint: until it is started again. To keep it so, set role = \"writer\" in its configuration, and \
              \"reader\" in that of the old writer",
@@ -95,15 +97,15 @@ fn other_node(asked: &str, to: &str) -> Failure {
 }
 
 /// Decides a restore.
-pub fn resolve(arguments: &Resolve) -> Outcome {
+pub fn resolve(arguments: &ResolveArgs) -> Outcome {
     let keep = match arguments.keep {
-        Side::Node => "node",
-        Side::Backing => "backing",
+        RestoreSide::Node => "node",
+        RestoreSide::Backing => "backing",
     };
     block_on(async {
         let (client, database, _) = connect(&arguments.target).await?;
         let position = client.resolve(&database, keep).await?;
-        say_line(format_args!(
+        print_line(format_args!(
             "{database}: kept the {keep}'s side; writing goes on from {position}"
         ))?;
         Ok(Exit::Yes)

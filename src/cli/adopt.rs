@@ -1,24 +1,22 @@
-//! `adopt` and `release`: how a database that has tables already becomes a backing database, and stops
-//! being one.
+//! `adopt` turns an existing database into a backing database; `release` undoes that.
 //!
-//! Both print what they would do and end there, with exit 4, unless `--yes` says to go on.
+//! Without `--yes`, both print their plan and exit with code 4.
 
 use serde_json::{Value as Json, json};
 
-use super::arguments::{Adopt, Release};
+use super::arguments::{AdoptArgs, ReleaseArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{say, say_line};
+use super::output::{print, print_line};
 use super::shell::table;
 use crate::change::{Clock, SystemClock};
 use crate::config::server_place;
 use crate::error::Error;
 use crate::store::adoption::{Adoptable, Adoption, LeftOut, Traces};
 
-/// Makes a backing database of tables that are there.
-pub fn adopt(arguments: &Adopt) -> Outcome {
+pub fn adopt(arguments: &AdoptArgs) -> Outcome {
     let place = server_place(&arguments.url)?;
     let plan = place.survey(&arguments.exclude).map_err(no)?;
-    say(&if arguments.json { adoption_lines(&plan) } else { adoption_text(&plan) })?;
+    print(&if arguments.json { adoption_lines(&plan) } else { adoption_text(&plan) })?;
     let unnamed: Vec<&str> = plan.unnamed().map(|left| left.table.as_str()).collect();
     if !unnamed.is_empty() {
         return Err(left_out(&unnamed));
@@ -26,29 +24,28 @@ pub fn adopt(arguments: &Adopt) -> Outcome {
     confirm(arguments.yes, "adopt these tables")?;
     let position = place.adopt(&plan).map_err(no)?;
     match arguments.json {
-        true => say_line(json!({"type": "adopted", "position": position.to_string()}))?,
-        false => say_line(format_args!("adopted: a writer may start on {place}"))?,
+        true => print_line(json!({"type": "adopted", "position": position.to_string()}))?,
+        false => print_line(format_args!("adopted: a writer may start on {place}"))?,
     }
     Ok(Exit::Yes)
 }
 
-/// Removes every trace of Syncline.
-pub fn release(arguments: &Release) -> Outcome {
+pub fn release(arguments: &ReleaseArgs) -> Outcome {
     let place = server_place(&arguments.url)?;
     let traces = place.traces().map_err(no)?;
-    say(&if arguments.json { traces_line(&traces) } else { traces_text(&traces) })?;
+    print(&if arguments.json { traces_line(&traces) } else { traces_text(&traces) })?;
     confirm(arguments.yes, "remove this")?;
     place.release(SystemClock.now())?;
     match arguments.json {
-        true => say_line(json!({"type": "released"}))?,
+        true => print_line(json!({"type": "released"}))?,
         false => {
-            say_line(format_args!("released: {place} has its rows, and nothing of Syncline's"))?
+            print_line(format_args!("released: {place} has its rows, and nothing of Syncline's"))?
         }
     }
     Ok(Exit::Yes)
 }
 
-/// What is so already is a no, not a mistake.
+/// "Already adopted" and "not adopted" exit with code 1 instead of a usage error.
 fn no(error: Error) -> Failure {
     let exit = matches!(error.code(), "ADOPTED_ALREADY" | "NOT_ADOPTED").then_some(Exit::No);
     let failure = Failure::from(error);
@@ -90,7 +87,7 @@ fn adoption_text(plan: &Adoption) -> String {
     text + &not_carried_over(plan)
 }
 
-/// What the nodes will not do, and PostgreSQL goes on doing.
+/// Lists what stays in effect in PostgreSQL only.
 fn not_carried_over(plan: &Adoption) -> String {
     let mut text = String::new();
     for table in plan.tables.iter().filter(|table| !table.not_carried_over.is_empty()) {

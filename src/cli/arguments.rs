@@ -1,18 +1,18 @@
-//! What may be written on the command line.
+//! Arguments shared between commands, and those of the commands that run or manage a node.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::compared::duration;
+use super::comparison::duration;
 use super::exit::Failure;
 use crate::client::{Client, Endpoint};
 use crate::endpoint::http::Login;
 
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
-pub struct Demo {
+pub struct DemoArgs {
     /// The writer's port; the readers take the next two, administration ten more.
     #[arg(long, default_value_t = 8080)]
     pub port: u16,
@@ -26,7 +26,7 @@ pub struct Demo {
 
 /// Arguments of `serve`.
 #[derive(Debug, Args, Default)]
-pub struct Serve {
+pub struct ServeArgs {
     /// The configuration; without it: one database `main`, a writer on `sqlite:main.db`.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -45,7 +45,7 @@ pub struct Serve {
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
-    /// Takes the place of a writer that seems alive. It will be fenced.
+    /// Takes over from a writer that seems alive, and fences it.
     #[arg(long)]
     pub take_over: bool,
     /// Ends when standard input does (for a parent that must not leave it behind).
@@ -65,13 +65,13 @@ pub enum LogFormat {
 
 /// A node's address.
 #[derive(Debug, Args)]
-pub struct Node {
+pub struct NodeArgs {
     /// The node: http(s)://HOST:PORT, or http(s)://HOST:PORT/DATABASE. SYNCLINE_TOKEN holds a token for it.
     #[arg(env = "SYNCLINE_URL")]
     pub url: String,
 }
 
-impl Node {
+impl NodeArgs {
     /// A client of this node.
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
         let login = Login::from_environment()?;
@@ -81,11 +81,11 @@ impl Node {
 
 /// Arguments of `shell`.
 #[derive(Debug, Args)]
-pub struct Shell {
+pub struct ShellArgs {
     /// The node.
     #[command(flatten)]
-    pub node: Node,
-    /// Runs this and ends; without it, statements come from standard input, or from you.
+    pub node: NodeArgs,
+    /// Runs this SQL and exits; without it, statements are read from standard input.
     #[arg(short, long = "command", value_name = "SQL", allow_hyphen_values = true)]
     pub command: Option<String>,
     /// How results are written.
@@ -108,10 +108,10 @@ pub enum Format {
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
-pub struct Status {
+pub struct StatusArgs {
     /// The node's admin address.
     #[command(flatten)]
-    pub node: Node,
+    pub node: NodeArgs,
     /// Shows it again every second.
     #[arg(long)]
     pub watch: bool,
@@ -122,14 +122,14 @@ pub struct Status {
 
 /// Arguments of `health`.
 #[derive(Debug, Args)]
-pub struct Health {
+pub struct HealthArgs {
     /// The node.
     #[command(flatten)]
-    pub node: Node,
-    /// Asks whether its databases may be used in this role, too.
+    pub node: NodeArgs,
+    /// Also checks that its databases are ready in this role.
     #[arg(long, value_enum)]
     pub role: Option<NodeRole>,
-    /// Asks whether their rows are no older than this, too, such as 5s.
+    /// Also checks that their rows are no older than this, such as 5s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub max_stale: Option<Duration>,
 }
@@ -145,7 +145,7 @@ pub enum NodeRole {
 
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
-pub struct Explain {
+pub struct ExplainArgs {
     /// The configuration; without it, what `serve` does without one.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -158,7 +158,7 @@ pub struct Explain {
 
 /// Arguments of `config`.
 #[derive(Debug, Args)]
-pub struct Config {
+pub struct ConfigArgs {
     /// What to do with it.
     #[command(subcommand)]
     pub action: ConfigAction,
@@ -167,13 +167,13 @@ pub struct Config {
 /// What to do with a configuration.
 #[derive(Debug, Subcommand)]
 pub enum ConfigAction {
-    /// Says everything that is wrong with it.
+    /// Reports every problem in the configuration.
     Check {
         /// The configuration.
         #[arg(short, long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
-    /// Prints it as meant, with where each value came from; secrets are hidden.
+    /// Prints the resolved configuration with the origin of each value; secrets are hidden.
     Show {
         /// The configuration.
         #[arg(short, long, value_name = "FILE")]
@@ -183,10 +183,10 @@ pub enum ConfigAction {
 
 /// Which database of a node.
 #[derive(Debug, Args)]
-pub struct Target {
+pub struct DatabaseArgs {
     /// The node's admin address.
     #[command(flatten)]
-    pub node: Node,
+    pub node: NodeArgs,
     /// The database; may be left out where the node has one, or the URL names it.
     #[arg(long, value_name = "DB")]
     pub database: Option<String>,
@@ -194,11 +194,11 @@ pub struct Target {
 
 /// Arguments of `verify`.
 #[derive(Debug, Args)]
-pub struct Verify {
+pub struct VerifyArgs {
     /// Which copy.
     #[command(flatten)]
-    pub target: Target,
-    /// Makes a commit of rows that were changed behind Syncline's back.
+    pub target: DatabaseArgs,
+    /// Commits rows that were changed outside Syncline.
     #[arg(long, conflicts_with = "repair")]
     pub adopt: bool,
     /// Writes the old rows back.
@@ -208,7 +208,7 @@ pub struct Verify {
 
 /// Arguments of `held`.
 #[derive(Debug, Args)]
-pub struct Held {
+pub struct HeldArgs {
     /// What to do.
     #[command(subcommand)]
     pub action: HeldAction,
@@ -217,20 +217,20 @@ pub struct Held {
 /// What to do with held things.
 #[derive(Debug, Subcommand)]
 pub enum HeldAction {
-    /// Lists them.
+    /// Lists the held entries.
     List {
         /// Which copy.
         #[command(flatten)]
-        target: Target,
+        target: DatabaseArgs,
         /// One JSON object a line.
         #[arg(long)]
         json: bool,
     },
-    /// Shows one with its changes.
+    /// Shows an entry with its changes.
     Show(HeldOne),
-    /// Applies one again, as a new commit at the writer.
+    /// Applies an entry as a new commit at the writer.
     Replay(HeldOne),
-    /// Forgets one.
+    /// Deletes an entry.
     Discard(HeldOne),
 }
 
@@ -239,39 +239,39 @@ pub enum HeldAction {
 pub struct HeldOne {
     /// Which copy.
     #[command(flatten)]
-    pub target: Target,
+    pub target: DatabaseArgs,
     /// Its id, as `held list` shows it.
     pub id: i64,
 }
 
 /// Arguments of `promote`.
 #[derive(Debug, Args)]
-pub struct Promote {
+pub struct PromoteArgs {
     /// Which reader.
     #[command(flatten)]
-    pub target: Target,
+    pub target: DatabaseArgs,
     /// The node that shall become the writer; must be the one asked.
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
-    /// Goes on although acknowledged writes may be lost.
+    /// Proceeds although acknowledged writes may be lost.
     #[arg(long)]
     pub accept_loss: bool,
 }
 
 /// Arguments of `resolve`.
 #[derive(Debug, Args)]
-pub struct Resolve {
+pub struct ResolveArgs {
     /// The writer's admin address.
     #[command(flatten)]
-    pub target: Target,
+    pub target: DatabaseArgs,
     /// Which side to keep.
     #[arg(long, value_enum)]
-    pub keep: Side,
+    pub keep: RestoreSide,
 }
 
 /// Which side of a restore to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Side {
+pub enum RestoreSide {
     /// This node's copy.
     Node,
     /// What lies in the backing database.
@@ -280,14 +280,14 @@ pub enum Side {
 
 /// Arguments of `adopt`.
 #[derive(Debug, Args)]
-pub struct Adopt {
+pub struct AdoptArgs {
     /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.
     #[arg(value_name = "POSTGRES", env = "SYNCLINE_BACKING", hide_env_values = true)]
     pub url: String,
     /// Leaves this table as it is; may be given several times.
     #[arg(long, value_name = "TABLE")]
     pub exclude: Vec<String>,
-    /// Goes on. Without it, only the plan is printed.
+    /// Carries out the plan. Without it, the plan is only printed.
     #[arg(long)]
     pub yes: bool,
     /// One JSON object a line.
@@ -297,11 +297,11 @@ pub struct Adopt {
 
 /// Arguments of `release`.
 #[derive(Debug, Args)]
-pub struct Release {
+pub struct ReleaseArgs {
     /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.
     #[arg(value_name = "POSTGRES", env = "SYNCLINE_BACKING", hide_env_values = true)]
     pub url: String,
-    /// Goes on. Without it, only the plan is printed.
+    /// Carries out the plan. Without it, the plan is only printed.
     #[arg(long)]
     pub yes: bool,
     /// One JSON object a line.

@@ -20,41 +20,41 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Shows a writer and two readers at work on real data.
-    Demo(arguments::Demo),
+    Demo(arguments::DemoArgs),
     /// Runs a node.
-    Serve(arguments::Serve),
+    Serve(arguments::ServeArgs),
     /// Runs SQL on a node.
-    Shell(arguments::Shell),
-    /// Shows how a node and its databases are doing.
-    Status(arguments::Status),
-    /// Asks whether a node is alive, or may be used.
-    Health(arguments::Health),
+    Shell(arguments::ShellArgs),
+    /// Shows the state of a node and its databases.
+    Status(arguments::StatusArgs),
+    /// Checks whether a node is alive, or ready for a role.
+    Health(arguments::HealthArgs),
     /// Says what a configuration promises, and what each failure costs.
-    Explain(arguments::Explain),
+    Explain(arguments::ExplainArgs),
     /// Checks or shows a configuration.
-    Config(arguments::Config),
-    /// Brings the rows of a CSV file, or all of a SQLite file, into a database.
-    Import(import::Import),
+    Config(arguments::ConfigArgs),
+    /// Imports a CSV or SQLite file into a database.
+    Import(import::ImportArgs),
     /// Recounts every row of a copy and compares.
-    Verify(arguments::Verify),
+    Verify(arguments::VerifyArgs),
     /// Shows, replays or discards what a copy could not apply or had to undo.
-    Held(arguments::Held),
+    Held(arguments::HeldArgs),
     /// Makes a reader the writer.
-    Promote(arguments::Promote),
-    /// Decides a restore: which side to keep.
-    Resolve(arguments::Resolve),
-    /// Makes a backing database of a PostgreSQL database that has tables already.
-    Adopt(arguments::Adopt),
+    Promote(arguments::PromoteArgs),
+    /// Resolves a restore by choosing which side to keep.
+    Resolve(arguments::ResolveArgs),
+    /// Turns an existing PostgreSQL database into a backing database.
+    Adopt(arguments::AdoptArgs),
     /// Removes every trace of Syncline from a PostgreSQL database. The rows stay.
-    Release(arguments::Release),
-    /// Says whether two databases are equal, and which rows are not.
-    Diff(diff::Diff),
+    Release(arguments::ReleaseArgs),
+    /// Compares two databases and lists the rows that differ.
+    Diff(diff::DiffArgs),
     /// Makes one database equal to another.
-    Sync(sync::Sync),
-    /// Makes, lists or revokes the tokens of a node or gateway.
-    Token(token::Token),
-    /// Stands beside a database, so that `diff` and `sync` elsewhere reach it over a thin line.
-    Gateway(gateway::Gateway),
+    Sync(sync::SyncArgs),
+    /// Creates, lists or revokes the tokens of a node or gateway.
+    Token(token::TokenArgs),
+    /// Serves a database to remote `diff` and `sync`, transferring only what differs.
+    Gateway(gateway::GatewayArgs),
 }
 
 #[cfg(test)]

@@ -2,26 +2,26 @@
 
 use std::path::Path;
 
-use super::arguments::{Config as Arguments, ConfigAction};
+use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{say, say_line};
+use super::output::{print, print_line};
 use crate::config::{Config, Flag, Problems, Sources};
 
 /// Checks or shows a configuration.
-pub fn run(arguments: &Arguments) -> Outcome {
+pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
         ConfigAction::Check { config } => {
             let config = load(config.as_deref(), Vec::new())?;
-            say_line(format_args!("ok: {}", summary(&config)))?;
+            print_line(format_args!("ok: {}", summary(&config)))?;
         }
         ConfigAction::Show { config } => {
-            say(&load(config.as_deref(), Vec::new())?.written.show())?;
+            print(&load(config.as_deref(), Vec::new())?.written.show())?;
         }
     }
     Ok(Exit::Yes)
 }
 
-/// One line: what this node is to which database.
+/// The node's role for each database, on one line.
 fn summary(config: &Config) -> String {
     let database = |db: &crate::config::Database| format!("{} of {}", db.role.as_str(), db.name);
     let databases: Vec<String> = config.databases.iter().map(database).collect();
@@ -33,7 +33,6 @@ pub fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     load_by(file, flags, Config::load)
 }
 
-/// Reads a gateway's, likewise.
 pub fn load_gateway(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
     load_by(file, flags, Config::load_gateway)
 }
@@ -48,7 +47,7 @@ fn load_by(
         None => None,
     };
     let read = |path: &Path| std::fs::read_to_string(path);
-    // What is not UTF-8 is none of ours: our values all are.
+    // Skip variables that are not UTF-8: no valid setting is among them.
     let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };

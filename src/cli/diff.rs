@@ -1,13 +1,13 @@
-//! `diff`: are two databases equal, and which rows are not.
+//! `diff`: compares two databases and lists the rows that differ.
 
 use clap::Args;
 use serde_json::{Map, Value as Json, json};
 
-use super::compared::{
-    Progress, Selected, cost, counted, not_compared, number, open_both, refused, traffic,
+use super::comparison::{
+    Progress, SelectionArgs, cost, counted, not_compared, number, open_both, refused, traffic,
 };
 use super::exit::{Exit, Outcome};
-use super::output::{json_value, say, say_line, shown};
+use super::output::{json_value, print, print_line, shown};
 use super::shell::table;
 use crate::change::Value;
 use crate::endpoint::Traffic;
@@ -17,7 +17,7 @@ use crate::sync::{DiffOptions, DiffReport, NotCompared, RowDifference, TableDiff
 
 /// Arguments of `diff`.
 #[derive(Debug, Args)]
-pub struct Diff {
+pub struct DiffArgs {
     /// One database: sqlite:PATH, a path, postgres://…, mysql://…, or http(s)://… of a gateway or a node.
     #[arg(value_name = "A", env = "SYNCLINE_A", hide_env_values = true)]
     pub a: String,
@@ -26,14 +26,14 @@ pub struct Diff {
     pub b: String,
     /// Which tables, and what of them.
     #[command(flatten)]
-    pub selected: Selected,
+    pub selected: SelectionArgs,
     /// How many differing rows of a table are printed; 0: all.
     #[arg(long, default_value_t = 20, value_name = "N")]
     pub rows: usize,
-    /// Looks once more after so long, where B follows A with a delay.
-    #[arg(long, value_name = "TIME", value_parser = super::compared::duration)]
+    /// Rechecks differences after this time, for a B that follows A with a delay.
+    #[arg(long, value_name = "TIME", value_parser = super::comparison::duration)]
     pub settle: Option<std::time::Duration>,
-    /// Prints as what each column was compared.
+    /// Prints the type as which each column was compared.
     #[arg(long)]
     pub types: bool,
     /// One JSON object a line.
@@ -41,12 +41,11 @@ pub struct Diff {
     pub json: bool,
 }
 
-/// Compares.
-pub fn run(arguments: &Diff) -> Outcome {
+pub fn run(arguments: &DiffArgs) -> Outcome {
     compare(arguments).map_err(|error| refused(error, arguments.json))
 }
 
-fn compare(arguments: &Diff) -> crate::error::Result<Exit> {
+fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let selection = arguments.selected.selection(&[])?;
     let mut opened = open_both(&arguments.a, &arguments.b, Access::Read, false)?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
@@ -58,10 +57,10 @@ fn compare(arguments: &Diff) -> crate::error::Result<Exit> {
     progress.clear();
     let report = report?;
     match arguments.json {
-        true => say(&lines(&report, progress.began(), traffic(&opened)))?,
+        true => print(&lines(&report, progress.began(), traffic(&opened)))?,
         false => {
-            say(&text(&report, arguments))?;
-            say_line(cost(progress.began(), traffic(&opened)))?;
+            print(&text(&report, arguments))?;
+            print_line(cost(progress.began(), traffic(&opened)))?;
         }
     }
     Ok(if report.equal() { Exit::Yes } else { Exit::No })
@@ -124,7 +123,7 @@ fn row_line(table: &str, row: &RowDifference) -> Json {
     })
 }
 
-fn text(report: &DiffReport, arguments: &Diff) -> String {
+fn text(report: &DiffReport, arguments: &DiffArgs) -> String {
     let row = |diff: &TableDiff| {
         let verdict = if diff.equal() { "equal" } else { "different" };
         let counts = [
@@ -161,7 +160,7 @@ fn text(report: &DiffReport, arguments: &Diff) -> String {
     out + &not_compared(&report.not_compared, &computed) + &verdict(report, arguments)
 }
 
-fn verdict(report: &DiffReport, arguments: &Diff) -> String {
+fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {
     let tables = counted(report.tables.len(), "table");
     let limits = arguments.selected.limits();
     if report.differs() {

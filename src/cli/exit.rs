@@ -1,4 +1,4 @@
-//! How a command ends: a number for scripts, and words for people.
+//! Exit codes and error messages.
 
 use std::process::ExitCode;
 
@@ -14,7 +14,7 @@ pub enum Exit {
     Yes = 0,
     /// No, different, unhealthy.
     No = 1,
-    /// Usage, configuration, or nobody answered.
+    /// Wrong usage or configuration, or an unreachable server.
     Usage = 2,
     /// It may or may not have happened.
     Unknown = 3,
@@ -31,7 +31,7 @@ impl From<Exit> for ExitCode {
 }
 
 impl Exit {
-    /// The exit that a number stands for; what is unknown is a no.
+    /// Converts a numeric code. Unknown codes become [`Exit::No`].
     pub fn from_code(code: u8) -> Exit {
         use Exit::*;
         [Yes, No, Usage, Unknown, Decision, Storage]
@@ -44,13 +44,13 @@ impl Exit {
 /// Why a command failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// The number.
+    /// The exit code.
     pub exit: Exit,
-    /// The words, as they are printed.
+    /// The message to print.
     pub text: String,
 }
 
-/// A command's end.
+/// The result of a command.
 pub type Outcome = Result<Exit, Failure>;
 
 impl Failure {
@@ -60,8 +60,8 @@ impl Failure {
         Failure { exit, text: format!("error: {message} ({code}){hint}") }
     }
 
-    /// Why a node could not open a database. Whoever starts it again goes by the exit: what was away, busy or full may
-    /// not be so the next time, and what is stored wrong stays so.
+    /// Converts an error from opening a database. The exit code tells the supervisor whether a restart can help: it can
+    /// after an outage, a lock or a full disk, but not with corrupt data.
     pub fn at_start(error: error::Error) -> Failure {
         let exit = match error.kind() {
             Kind::Unavailable if error.code() == "DATA_DIR_UNAVAILABLE" => Exit::Usage,
@@ -72,7 +72,7 @@ impl Failure {
         Failure { exit, ..error.into() }
     }
 
-    /// Prints it, and gives its exit.
+    /// Prints the message and returns the exit code.
     pub fn report(self) -> Exit {
         note(&self.text);
         self.exit

@@ -1,43 +1,39 @@
 //! `explain`: what a policy promises, and what each failure costs.
 //!
-//! A pure function from a database as configured to sentences. They are promises to operators, so
-//! each must follow from the mechanism: nothing is said here that `docs/guarantees.md` does not
-//! argue, and nothing is rounded up.
+//! Operators rely on these sentences, so each must be backed by `docs/guarantees.md` and must not overstate it.
 //!
 //! Left out: the presets that are not in this version.
 
 use serde_json::json;
 
-use super::arguments::Explain;
+use super::arguments::ExplainArgs;
 use super::configure;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::say;
+use super::output::print;
 use crate::acknowledge::Level;
 use crate::config::units::{show_duration, show_size};
 use crate::config::{Config, Database};
 use crate::engine::{BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
 
-/// What is said of one database.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Explanation {
     database: String,
     role: &'static str,
-    answers: Vec<Answer>,
+    answers: Vec<PolicyAnswer>,
     promises: Vec<String>,
-    failures: Vec<Cost>,
+    failures: Vec<FailureCost>,
 }
 
 /// One of the five questions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Answer {
+struct PolicyAnswer {
     question: &'static str,
     answer: String,
     means: String,
 }
 
-/// What a failure costs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Cost {
+struct FailureCost {
     failure: &'static str,
     lost: String,
     meanwhile: String,
@@ -45,11 +41,11 @@ struct Cost {
 }
 
 /// Explains every database of a configuration, or one.
-pub fn run(arguments: &Explain) -> Outcome {
+pub fn run(arguments: &ExplainArgs) -> Outcome {
     let config = configure::load(arguments.config.as_deref(), Vec::new())?;
     for database in chosen(&config, arguments.database.as_deref())? {
         let explanation = explain(database);
-        say(&if arguments.json { lines(&explanation) } else { words(&explanation) })?;
+        print(&if arguments.json { lines(&explanation) } else { words(&explanation) })?;
     }
     Ok(Exit::Yes)
 }
@@ -83,9 +79,12 @@ fn explain(db: &Database) -> Explanation {
     }
 }
 
-fn answers(db: &Database) -> Vec<Answer> {
-    let answer =
-        |question, answer: &str, means: String| Answer { question, answer: answer.into(), means };
+fn answers(db: &Database) -> Vec<PolicyAnswer> {
+    let answer = |question, answer: &str, means: String| PolicyAnswer {
+        question,
+        answer: answer.into(),
+        means,
+    };
     let acknowledged = match db.acknowledge {
         Level::Memory => {
             format!("in the writer's memory, and synced within {}", show_duration(db.flush_every))
@@ -170,8 +169,8 @@ fn unsynced(db: &Database) -> String {
     }
 }
 
-fn writer_process(db: &Database) -> Cost {
-    Cost {
+fn writer_process(db: &Database) -> FailureCost {
+    FailureCost {
         failure: "loss of the writer's process",
         lost: unsynced(db),
         meanwhile: "reads go on at the readers, which say how old they may be; writes are refused"
@@ -183,14 +182,14 @@ fn writer_process(db: &Database) -> Cost {
     }
 }
 
-fn writer_disk(db: &Database) -> Cost {
+fn writer_disk(db: &Database) -> FailureCost {
     let copies = match (db.role, db.working_copy) {
         (Role::Reader, WorkingCopy::Memory) => {
             "readers with their copy in memory serve it until their process ends"
         }
         _ => "readers with a copy of their own go on serving it",
     };
-    Cost {
+    FailureCost {
         failure: "loss of the disk with the backing database",
         lost: "every commit since the last backup: under `readers` this is the one durable log".into(),
         meanwhile: format!("{copies}; writes are refused"),
@@ -198,7 +197,7 @@ fn writer_disk(db: &Database) -> Cost {
     }
 }
 
-fn reader(db: &Database) -> Cost {
+fn reader(db: &Database) -> FailureCost {
     let back = match (db.role, db.working_copy) {
         (Role::Reader, WorkingCopy::Memory) => {
             "it loads the backing database, recounting as it reads".to_string()
@@ -209,7 +208,7 @@ fn reader(db: &Database) -> Cost {
             show_size(db.keep_size)
         ),
     };
-    Cost {
+    FailureCost {
         failure: "loss of a reader",
         lost: "nothing".into(),
         meanwhile: "its clients go to another node; the writer does not wait for it".into(),
@@ -220,7 +219,7 @@ fn reader(db: &Database) -> Cost {
     }
 }
 
-fn power(db: &Database) -> Cost {
+fn power(db: &Database) -> FailureCost {
     let meanwhile = match db.backing {
         BackingPlace::File(_) => {
             "everything on this machine is away: the backing file is shared by its processes only"
@@ -229,7 +228,7 @@ fn power(db: &Database) -> Cost {
             "what is on this machine is away; PostgreSQL, and readers on other machines, go on"
         }
     };
-    Cost {
+    FailureCost {
         failure: "loss of power",
         lost: format!("{}, if the disk keeps what it has synced", unsynced(db)),
         meanwhile: meanwhile.into(),
@@ -237,7 +236,7 @@ fn power(db: &Database) -> Cost {
     }
 }
 
-fn restore(db: &Database) -> Cost {
+fn restore(db: &Database) -> FailureCost {
     let (meanwhile, then) = match db.on_restore {
         OnRestore::Stop => (
             "the writer notices by its mark and by readers or receipts that are ahead, and stops writing; reads go on",
@@ -248,7 +247,7 @@ fn restore(db: &Database) -> Cost {
             "nothing to decide: a new epoch has begun, readers follow it",
         ),
     };
-    Cost {
+    FailureCost {
         failure: "a restore from an old backup",
         lost: "the commits after the backup, except where a copy still has them: those are held and can be replayed".into(),
         meanwhile: meanwhile.into(),
@@ -256,7 +255,7 @@ fn restore(db: &Database) -> Cost {
     }
 }
 
-fn backing_away(db: &Database) -> Cost {
+fn backing_away(db: &Database) -> FailureCost {
     let meanwhile = match db.role {
         Role::Reader => {
             "this reader serves what it has and says how stale that is; with `max-stale` a read is refused when it is too old"
@@ -268,7 +267,7 @@ fn backing_away(db: &Database) -> Cost {
             "writes are refused: with no space left until there is some, and after a failed sync the writer stops (exit 5); readers serve what they have"
         }
     };
-    Cost {
+    FailureCost {
         failure: "the backing database is away",
         lost: unsynced(db),
         meanwhile: meanwhile.into(),
@@ -288,7 +287,7 @@ fn backing_away(db: &Database) -> Cost {
 fn words(explained: &Explanation) -> String {
     let mut out = format!("{}: {} of preset readers\n\n", explained.database, explained.role);
     let wide = explained.answers.iter().map(|a| a.answer.len()).max().unwrap_or(0);
-    for Answer { question, answer, means } in &explained.answers {
+    for PolicyAnswer { question, answer, means } in &explained.answers {
         out.push_str(&format!("{question:<12} {answer:<wide$}  {means}\n"));
     }
     out.push_str("\nPromised\n");
@@ -296,7 +295,7 @@ fn words(explained: &Explanation) -> String {
         out.push_str(&format!("  - {promise}\n"));
     }
     out.push_str("\nWhat each failure costs\n");
-    for Cost { failure, lost, meanwhile, then } in &explained.failures {
+    for FailureCost { failure, lost, meanwhile, then } in &explained.failures {
         out.push_str(&format!("  {failure}\n    lost:      {lost}\n    meanwhile: {meanwhile}\n    then:      {then}\n"));
     }
     out.push('\n');
@@ -334,7 +333,7 @@ mod tests {
         Config::load(&sources).unwrap_or_else(|e| panic!("{e}")).databases.remove(0)
     }
 
-    fn cost<'a>(explained: &'a Explanation, failure: &str) -> &'a Cost {
+    fn cost<'a>(explained: &'a Explanation, failure: &str) -> &'a FailureCost {
         explained.failures.iter().find(|cost| cost.failure == failure).unwrap()
     }
 

@@ -7,11 +7,11 @@ use clap::Args;
 
 use super::arguments::LogFormat;
 use super::configure;
-use super::doorway::{Doorway, Signals, scheme};
 use super::exit::{Exit, Failure, Outcome};
 use super::log;
+use super::security::{ServerSecurity, Signals, scheme};
 use super::serve::bind;
-use crate::api::{Gateway as Served, HttpLimits, Opener, Server};
+use crate::api::{Gateway, HttpLimits, Opener, Server};
 use crate::config::{Config, Flag, keys};
 use crate::endpoint::open::open;
 use crate::endpoint::sqlite::Access;
@@ -21,7 +21,7 @@ const REQUEST: usize = 64 << 20;
 
 /// Arguments of `gateway`.
 #[derive(Debug, Args)]
-pub struct Gateway {
+pub struct GatewayArgs {
     /// The database: sqlite:PATH, a path, postgres://…, or mysql://…
     #[arg(value_name = "ENDPOINT", env = "SYNCLINE_ENDPOINT", hide_env_values = true)]
     pub endpoint: String,
@@ -31,7 +31,7 @@ pub struct Gateway {
     /// [tls], [auth], [limits], and node.listen, node.hosts.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
-    /// Lets nobody write.
+    /// Refuses all writes.
     #[arg(long)]
     pub read_only: bool,
     /// How log lines are written.
@@ -39,31 +39,30 @@ pub struct Gateway {
     pub log_format: LogFormat,
 }
 
-/// Serves until it is told to end.
-pub fn run(arguments: &Gateway) -> Outcome {
+pub fn run(arguments: &GatewayArgs) -> Outcome {
     log::begin(arguments.log_format);
-    log::ended(arguments.log_format, begun(arguments))
+    log::ended(arguments.log_format, start(arguments))
 }
 
-fn begun(arguments: &Gateway) -> Outcome {
+fn start(arguments: &GatewayArgs) -> Outcome {
     let listen = arguments.listen.clone();
     let flags = listen.map(|value| Flag { flag: "--listen", key: keys::LISTEN, value });
     let config = configure::load_gateway(arguments.config.as_deref(), flags.into_iter().collect())?;
-    // Whoever connects is not the one who can mend a wrong address.
+    // Open it now, so that the operator sees a wrong address before a client does.
     let address = open(&arguments.endpoint, Access::Read)?.address().to_owned();
-    let door = Doorway::of(&config)?;
-    let server = server(&config, &door, arguments);
+    let security = ServerSecurity::of(&config)?;
+    let server = server(&config, &security, arguments);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(serve(&config, door, server, &address))
+    runtime.block_on(serve(&config, security, server, &address))
 }
 
-fn server(config: &Config, door: &Doorway, arguments: &Gateway) -> Server {
+fn server(config: &Config, security: &ServerSecurity, arguments: &GatewayArgs) -> Server {
     let endpoint = arguments.endpoint.clone();
     let opener: Arc<Opener> = Arc::new(move |access| open(&endpoint, access));
     let advertise = config.node.advertise.clone().unwrap_or_default();
     let server = Server::new(&config.node.name, advertise);
-    let server = server.limits(limits(config)).gateway(Served::new(opener, arguments.read_only));
-    door.guard(server, config)
+    let server = server.limits(limits(config)).gateway(Gateway::new(opener, arguments.read_only));
+    security.apply_to(server, config)
 }
 
 fn limits(config: &Config) -> HttpLimits {
@@ -72,9 +71,14 @@ fn limits(config: &Config) -> HttpLimits {
     if is_explicit { limits } else { HttpLimits { body: REQUEST, ..limits } }
 }
 
-async fn serve(config: &Config, door: Doorway, server: Server, address: &str) -> Outcome {
+async fn serve(
+    config: &Config,
+    security: ServerSecurity,
+    server: Server,
+    address: &str,
+) -> Outcome {
     let listener = bind(&config.node.listen, "--listen").await?;
-    let mut signals = Signals::listen(door.clone())?;
+    let mut signals = Signals::listen(security.clone())?;
     let scheme = scheme(config);
     tracing::info!("gateway of {address} at {scheme}://{}", listener.local_addr()?);
     let shutdown = async {
@@ -82,7 +86,7 @@ async fn serve(config: &Config, door: Doorway, server: Server, address: &str) ->
         tracing::info!("draining: {end}");
     };
     let served = server.serve(listener, None, shutdown).await;
-    door.close().await;
+    security.close().await;
     served.map_err(Failure::from)?;
     Ok(Exit::Yes)
 }

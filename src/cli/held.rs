@@ -1,20 +1,19 @@
-//! `held`: what a copy did not apply or had to undo, never dropped silently.
+//! `held`: manages the changes that a copy could not apply or had to undo.
 
 use super::admin::connect;
-use super::arguments::{Held, HeldAction, HeldOne};
+use super::arguments::{HeldAction, HeldArgs, HeldOne};
 use super::exit::{Exit, Outcome};
-use super::output::{say, say_line};
+use super::output::{print, print_line};
 use super::runtime::block_on;
 use super::shell::table;
 use crate::client::HeldItem;
 
-/// Lists, shows, replays or discards.
-pub fn run(arguments: &Held) -> Outcome {
+pub fn run(arguments: &HeldArgs) -> Outcome {
     match &arguments.action {
         HeldAction::List { target, json } => block_on(async {
             let (client, database, _) = connect(target).await?;
             let items = client.held(&database).await?;
-            say(&if *json { lines(&database, &items) } else { list(&items) })?;
+            print(&if *json { lines(&database, &items) } else { list(&items) })?;
             Ok(Exit::Yes)
         }),
         HeldAction::Show(one) => show(one),
@@ -52,7 +51,7 @@ fn show(one: &HeldOne) -> Outcome {
         let item = client.held_show(&database, one.id).await?;
         let HeldItem { id, reason, position, changes, .. } = &item;
         let detail: String = item.detail.iter().map(|line| format!("  {line}\n")).collect();
-        say(&format!("{id} {reason} at {position} ({changes} changes)\n{detail}"))?;
+        print(&format!("{id} {reason} at {position} ({changes} changes)\n{detail}"))?;
         Ok(Exit::Yes)
     })
 }
@@ -61,7 +60,7 @@ fn replay(one: &HeldOne) -> Outcome {
     block_on(async {
         let (client, database, _) = connect(&one.target).await?;
         let position = client.held_replay(&database, one.id).await?;
-        say_line(format_args!("{} was applied again, at {position}", one.id))?;
+        print_line(format_args!("{} was applied again, at {position}", one.id))?;
         Ok(Exit::Yes)
     })
 }
@@ -70,7 +69,7 @@ fn discard(one: &HeldOne) -> Outcome {
     block_on(async {
         let (client, database, _) = connect(&one.target).await?;
         client.held_discard(&database, one.id).await?;
-        say_line(format_args!("{} was discarded", one.id))?;
+        print_line(format_args!("{} was discarded", one.id))?;
         Ok(Exit::Yes)
     })
 }

@@ -1,12 +1,11 @@
-//! The log: lines on standard error, for people or for machines.
+//! Logging to standard error, as text or JSON.
 //!
-//! For machines each line is one JSON object: `timestamp` (RFC 3339, UTC), `level`, `target`, `message`,
-//! `fields`, and `trace_id` with `span_id` if it was logged for a request that has them. So are panics, and
-//! the error that ends the program, also one that comes before anything is served. Only a command line that
-//! cannot be understood is answered in text: in which form was not understood either.
+//! A JSON line has `timestamp` (RFC 3339, UTC), `level`, `target`, `message`, `fields`, and the request's `trace_id`
+//! and `span_id` if any. Panics and fatal errors use the same format. Only an unparsable command line is reported as
+//! text, because the format is unknown then.
 //!
-//! `SYNCLINE_LOG` says what is logged, in the form of tracing's filters; without it, `info`. Some libraries would
-//! tell what goes over the wire, tokens and rows included: of those there is never more than `info`.
+//! `SYNCLINE_LOG` takes a tracing filter and defaults to `info`. Libraries that would log tokens or rows are capped at
+//! `info`.
 
 use std::fmt;
 use std::io::IsTerminal;
@@ -30,13 +29,14 @@ use super::exit::Outcome;
 use super::output::note;
 use crate::api::{export_ended, export_layer};
 
-/// Libraries that log messages with all that is in them.
-const INDISCREET: [&str; 4] = ["tungstenite", "tokio_tungstenite", "tokio_postgres", "mysql_async"];
+/// Libraries that log payloads.
+const PAYLOAD_LOGGERS: [&str; 4] =
+    ["tungstenite", "tokio_tungstenite", "tokio_postgres", "mysql_async"];
 
 /// Logs to standard error for as long as the process lives.
 pub(super) fn begin(format: LogFormat) {
     let filter = EnvFilter::try_from_env("SYNCLINE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    let filter = filter.and(filter_fn(is_discreet));
+    let filter = filter.and(filter_fn(is_safe_to_log));
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {
         LogFormat::Text => {
@@ -45,7 +45,7 @@ pub(super) fn begin(format: LogFormat) {
         }
         LogFormat::Json => {
             std::panic::set_hook(Box::new(panicked));
-            let lines = lines.fmt_fields(JsonFields::new()).event_format(Lines);
+            let lines = lines.fmt_fields(JsonFields::new()).event_format(JsonFormatter);
             lines.with_filter(filter).boxed()
         }
     };
@@ -54,19 +54,19 @@ pub(super) fn begin(format: LogFormat) {
 }
 
 /// Whether an event may be logged, whatever the filter says.
-fn is_discreet(event: &Metadata<'_>) -> bool {
+fn is_safe_to_log(event: &Metadata<'_>) -> bool {
     let library = event.target().split("::").next().unwrap_or_default();
-    *event.level() <= Level::INFO || !INDISCREET.contains(&library)
+    *event.level() <= Level::INFO || !PAYLOAD_LOGGERS.contains(&library)
 }
 
-/// The end of what logs so: for machines its error is a line, too.
+/// Finishes logging. In JSON format, logs the final error as a line.
 pub(super) fn ended(format: LogFormat, outcome: Outcome) -> Outcome {
     export_ended();
     match (format, outcome) {
         (LogFormat::Json, Err(failure)) => {
             let message = failure.text.strip_prefix("error: ").unwrap_or(&failure.text);
             let fields = Map::from_iter([("exit".to_owned(), Value::from(failure.exit as u8))]);
-            let line = Line::new(&Level::ERROR, "syncline::cli", message.into(), fields);
+            let line = LogLine::new(&Level::ERROR, "syncline::cli", message.into(), fields);
             note(line.text());
             Ok(failure.exit)
         }
@@ -74,7 +74,6 @@ pub(super) fn ended(format: LogFormat, outcome: Outcome) -> Outcome {
     }
 }
 
-/// A panic as a line.
 fn panicked(panic: &PanicHookInfo<'_>) {
     let payload = panic.payload();
     let said = payload.downcast_ref::<&str>().copied();
@@ -89,7 +88,7 @@ fn panicked(panic: &PanicHookInfo<'_>) {
 
 /// One line, with its parts in this order.
 #[derive(Serialize)]
-struct Line<'a> {
+struct LogLine<'a> {
     timestamp: String,
     level: &'static str,
     target: &'a str,
@@ -100,12 +99,12 @@ struct Line<'a> {
     fields: Map<String, Value>,
 }
 
-impl<'a> Line<'a> {
+impl<'a> LogLine<'a> {
     fn new(level: &Level, target: &'a str, message: String, fields: Map<String, Value>) -> Self {
         let mut timestamp = String::new();
-        // It writes into a string.
+        // Writing to a string cannot fail.
         let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));
-        Line { timestamp, level: level.as_str(), target, message, request: Map::new(), fields }
+        LogLine { timestamp, level: level.as_str(), target, message, request: Map::new(), fields }
     }
 
     fn text(&self) -> String {
@@ -113,17 +112,17 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Writes events as [`Line`]s.
-struct Lines;
+/// Writes events as [`LogLine`]s.
+struct JsonFormatter;
 
-impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Lines {
+impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for JsonFormatter {
     fn format_event(
         &self,
         context: &FmtContext<'_, S, JsonFields>,
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
         let about = event.metadata();
         // A line of another library's logger has its target among its fields.
@@ -134,7 +133,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Line
             Some(Value::String(message)) => message,
             other => other.unwrap_or_default().to_string(),
         };
-        let mut line = Line::new(about.level(), target, message, fields.0);
+        let mut line = LogLine::new(about.level(), target, message, fields.0);
         for span in context.event_scope().into_iter().flatten() {
             if let Some(said) = span.extensions().get::<FormattedFields<JsonFields>>()
                 && let Ok(Value::Object(said)) = serde_json::from_str(said)
@@ -147,17 +146,16 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> FormatEvent<S, JsonFields> for Line
     }
 }
 
-/// The fields of an event.
 #[derive(Default)]
-struct Fields(Map<String, Value>);
+struct EventFields(Map<String, Value>);
 
-impl Fields {
+impl EventFields {
     fn put(&mut self, field: &Field, value: impl Into<Value>) {
         self.0.insert(field.name().to_owned(), value.into());
     }
 }
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.put(field, format!("{value:?}"));
     }
@@ -192,7 +190,7 @@ mod tests {
     #[test]
     fn a_line_is_one_object_whatever_is_said() {
         let fields = Map::from_iter([("sql".to_owned(), Value::from("a\nb\u{0}\"c"))]);
-        let text = Line::new(&Level::WARN, "x", "two\nlines".into(), fields).text();
+        let text = LogLine::new(&Level::WARN, "x", "two\nlines".into(), fields).text();
         assert!(!text.contains('\n'), "{text}");
         let read: Value = serde_json::from_str(&text).unwrap();
         assert_eq!((&read["level"], &read["message"]), (&"WARN".into(), &"two\nlines".into()));
@@ -219,7 +217,7 @@ mod tests {
         let buffer = Buffer::default();
         let to = buffer.clone();
         let lines = tracing_subscriber::fmt::layer().with_writer(move || to.clone());
-        let lines = lines.fmt_fields(JsonFields::new()).event_format(Lines);
+        let lines = lines.fmt_fields(JsonFields::new()).event_format(JsonFormatter);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(lines), work);
         let text = String::from_utf8(buffer.0.lock().unwrap().clone()).unwrap();
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()

@@ -1,4 +1,4 @@
-//! The command line: one module for each command, each with one `run` that gives an exit.
+//! The command line. Each command has a module with a `run` function.
 //!
 //! ```text
 //! serve      a node                      status, health      how it is doing
@@ -7,12 +7,11 @@
 //! demo       a writer and two readers    adopt, release      a PostgreSQL database that has tables
 //! diff       are two databases equal     sync                make one equal to another
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
-//! token      who may come in
+//! token      access tokens
 //! ```
 //!
-//! Exit codes are for scripts and the same everywhere: see [`Exit`]. What a command prints on
-//! standard output is its answer; everything else goes to standard error. Both by way of `output`: `println!`
-//! panics where nobody reads.
+//! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
+//! both through `output`, because `println!` panics on a closed pipe.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
@@ -20,11 +19,10 @@ mod admin;
 mod adopt;
 mod arguments;
 mod command;
-mod compared;
+mod comparison;
 mod configure;
 mod demo;
 mod diff;
-mod doorway;
 mod exit;
 mod explain;
 mod gateway;
@@ -34,12 +32,13 @@ mod log;
 mod output;
 mod reference;
 mod runtime;
+mod security;
 mod serve;
-mod service;
 mod shell;
 mod status;
 mod supervisor;
 mod sync;
+mod sync_file;
 mod token;
 mod watch;
 
@@ -49,7 +48,7 @@ pub use reference::reference;
 
 /// Runs a command to its end.
 pub fn run(command: Command) -> Outcome {
-    // For libraries that speak TLS and ask nobody how.
+    // For libraries that use the process-wide TLS provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match command {
         Command::Demo(arguments) => demo::run(&arguments),
@@ -73,7 +72,7 @@ pub fn run(command: Command) -> Outcome {
     }
 }
 
-/// How many syncs a file for `sync -c` holds, if it is right.
+/// Validates a file for `sync -c` and returns its number of syncs.
 pub fn check_sync_file(file: &std::path::Path) -> crate::error::Result<usize> {
-    service::count(file)
+    sync_file::count(file)
 }

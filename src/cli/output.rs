@@ -1,7 +1,7 @@
-//! What commands print: values of other people's databases among it, to terminals and to programs.
+//! Output to terminals and pipes.
 //!
-//! A stored text may hold anything, such as what moves a terminal's cursor or sets its title: it is never printed
-//! as it is. Whoever reads may go at any time (`| head`), which is no failure.
+//! Stored text may contain terminal control sequences, so it is escaped before printing. A closed pipe (`| head`) is
+//! not an error.
 
 use std::io::{ErrorKind, Write};
 
@@ -10,13 +10,13 @@ use serde_json::{Value as Json, json};
 use crate::change::{Timestamp, Value};
 use crate::error::{Error, Result};
 
-/// Writes to standard output; without a word if nobody reads it any more.
-pub fn say(text: &str) -> Result<()> {
-    tell(text).map(drop)
+/// Writes to standard output, ignoring a closed pipe.
+pub fn print(text: &str) -> Result<()> {
+    try_print(text).map(drop)
 }
 
-/// Writes to standard output; false if nobody reads it any more.
-pub fn tell(text: &str) -> Result<bool> {
+/// Writes to standard output. Returns false if the pipe is closed.
+pub fn try_print(text: &str) -> Result<bool> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -29,23 +29,22 @@ pub fn tell(text: &str) -> Result<bool> {
     }
 }
 
-/// The same, with the end of a line.
-pub fn say_line(line: impl std::fmt::Display) -> Result<()> {
-    say(&format!("{line}\n"))
+pub fn print_line(line: impl std::fmt::Display) -> Result<()> {
+    print(&format!("{line}\n"))
 }
 
-/// A line beside the answer, on standard error. Nothing depends on whether somebody reads it.
+/// Writes a line to standard error, ignoring failures.
 pub fn note(line: impl std::fmt::Display) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// A moment, to the second.
+/// Formats a timestamp in whole seconds.
 pub fn short(at: Timestamp) -> String {
     let text = at.to_string();
     text.split_once('.').map_or(text.clone(), |(text, _)| format!("{text}Z"))
 }
 
-/// A text without what a terminal would act on, on one line.
+/// Escapes control characters, including line ends.
 pub fn printable(text: &str) -> String {
     let one = |c: char| match c.is_control() {
         true => c.escape_debug().to_string(),
@@ -68,7 +67,7 @@ pub fn shown(value: &Value) -> String {
     }
 }
 
-/// A value in JSON: bytes as hexadecimal text, and as text the numbers that JSON has not.
+/// Converts a value to JSON. Blobs become hex strings, and non-finite numbers become strings.
 pub fn json_value(value: &Value) -> Json {
     match value {
         Value::Null => Json::Null,

@@ -6,7 +6,7 @@ use clap::CommandFactory;
 
 use super::command::Cli;
 
-/// The page.
+/// Renders the command-line reference.
 pub fn reference() -> String {
     let mut out = String::from(HEAD);
     let mut command = Cli::command();
@@ -47,7 +47,7 @@ variable `SYNCLINE_URL` stands in for it; `SYNCLINE_TOKEN` holds a token, or `SY
 | --: | --- |
 | 0 | yes, or done |
 | 1 | no, different, unhealthy |
-| 2 | usage, configuration, or nobody answered |
+| 2 | usage, configuration, or an unreachable server |
 | 3 | it may or may not have happened: look before you try again |
 | 4 | a person must decide: fenced, diverged, restored |
 | 5 | the storage failed; a restart is safe |

@@ -1,4 +1,4 @@
-//! `serve`: one node, from its configuration to its last answer.
+//! `serve`: runs one node from startup to shutdown.
 //!
 //! ```text
 //! listen ─► open databases ─► serve ──┬─ SIGTERM, SIGINT ─────────► drain ─► close ─► 0
@@ -6,10 +6,9 @@
 //!                                     └─ a database must stop ────► drain ─► close ─► its code
 //! ```
 //!
-//! It listens before it opens: the lease names the address, and a port that is taken is found
-//! before a database is touched. Requests that come in the first second wait. A large copy in memory takes longer to
-//! load, and a PostgreSQL server that is away is waited for: then a server without databases answers health checks,
-//! and refuses the rest.
+//! The node listens before it opens its databases, because the lease names the address and a taken port should fail the
+//! start before a database is touched. Requests wait during the first second. If opening takes longer (a large copy
+//! loads, or PostgreSQL is unreachable), a temporary server answers health checks and refuses other requests.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -17,38 +16,38 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio::sync::oneshot;
 
-use super::arguments::Serve;
+use super::arguments::ServeArgs;
 use super::configure;
-use super::doorway::{Doorway, Signals, scheme};
 use super::exit::{Exit, Failure, Outcome};
+use super::security::{ServerSecurity, Signals, scheme};
 use super::{log, supervisor};
 use crate::api::{HttpLimits, Server, record_metrics};
 use crate::config::{Address, Config, Flag, keys};
 use crate::engine::{BackingPlace, Database, DatabaseOptions};
 use crate::error::{Error, Kind};
 
-/// A node that must stop answers that long with the reason: who wrote meanwhile is told, not cut off.
-/// A server that has nothing to serve yet gives no longer to whoever is slow.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// How long a node keeps answering after a fatal error, so that clients receive the reason. Also the drain timeout of
+/// the startup server.
+const GRACE_PERIOD: Duration = Duration::from_millis(500);
 
-/// How long until a backing database that was away is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// The retry interval for an unreachable backing database.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Databases that are open by then keep no request from its answer.
-const SOON: Duration = Duration::from_secs(1);
+/// How long requests wait for the databases to open before they are refused.
+const STARTUP_WAIT: Duration = Duration::from_secs(1);
 
-/// Connections that may wait to be accepted; the system cuts it to its own limit. One more waits for a second
-/// before it tries again: with 128, ten thousand clients that came back at once took a minute.
+/// The accept backlog, capped by the system. A connection beyond it retries only after a second, so with 128, ten
+/// thousand clients need a minute to reconnect.
 const BACKLOG: u32 = 4096;
 
-/// Runs a node until it is told to end, or must.
-pub fn run(arguments: &Serve) -> Outcome {
+/// Runs a node until a signal or a fatal error stops it.
+pub fn run(arguments: &ServeArgs) -> Outcome {
     log::begin(arguments.log_format);
-    log::ended(arguments.log_format, begun(arguments))
+    log::ended(arguments.log_format, start(arguments))
 }
 
-fn begun(arguments: &Serve) -> Outcome {
-    // Whoever reads the files reads the data: what this process makes is for its user alone.
+fn start(arguments: &ServeArgs) -> Outcome {
+    // The files hold the data, so only the node's user may read them.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let config = configure::load(arguments.config.as_deref(), flags(arguments))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -58,7 +57,7 @@ fn begun(arguments: &Serve) -> Outcome {
     outcome
 }
 
-fn flags(arguments: &Serve) -> Vec<Flag> {
+fn flags(arguments: &ServeArgs) -> Vec<Flag> {
     let data_dir = arguments.data_dir.as_ref().map(|dir| dir.display().to_string());
     [
         ("--data-dir", keys::DATA_DIR, data_dir),
@@ -71,7 +70,7 @@ fn flags(arguments: &Serve) -> Vec<Flag> {
     .collect()
 }
 
-async fn node(config: &Config, arguments: &Serve) -> Outcome {
+async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     record_metrics();
     let listen = bind(&config.node.listen, "--listen").await?;
     let admin = bind_admin(config).await?;
@@ -79,36 +78,36 @@ async fn node(config: &Config, arguments: &Serve) -> Outcome {
         Some(url) => url.clone(),
         None => format!("{}://{}", scheme(config), listen.local_addr()?),
     };
-    let door = Doorway::of(config)?;
-    let server = || server(config, &door, &advertise);
-    // From before anyone hears of this node, so that no signal finds it deaf.
-    let mut signals = Signals::listen(door.clone())?;
+    let security = ServerSecurity::of(config)?;
+    let server = || server(config, &security, &advertise);
+    // Install the handlers before the node becomes visible, so that no signal is missed.
+    let mut signals = Signals::listen(security.clone())?;
     let mut opened = std::pin::pin!(open(config, &advertise, arguments.take_over));
     let mut opening = None;
     let databases = loop {
         tokio::select! {
             opened = &mut opened => break opened?,
-            () = tokio::time::sleep(SOON), if opening.is_none() => {
+            () = tokio::time::sleep(STARTUP_WAIT), if opening.is_none() => {
                 tracing::info!("opening the databases; requests are refused with NOT_READY until that is done");
-                opening = Some(Opening::answers(config, server(), (&listen, &admin))?);
+                opening = Some(StartupServer::start(config, server(), (&listen, &admin))?);
             }
             end = signals.end() => {
                 supervisor::stopping();
                 tracing::info!("draining: {end}, before the databases were open");
-                door.close().await;
+                security.close().await;
                 return Ok(Exit::Yes);
             }
         }
     };
     if let Some(opening) = opening {
-        opening.ends().await;
+        opening.stop().await;
     }
     let served = (listen, admin, signals);
     let outcome = serve(config, server(), served, &databases, arguments).await;
     let closed =
         tokio::task::spawn_blocking(move || databases.iter().for_each(Database::close)).await;
-    // What a database did until its end belongs there, too.
-    door.close().await;
+    // Last, because closing a database can write audit events.
+    security.close().await;
     closed.map_err(|e| Failure::new(Exit::Storage, "CLOSE_FAILED", &e.to_string(), ""))?;
     outcome
 }
@@ -122,7 +121,7 @@ fn cannot_listen(address: &Address, flag: &str, e: &std::io::Error) -> Failure {
     Failure::new(Exit::Usage, "LISTEN", &message, &format!("choose another address with {flag}"))
 }
 
-/// The address for operators. A further node on a machine, which was not given one, takes a free port.
+/// Binds the admin address. If it is the default and is taken, binds a free port.
 async fn bind_admin(config: &Config) -> Result<TcpListener, Failure> {
     let (address, flag) = (&config.node.admin_listen, "--admin-listen");
     match listen(address).await {
@@ -153,43 +152,42 @@ async fn listen(address: &Address) -> std::io::Result<TcpListener> {
 }
 
 /// Answers while the databases are opened, on the listeners that serve them later.
-struct Opening {
+struct StartupServer {
     end: oneshot::Sender<()>,
     served: tokio::task::JoinHandle<crate::error::Result<()>>,
 }
 
-impl Opening {
-    fn answers(
+impl StartupServer {
+    fn start(
         config: &Config,
         server: Server,
         (listen, admin): (&TcpListener, &TcpListener),
-    ) -> Result<Opening, Failure> {
-        // Whoever sends slowly must not keep the databases waiting.
-        let limits = HttpLimits { drain: LAST_WORDS, ..config.limits.http.clone() };
+    ) -> Result<StartupServer, Failure> {
+        // A slow client must not delay the real server.
+        let limits = HttpLimits { drain: GRACE_PERIOD, ..config.limits.http.clone() };
         let server = server.limits(limits).opening();
-        let (listen, admin) = (same(listen)?, same(admin)?);
+        let (listen, admin) = (duplicate(listen)?, duplicate(admin)?);
         let (end, asked) = oneshot::channel::<()>();
         let served = tokio::spawn(server.serve(listen, Some(admin), async { drop(asked.await) }));
-        Ok(Opening { end, served })
+        Ok(StartupServer { end, served })
     }
 
-    async fn ends(self) {
+    async fn stop(self) {
         drop(self.end);
         let _ = self.served.await;
     }
 }
 
-/// Another handle to a listener: connections wait for whoever accepts them first.
-fn same(listener: &TcpListener) -> std::io::Result<TcpListener> {
+/// Duplicates a listener. Both handles share one accept queue.
+fn duplicate(listener: &TcpListener) -> std::io::Result<TcpListener> {
     use std::os::fd::AsFd;
     let handle = listener.as_fd().try_clone_to_owned()?;
     TcpListener::from_std(std::net::TcpListener::from(handle))
 }
 
-/// The server as it is configured, without databases.
-fn server(config: &Config, door: &Doorway, advertise: &str) -> Server {
+fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server {
     let server = Server::new(&config.node.name, advertise).limits(config.limits.http.clone());
-    door.guard(server, config)
+    security.apply_to(server, config)
 }
 
 /// Opens every database, one after the other, on a thread that may block; the first that fails
@@ -202,7 +200,7 @@ async fn open(config: &Config, advertise: &str, take_over: bool) -> Result<Vec<D
         std::fs::create_dir_all(&data_dir).map_err(|e| data_dir_failed(&data_dir, &e))?;
         let mut opened: Vec<Database> = Vec::new();
         for options in all {
-            match open_patiently(&options) {
+            match open_with_retry(&options) {
                 Ok(database) => opened.push(database),
                 Err(e) => {
                     opened.iter().for_each(Database::close);
@@ -215,25 +213,24 @@ async fn open(config: &Config, advertise: &str, take_over: bool) -> Result<Vec<D
     opened.await.map_err(|e| Failure::new(Exit::Storage, "OPEN_FAILED", &e.to_string(), ""))?
 }
 
-/// Opens a database. A server that is away, or takes no writes yet, is waited for, as it would be later:
-/// machines that start together start in any order.
-fn open_patiently(options: &DatabaseOptions) -> crate::error::Result<Database> {
+/// Opens a database, retrying while its server is unreachable or read-only, because machines start in any order.
+fn open_with_retry(options: &DatabaseOptions) -> crate::error::Result<Database> {
     let mut said = "";
     loop {
         match Database::open(options.clone()) {
-            Err(error) if is_waited_for(options, &error) => {
+            Err(error) if is_transient(options, &error) => {
                 if said != error.code() {
                     tracing::warn!(database = %options.name, %error, "waiting for the backing database");
                     said = error.code();
                 }
-                std::thread::sleep(ASK_AGAIN);
+                std::thread::sleep(RETRY_INTERVAL);
             }
             opened => return opened,
         }
     }
 }
 
-fn is_waited_for(options: &DatabaseOptions, error: &Error) -> bool {
+fn is_transient(options: &DatabaseOptions, error: &Error) -> bool {
     matches!(options.backing, BackingPlace::Server(_))
         && error.code().starts_with("BACKING_")
         && matches!(error.kind(), Kind::Unavailable | Kind::Retry)
@@ -255,15 +252,15 @@ async fn serve(
     mut server: Server,
     (listen, admin, mut signals): (TcpListener, TcpListener, Signals),
     databases: &[Database],
-    arguments: &Serve,
+    arguments: &ServeArgs,
 ) -> Outcome {
-    for (database, meant) in databases.iter().zip(&config.databases) {
+    for (database, configured) in databases.iter().zip(&config.databases) {
         server = server.database(database.clone())?;
-        if meant.default {
-            server = server.default_database(&meant.name);
+        if configured.default {
+            server = server.default_database(&configured.name);
         }
         let role = database.role().as_str();
-        tracing::info!("{role} of {} at {}", meant.name, database.position());
+        tracing::info!("{role} of {} at {}", configured.name, database.position());
     }
     let operators = admin.local_addr()?;
     let (name, advertise) = (&config.node.name, server.advertised());
@@ -273,25 +270,25 @@ async fn serve(
     let until_stdin_ends = arguments.until_stdin_ends;
     let shutdown = async {
         let reason = tokio::select! {
-            end = signals.end() => Reason::Asked(end),
-            () = stdin_ended(until_stdin_ends) => Reason::Asked("the parent is gone"),
+            end = signals.end() => StopReason::Requested(end),
+            () = stdin_ended(until_stdin_ends) => StopReason::Requested("the parent is gone"),
             (code, why) = any_stopped(databases) => {
-                tokio::time::sleep(LAST_WORDS).await;
-                Reason::Must(code, why)
+                tokio::time::sleep(GRACE_PERIOD).await;
+                StopReason::Fatal(code, why)
             }
         };
         supervisor::stopping();
-        tracing::info!("draining: {}", reason.words());
+        tracing::info!("draining: {}", reason.message());
         let _ = said.send(reason);
         tokio::spawn(async move {
-            // Whoever asks twice does not want to wait.
+            // A second signal skips the drain.
             signals.end().await;
             std::process::exit(Exit::No as i32);
         });
     };
     server.serve(listen, Some(admin), shutdown).await?;
     Ok(match why.await {
-        Ok(Reason::Must(code, why)) => {
+        Ok(StopReason::Fatal(code, why)) => {
             let (exit, text) = (Exit::from_code(code), format!("error: {why}"));
             return Err(Failure { exit, text });
         }
@@ -299,17 +296,16 @@ async fn serve(
     })
 }
 
-/// Why a node ends.
-enum Reason {
-    Asked(&'static str),
-    Must(u8, String),
+enum StopReason {
+    Requested(&'static str),
+    Fatal(u8, String),
 }
 
-impl Reason {
-    fn words(&self) -> &str {
+impl StopReason {
+    fn message(&self) -> &str {
         match self {
-            Reason::Asked(who) => who,
-            Reason::Must(_, why) => why,
+            StopReason::Requested(who) => who,
+            StopReason::Fatal(_, why) => why,
         }
     }
 }
@@ -320,7 +316,7 @@ async fn any_stopped(databases: &[Database]) -> (u8, String) {
     futures_util::future::select_all(waits).await.0
 }
 
-/// Resolves when standard input ends, which is when the parent does; never, if nobody asked.
+/// Resolves when the parent process closes standard input; never unless `wanted`.
 async fn stdin_ended(wanted: bool) {
     if !wanted {
         return std::future::pending().await;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::arguments::{Health, NodeRole, Status};
+use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{say, say_line};
+use super::output::{print, print_line};
 use super::runtime::block_on;
 use super::shell::table;
 use super::watch;
@@ -16,24 +16,23 @@ use crate::client::{Asked, Client, DatabaseStatus, NodeStatus};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks whether a node is alive, or whether it may be used as asked.
-pub fn health(arguments: &Health) -> Outcome {
+pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
         let client = arguments.node.client(TIMEOUT)?;
-        let reasons = match ailing(&client, arguments).await {
+        let reasons = match problems(&client, arguments).await {
             Err(crate::client::Failure::Refused(refusal)) => vec![refusal.message],
             reasons => reasons?,
         };
         if reasons.is_empty() {
-            say_line("ok")?;
+            print_line("ok")?;
             return Ok(Exit::Yes);
         }
-        say_line(format_args!("unhealthy: {}", reasons.join("; ")))?;
+        print_line(format_args!("unhealthy: {}", reasons.join("; ")))?;
         Ok(Exit::No)
     })
 }
 
-/// What is wrong with a node.
-async fn ailing(client: &Client, arguments: &Health) -> crate::client::Result<Vec<String>> {
+async fn problems(client: &Client, arguments: &HealthArgs) -> crate::client::Result<Vec<String>> {
     let role = arguments.role.map(|role| match role {
         NodeRole::Writer => "writer",
         NodeRole::Reader => "reader",
@@ -45,8 +44,7 @@ async fn ailing(client: &Client, arguments: &Health) -> crate::client::Result<Ve
     client.unready(&asked).await
 }
 
-/// Shows a status once, or again and again.
-pub fn run(arguments: &Status) -> Outcome {
+pub fn run(arguments: &StatusArgs) -> Outcome {
     block_on(async {
         let client = arguments.node.client(TIMEOUT)?;
         if arguments.watch {
@@ -54,12 +52,11 @@ pub fn run(arguments: &Status) -> Outcome {
         }
         let written = client.status_json().await?;
         let status = read(&written)?;
-        say(&if arguments.json { lines(&written) } else { render(&status) })?;
+        print(&if arguments.json { lines(&written) } else { render(&status) })?;
         Ok(verdict(&status))
     })
 }
 
-/// A status as the node wrote it.
 pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
     NodeStatus::deserialize(written).map_err(|e| {
         let message = format!("the node's status cannot be read: {e}");
@@ -67,7 +64,7 @@ pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
     })
 }
 
-/// 0 if all is well, 4 if somebody must decide, else 1.
+/// Exit code 0 if healthy, 4 if an operator must decide, else 1.
 fn verdict(status: &NodeStatus) -> Exit {
     let states = || status.databases.iter().map(|db| db.state.as_str());
     if states().any(|state| matches!(state, "restored" | "fenced")) {
@@ -88,7 +85,7 @@ fn lines(status: &Json) -> String {
     databases.into_iter().map(line).collect()
 }
 
-/// What [`row`] gives.
+/// The headings of [`row`].
 pub const HEAD: [&str; 10] = [
     "DATABASE", "ROLE", "STATE", "EPOCH", "VERSION", "VERIFIED", "BEHIND", "STALE", "HELD",
     "DIGEST",
@@ -124,7 +121,7 @@ pub fn stale(database: &DatabaseStatus) -> String {
     database.stale_ms.map_or("no copy".into(), |stale| format!("{stale} ms"))
 }
 
-/// What somebody has to do about a state; none where it passes by itself.
+/// The operator's next step, unless the state resolves by itself.
 fn next_step(state: &str) -> Option<&'static str> {
     Some(match state {
         "restored" => {
@@ -138,7 +135,7 @@ fn next_step(state: &str) -> Option<&'static str> {
     })
 }
 
-/// What one line of a table cannot say.
+/// The details printed below the table.
 pub fn notes(database: &DatabaseStatus) -> String {
     let mut out = String::new();
     if !database.note.is_empty() {
@@ -186,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_exit_says_whether_somebody_must_act() {
+    fn the_exit_says_whether_an_operator_must_act() {
         for (state, exit) in [
             ("ok", Exit::Yes),
             ("healing", Exit::Yes),
@@ -213,7 +210,7 @@ mod tests {
         ");
     }
 
-    /// Whoever reads a status must not have to look for the command in the manual.
+    /// The operator should not have to look up the command in the manual.
     #[test]
     fn what_waits_for_a_person_names_the_next_step() {
         assert!(render(&parsed("restored")).contains("`syncline resolve --keep node`"));

@@ -1,4 +1,4 @@
-//! `sync`: makes one database equal to another, once, again and again, or as a service for several.
+//! `sync`: makes one database equal to another, once or continuously.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,24 +7,24 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value as Json, json};
 
-use super::compared::{
-    Opened, Progress, Selected, cost, counted, duration, not_compared, number, open_both, refused,
-    traffic,
+use super::comparison::{
+    EndpointPair, Progress, SelectionArgs, cost, counted, duration, not_compared, number,
+    open_both, refused, traffic,
 };
 use super::diff::not_compared_line;
 use super::exit::{Exit, Outcome};
-use super::output::{note, printable, say, say_line};
+use super::output::{note, print, print_line, printable};
 use super::runtime::stop_on_signals;
-use super::service;
 use super::shell::table;
+use super::sync_file;
 use crate::config::units;
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind};
 use crate::sync::{Event, FORESEEN, MaxDelete, SyncOptions, SyncReport, TableReport, sync_once};
 
-/// What a file says for itself: beside it these would have no effect.
-const BESIDE_A_FILE: [&str; 18] = [
+/// Arguments that would have no effect with `--config`.
+const CONFLICTS_WITH_CONFIG: [&str; 18] = [
     "a",
     "b",
     "tables",
@@ -47,8 +47,8 @@ const BESIDE_A_FILE: [&str; 18] = [
 
 /// Arguments of `sync`.
 #[derive(Debug, Args)]
-pub struct Sync {
-    /// The database that is right; it is only read. sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
+pub struct SyncArgs {
+    /// The source, which is only read: sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
     #[arg(
         value_name = "A",
         env = "SYNCLINE_A",
@@ -65,12 +65,12 @@ pub struct Sync {
     )]
     pub b: Option<String>,
     /// A file with [[sync]] tables, all of which are followed.
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = BESIDE_A_FILE)]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_CONFIG)]
     pub config: Option<PathBuf>,
     /// Which tables, and what of them.
     #[command(flatten)]
-    pub selected: Selected,
-    /// Goes on until it is stopped.
+    pub selected: SelectionArgs,
+    /// Repeats until it is stopped.
     #[arg(long)]
     pub follow: bool,
     /// The pause between two rounds.
@@ -79,14 +79,14 @@ pub struct Sync {
     /// Writes nothing; says what would change.
     #[arg(long)]
     pub dry_run: bool,
-    /// Makes tables that B lacks.
+    /// Creates tables that B lacks.
     #[arg(long)]
     pub create: bool,
-    /// A column that grows with every insert and update, over the whole table: a number from one sequence, or the time
-    /// of the change. A counter of each row, as optimistic locks have, is none. May be given several times.
+    /// A column that grows with every insert and update across the whole table: a number from one sequence, or the time
+    /// of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times.
     #[arg(long = "version-column", value_name = "TABLE=COLUMN")]
     pub versions: Vec<String>,
-    /// For so long a transaction may be open after it has taken a version (PostgreSQL tells by itself).
+    /// How long a transaction may stay open after taking a version (detected automatically on PostgreSQL).
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub overlap: Duration,
     /// Within this time a table with a version column is compared whole, a part in each round.
@@ -119,7 +119,7 @@ fn rate(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "write a size a second, such as 1MiB/s".into())
 }
 
-impl Sync {
+impl SyncArgs {
     fn options(&self) -> crate::error::Result<SyncOptions> {
         Ok(SyncOptions {
             selection: self.selected.selection(&self.versions)?,
@@ -137,52 +137,47 @@ impl Sync {
     }
 }
 
-/// Syncs.
-pub fn run(arguments: &Sync) -> Outcome {
+pub fn run(arguments: &SyncArgs) -> Outcome {
     let stop = stop_on_signals()?;
     let refuse = |error: Error| refused(error, arguments.json);
     if let Some(file) = &arguments.config {
-        return service::run(file, arguments.json, &stop);
+        return sync_file::run(file, arguments.json, &stop);
     }
     let (a, b) =
         (arguments.a.as_deref().unwrap_or_default(), arguments.b.as_deref().unwrap_or_default());
     let options = arguments.options().map_err(refuse)?;
-    let job = Job { a, b, options, json: arguments.json };
+    let job = SyncCommand { a, b, options, json: arguments.json };
     match arguments.follow {
         false => job.once(&stop).map_err(refuse),
-        true => job.follow(arguments.every, &stop, passes),
+        true => job.follow(arguments.every, &stop, is_transient),
     }
 }
 
-/// One sync: from where to where, and how.
-pub struct Job<'j> {
-    /// Where from.
+/// One sync from `a` to `b`.
+pub struct SyncCommand<'j> {
     pub a: &'j str,
-    /// Where to.
     pub b: &'j str,
-    /// How.
     pub options: SyncOptions,
-    /// Written as JSON lines.
     pub json: bool,
 }
 
-impl Job<'_> {
-    fn open(&self) -> crate::error::Result<Opened> {
+impl SyncCommand<'_> {
+    fn open(&self) -> crate::error::Result<EndpointPair> {
         let access = if self.options.dry_run { Access::Read } else { Access::Write };
         open_both(self.a, self.b, access, self.options.dry_run && self.options.create)
     }
 
     fn round(
         &self,
-        opened: &mut Opened,
+        opened: &mut EndpointPair,
         progress: &mut Progress,
         stop: &AtomicBool,
     ) -> crate::error::Result<SyncReport> {
         let json = self.json;
         let mut show = |event: Event<'_>| match (json, &event) {
             (true, Event::Row { table, key, difference, .. }) => {
-                // Who does not read single rows is told of it with the summary.
-                drop(say_line(
+                // Printing the summary reports a failed output.
+                drop(print_line(
                     json!({"type": "row", "table": table, "key": key_of(key), "difference": difference}),
                 ));
             }
@@ -192,7 +187,7 @@ impl Job<'_> {
                 let key: Vec<&str> = key.iter().map(|(_, value)| value.as_str()).collect();
                 let (key, what) =
                     (printable(&key.join(", ")), words(what.as_str().unwrap_or_default()));
-                drop(say_line(format_args!("{table} {key}: {what}")));
+                drop(print_line(format_args!("{table} {key}: {what}")));
             }
             _ => progress.show(&event),
         };
@@ -208,30 +203,35 @@ impl Job<'_> {
         let report = self.round(&mut opened, &mut progress, stop)?;
         let traffic = traffic(&opened);
         match self.json {
-            true => say(&lines(&report, &self.options, progress.began(), traffic))?,
+            true => print(&lines(&report, &self.options, progress.began(), traffic))?,
             false => {
-                say(&text(&report, &self.options))?;
-                say_line(cost(progress.began(), traffic))?;
+                print(&text(&report, &self.options))?;
+                print_line(cost(progress.began(), traffic))?;
             }
         }
         Ok(if self.options.dry_run || report.done() { Exit::Yes } else { Exit::No })
     }
 
-    /// Round after round, whatever happens: others go on, too.
+    /// Runs rounds and retries after any error, because other syncs share the process.
     pub fn serve(&self, every: Duration, stop: &AtomicBool) -> Outcome {
         self.follow(every, stop, |_| true)
     }
 
-    /// Round after round, as long as what fails passes: somebody who is away is waited for.
-    fn follow(&self, every: Duration, stop: &AtomicBool, passes: fn(&Error) -> bool) -> Outcome {
-        let mut opened: Option<Opened> = None;
+    /// Runs rounds until `stop` is set or an error is not transient.
+    fn follow(
+        &self,
+        every: Duration,
+        stop: &AtomicBool,
+        is_transient: fn(&Error) -> bool,
+    ) -> Outcome {
+        let mut opened: Option<EndpointPair> = None;
         let mut last_error = String::new();
         while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
             match self.follow_once(&mut opened, stop) {
                 Ok(()) => last_error.clear(),
                 Err(error) if error.code() == "INTERRUPTED" => break,
-                Err(error) if passes(&error) => {
+                Err(error) if is_transient(&error) => {
                     opened = None;
                     let said = error.to_string();
                     if said != last_error {
@@ -255,7 +255,7 @@ impl Job<'_> {
 
     fn follow_once(
         &self,
-        opened: &mut Option<Opened>,
+        opened: &mut Option<EndpointPair>,
         stop: &AtomicBool,
     ) -> crate::error::Result<()> {
         let mut ends = match opened.take() {
@@ -270,11 +270,11 @@ impl Job<'_> {
         };
         let tables: Vec<&TableReport> = report.tables.iter().filter(wrote).collect();
         if self.json {
-            tables.iter().try_for_each(|table| say_line(table_line(table)))?;
+            tables.iter().try_for_each(|table| print_line(table_line(table)))?;
         } else {
             for table in tables {
                 let (a, b) = (without_secrets(self.a), without_secrets(self.b));
-                say_line(format_args!("{a} → {b}: {}", sentence(table)))?;
+                print_line(format_args!("{a} → {b}: {}", sentence(table)))?;
             }
         }
         *opened = Some(ends);
@@ -302,8 +302,7 @@ fn without_secrets(address: &str) -> String {
     }
 }
 
-/// Whether it may be otherwise the next time.
-fn passes(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     matches!(error.kind(), Kind::Unavailable | Kind::Retry | Kind::Unknown | Kind::Behind)
 }
 
@@ -405,10 +404,10 @@ fn text(report: &SyncReport, options: &SyncOptions) -> String {
         let (rows, why) = (number(table.put_aside), printable(&table.why_put_aside));
         out += &format!("{}: {rows} rows more were refused together: {why}\n", table.table);
     }
-    out + &beside(report) + &verdict(report, options)
+    out + &leftovers(report) + &verdict(report, options)
 }
 
-/// What a dry run found of a table beyond the rows that it names.
+/// Counts the rows that a dry run found but did not list.
 fn not_shown(table: &TableReport) -> Option<String> {
     let found = table.found.only_in_a + table.found.changed + table.found.only_in_b;
     let more = found.saturating_sub(FORESEEN as u64);
@@ -442,7 +441,7 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
             "not all was synced: see above what cannot be\n".into()
         }
         () => format!(
-            "B is not what was written to it, after {} rounds: somebody else writes there, or a trigger or a rule makes \
+            "B is not what was written to it, after {} rounds: another client writes there, or a trigger or a rule makes \
              other rows of these; `diff` shows which\n",
             report.rounds
         ),
@@ -466,8 +465,8 @@ fn proof(report: &SyncReport, options: &SyncOptions) -> String {
     }
 }
 
-/// What B has that A has not, and what neither was compared nor written.
-fn beside(report: &SyncReport) -> String {
+/// Lists what only B has, and what was neither compared nor written.
+fn leftovers(report: &SyncReport) -> String {
     let mut out = String::new();
     if !report.only_b.is_empty() {
         let names = printable(&report.only_b.join(", "));

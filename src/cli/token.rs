@@ -1,4 +1,4 @@
-//! `token`: who may come in, in a file of tokens.
+//! `token`: manages a tokens file.
 //!
 //! A token is printed once, on standard output and alone, so that it can go into a file or another program; the
 //! file of tokens gets only its hash. A running node reads the file again within a second.
@@ -10,60 +10,60 @@ use serde_json::json;
 
 use super::configure;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, say, say_line, short};
+use super::output::{note, print, print_line, short};
 use crate::api::{Entry, Grants, TokenFile, check_name, hash_of};
 use crate::change::{Clock, SystemClock, Timestamp, hex};
 use crate::config::{Auth, units};
 
 /// Arguments of `token`.
 #[derive(Debug, Args)]
-pub struct Token {
+pub struct TokenArgs {
     /// What to do.
     #[command(subcommand)]
-    pub action: Action,
+    pub action: TokenAction,
 }
 
 /// What to do with tokens.
 #[derive(Debug, Subcommand)]
-pub enum Action {
-    /// Makes a token and prints it: it is shown only now.
+pub enum TokenAction {
+    /// Creates a token and prints it once.
     Create {
-        /// Whose it is: stands in the audit log.
+        /// The token's name, as shown in the audit log.
         name: String,
         /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin; * stands for all databases.
         /// May be given several times.
         #[arg(long = "scope", value_name = "SCOPES", required = true, value_parser = grants)]
         scopes: Vec<Grants>,
-        /// Until when it is good: a time from now, such as 30d, or a date, such as 2027-01-31.
-        #[arg(long, value_name = "WHEN", value_parser = moment)]
+        /// When it expires: a time from now, such as 30d, or a date, such as 2027-01-31.
+        #[arg(long, value_name = "WHEN", value_parser = expiry)]
         expires: Option<Timestamp>,
         /// The file of tokens.
         #[command(flatten)]
-        place: Place,
+        place: TokenFileArgs,
     },
-    /// Lists tokens: their names, scopes and ends.
+    /// Lists tokens with their scopes and expiry.
     List {
         /// The file of tokens.
         #[command(flatten)]
-        place: Place,
+        place: TokenFileArgs,
         /// One JSON object a line.
         #[arg(long)]
         json: bool,
     },
-    /// Takes a token out: it comes in nowhere from then on.
+    /// Revokes a token.
     Revoke {
-        /// Whose it is.
+        /// The token's name.
         name: String,
         /// The file of tokens.
         #[command(flatten)]
-        place: Place,
+        place: TokenFileArgs,
     },
 }
 
 /// Where the tokens are.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub struct Place {
+pub struct TokenFileArgs {
     /// The file of tokens.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
@@ -76,7 +76,7 @@ fn grants(text: &str) -> Result<Grants, String> {
     Grants::parse(text).map_err(|why| format!("{why}; such as main:read,write or *:admin"))
 }
 
-fn moment(text: &str) -> Result<Timestamp, String> {
+fn expiry(text: &str) -> Result<Timestamp, String> {
     let from_now = units::duration(text).map(|time| SystemClock.now() + time);
     let at = from_now.or_else(|| text.parse().ok());
     let at = at.ok_or("write a time such as 30d, or a date such as 2027-01-31")?;
@@ -88,7 +88,7 @@ fn moment(text: &str) -> Result<Timestamp, String> {
     }
 }
 
-impl Place {
+impl TokenFileArgs {
     fn path(&self) -> Result<PathBuf, Failure> {
         if let Some(file) = &self.file {
             return Ok(file.clone());
@@ -105,18 +105,17 @@ impl Place {
     }
 }
 
-/// Makes, lists or revokes tokens.
-pub fn run(arguments: &Token) -> Outcome {
+pub fn run(arguments: &TokenArgs) -> Outcome {
     match &arguments.action {
-        Action::Create { name, scopes, expires, place } => {
+        TokenAction::Create { name, scopes, expires, place } => {
             check_name(name).map_err(|_| bad_name(name))?;
             refuse_past(*expires)?;
             let none = Grants::default();
             let grants = scopes.iter().fold(none, Grants::and);
             create(Entry { name: name.clone(), grants, hash: [0; 32], expires: *expires }, place)
         }
-        Action::List { place, json } => list(place, *json),
-        Action::Revoke { name, place } => {
+        TokenAction::List { place, json } => list(place, *json),
+        TokenAction::Revoke { name, place } => {
             let path = place.path()?;
             TokenFile::at(&path).remove(name)?;
             note(format_args!("{name} is no longer in {}", path.display()));
@@ -147,13 +146,13 @@ fn bad_name(name: &str) -> Failure {
     )
 }
 
-fn create(entry: Entry, place: &Place) -> Outcome {
+fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
     let path = place.path()?;
     let token = random()?;
     let entry = Entry { hash: hash_of(&token), ..entry };
     TokenFile::at(&path).add(&entry)?;
-    // It is in the file: whoever cannot read it now must know.
-    say_line(&token)?;
+    // The token is already valid, so failing to print it is an error.
+    print_line(&token)?;
     let until = entry.expires.map(|at| format!(", until {}", short(at))).unwrap_or_default();
     note(format_args!(
         "{} may {}{until}; its hash is in {}. The token above is not shown again.",
@@ -164,7 +163,7 @@ fn create(entry: Entry, place: &Place) -> Outcome {
     Ok(Exit::Yes)
 }
 
-/// 256 random bits, with a beginning by which scanners for leaked secrets know it.
+/// 256 random bits, with a prefix that secret scanners can recognize.
 fn random() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|e| {
@@ -173,14 +172,14 @@ fn random() -> Result<String, Failure> {
     Ok(format!("slt_{}", hex::text(&bytes)))
 }
 
-fn list(place: &Place, json: bool) -> Outcome {
+fn list(place: &TokenFileArgs, json: bool) -> Outcome {
     let entries = TokenFile::at(&place.path()?).list()?;
     let now = SystemClock.now();
     if json {
         for entry in &entries {
             let (scopes, expires) = (entry.grants.to_string(), entry.expires.map(short));
             let expired = entry.has_expired(now);
-            say_line(
+            print_line(
                 json!({"type": "token", "name": entry.name, "scopes": scopes, "expires": expires, "expired": expired}),
             )?;
         }
@@ -198,6 +197,6 @@ fn list(place: &Place, json: bool) -> Outcome {
     let name = rows.iter().map(|row| row.0.len()).max().unwrap_or(0);
     let scopes = rows.iter().map(|row| row.1.len()).max().unwrap_or(0);
     rows.iter()
-        .try_for_each(|row| say(&format!("{:name$}  {:scopes$}  {}\n", row.0, row.1, row.2)))?;
+        .try_for_each(|row| print(&format!("{:name$}  {:scopes$}  {}\n", row.0, row.1, row.2)))?;
     Ok(Exit::Yes)
 }

@@ -1,4 +1,4 @@
-//! `status --watch`: the same again every second, with what has changed and how fast.
+//! `status --watch`: refreshes the status every second, with changes and rates.
 //!
 //! ```text
 //! a terminal      one screen, drawn in place; changed cells stand out; q or Ctrl-C leaves it as it was
@@ -6,7 +6,7 @@
 //! --json          an object a second
 //! ```
 //!
-//! A node that goes away is said to be, once, and so is one that comes back: restarts are what one watches.
+//! Watching continues across restarts of the node, and reports each outage and recovery once.
 //!
 //! Left out: scrolling (what does not fit below is cut off), several nodes on one screen.
 
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{printable, short, tell};
+use super::output::{printable, short, try_print};
 use super::status::{HEAD, notes, read, row, stale};
 use crate::change::{Clock, SystemClock};
 use crate::client::{self, Client, DatabaseStatus, NodeStatus};
@@ -28,11 +28,11 @@ const EVERY: Duration = Duration::from_secs(1);
 /// How many seconds of lag are drawn.
 const DRAWN: usize = 30;
 
-/// Shows a node's status until somebody ends it.
+/// Shows a node's status until the user quits.
 pub async fn run(client: &Client, as_json: bool) -> Outcome {
     let drawn = std::io::stdout().is_terminal() && !as_json;
-    let mut watched = Watched::default();
-    // An address that never answered is more likely wrong than away.
+    let mut watched = WatchState::default();
+    // Fail at once here: an address that never answered is probably wrong.
     watched.see(client.status_json().await?)?;
     let _screen = if drawn { Some(Screen::open()?) } else { None };
     let mut leave = keys(drawn);
@@ -48,7 +48,7 @@ pub async fn run(client: &Client, as_json: bool) -> Outcome {
         }
         match tokio::time::timeout(EVERY * 5, client.status_json()).await {
             Ok(Ok(status)) => watched.see(status)?,
-            Ok(Err(failure)) if is_for_good(&failure) => return Err(failure.into()),
+            Ok(Err(failure)) if is_permanent(&failure) => return Err(failure.into()),
             Ok(Err(failure)) => watched.away(&failure.to_string()),
             Err(_) => watched.away("no answer within 5 s"),
         }
@@ -57,42 +57,40 @@ pub async fn run(client: &Client, as_json: bool) -> Outcome {
             (_, true) => watched.screen(size()),
             _ => watched.lines(),
         };
-        if !tell(&text)? {
+        if !try_print(&text)? {
             return Ok(Exit::Yes);
         }
     }
 }
 
-/// A token that was taken back, or sees too little: it would be refused again and again.
-fn is_for_good(failure: &client::Failure) -> bool {
+/// Whether retrying is pointless, because the token was revoked or lacks a scope.
+fn is_permanent(failure: &client::Failure) -> bool {
     matches!(failure, client::Failure::Refused(refusal) if matches!(refusal.status, 401 | 403))
 }
 
-/// What is known of a node by watching it.
 #[derive(Default)]
-struct Watched {
+struct WatchState {
     written: Json,
     status: Option<NodeStatus>,
-    /// The cells of the last time.
+    /// The cells of the previous refresh.
     before: BTreeMap<String, Vec<String>>,
     cells: BTreeMap<String, Vec<String>>,
-    histories: BTreeMap<String, History>,
-    /// Since when it is away, why, and whether that was said.
+    histories: BTreeMap<String, RecentSamples>,
+    /// The current outage: its start, its cause, and whether it was reported.
     away: Option<(Instant, String, bool)>,
-    /// How long it was away, to be said.
+    /// The length of a finished outage that is not yet reported.
     back: Option<Duration>,
 }
 
-/// What came before, of one database.
 #[derive(Default)]
-struct History {
+struct RecentSamples {
     last: Option<(Instant, u64)>,
     rate: f64,
-    /// Of a reader how old it may be; of a writer how far its slowest reader is behind. None, if it has none.
+    /// A reader's staleness, or the lag of a writer's slowest reader (`None` without readers).
     lag: VecDeque<Option<u64>>,
 }
 
-impl History {
+impl RecentSamples {
     fn see(&mut self, now: Instant, database: &DatabaseStatus) {
         let version = database.version().parse().unwrap_or(0);
         if let Some((then, old)) = self.last {
@@ -128,13 +126,13 @@ fn slowest(database: &DatabaseStatus) -> Option<u64> {
     database.readers.iter().filter_map(|reader| behind(&reader.position)).max()
 }
 
-impl Watched {
+impl WatchState {
     fn see(&mut self, written: Json) -> Result<(), Failure> {
         let status = read(&written)?;
         let now = Instant::now();
         if let Some((since, _, _)) = self.away.take() {
             self.back = Some(since.elapsed());
-            // Versions go on while nobody looks: that is no rate.
+            // A rate across an outage would be misleading.
             self.histories.values_mut().for_each(|history| history.last = None);
         }
         self.before = std::mem::take(&mut self.cells);
@@ -290,7 +288,7 @@ fn clock() -> String {
 fn keys(listen: bool) -> mpsc::Receiver<()> {
     let (sender, receiver) = mpsc::channel(1);
     if !listen || !std::io::stdin().is_terminal() {
-        // Kept open: nobody types, so nothing ends it.
+        // Keep the channel open, since there is no keyboard input.
         std::mem::forget(sender);
         return receiver;
     }
@@ -319,7 +317,7 @@ fn size() -> (usize, usize) {
     }
 }
 
-/// The terminal's second screen, without a cursor and without echo; what was there comes back at the end.
+/// The terminal's alternate screen, without cursor or echo. Dropping it restores the terminal.
 struct Screen(Option<libc::termios>);
 
 impl Screen {
@@ -334,14 +332,14 @@ impl Screen {
             // SAFETY: the struct came from the terminal and is still valid.
             unsafe { libc::tcsetattr(libc::STDIN_FILENO, libc::TCSANOW, &quiet) };
         }
-        tell("\x1b[?1049h\x1b[?25l")?;
+        try_print("\x1b[?1049h\x1b[?25l")?;
         Ok(Screen(known.then_some(was)))
     }
 }
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        drop(tell("\x1b[?25h\x1b[?1049l"));
+        drop(try_print("\x1b[?25h\x1b[?1049l"));
         if let Some(was) = &self.0 {
             // SAFETY: the struct is what the terminal had.
             unsafe { libc::tcsetattr(libc::STDIN_FILENO, libc::TCSANOW, was) };
@@ -363,7 +361,7 @@ mod tests {
 
     #[test]
     fn changed_cells_are_bold_and_lag_is_drawn() {
-        let mut watched = Watched::default();
+        let mut watched = WatchState::default();
         watched.see(status(40, 0)).unwrap();
         watched.see(status(42, 70)).unwrap();
         let screen = watched.screen((200, 24));
@@ -389,7 +387,7 @@ mod tests {
             status["databases"][0]["readers"] = readers.iter().map(reader).collect();
             status
         };
-        let mut watched = Watched::default();
+        let mut watched = WatchState::default();
         watched.see(at(40, &[])).unwrap();
         assert!(!watched.screen((200, 24)).contains("up to"), "{:?}", watched.screen((200, 24)));
         watched.see(at(41, &[41, 41])).unwrap();
@@ -400,7 +398,7 @@ mod tests {
 
     #[test]
     fn a_node_that_goes_and_comes_is_said_once_each() {
-        let mut watched = Watched::default();
+        let mut watched = WatchState::default();
         watched.see(status(40, 0)).unwrap();
         watched.away("gone\x1b[2J");
         assert!(watched.lines().contains("the node is away: gone\\u{1b}[2J"));

@@ -1,7 +1,7 @@
-//! How keys relate: what cannot be combined, why, and what to write instead.
+//! Checks across keys: which values cannot be combined, why, and what to write instead.
 
 use super::keys;
-use super::raw::{Origin, Raw, Written};
+use super::raw::{Origin, Raw, RawConfig};
 use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
 use crate::acknowledge::Level;
@@ -9,34 +9,34 @@ use crate::api::RESERVED;
 use crate::engine::Role;
 use crate::error::Error;
 
-/// Two answers that make no sense together.
-struct Nonsense {
+/// Two policy values that exclude each other.
+struct PolicyConflict {
     one: (&'static str, &'static str),
     other: (&'static str, &'static str),
     why: &'static str,
     instead: &'static str,
 }
 
-const NONSENSE: &[Nonsense] = &[
-    Nonsense {
+const POLICY_CONFLICTS: &[PolicyConflict] = &[
+    PolicyConflict {
         one: ("acknowledge", "quorum"),
         other: ("order", "clock"),
-        why: "a majority can only confirm an order that somebody gives; under `clock` every writer orders by itself",
+        why: "a majority can only confirm an order that a leader assigns; under `clock` every writer orders by itself",
         instead: "write order = \"raft\" for a strict order, or acknowledge = \"disk\" for many writers",
     },
-    Nonsense {
+    PolicyConflict {
         one: ("topology", "ring"),
         other: ("ship", "shared"),
         why: "in a ring each node asks its neighbour; under `shared` all read one backing database",
         instead: "leave topology out, or write ship = \"pull\"",
     },
-    Nonsense {
+    PolicyConflict {
         one: ("topology", "mesh"),
         other: ("ship", "shared"),
         why: "in a mesh every node asks every other; under `shared` all read one backing database",
         instead: "leave topology out, or write ship = \"stream\"",
     },
-    Nonsense {
+    PolicyConflict {
         one: ("merge", "refuse"),
         other: ("order", "clock"),
         why: "many writers will disagree, and `refuse` has no answer to that",
@@ -47,8 +47,8 @@ const NONSENSE: &[Nonsense] = &[
     needless_merge("rule"),
 ];
 
-const fn needless_merge(merge: &'static str) -> Nonsense {
-    Nonsense {
+const fn needless_merge(merge: &'static str) -> PolicyConflict {
+    PolicyConflict {
         one: ("merge", merge),
         other: ("order", "leader"),
         why: "one writer has nothing to merge",
@@ -56,16 +56,15 @@ const fn needless_merge(merge: &'static str) -> Nonsense {
     }
 }
 
-/// Checks what can be said before the values are read: keys without effect, and each database's
-/// answers to the five questions.
-pub(super) fn policy(written: &Written) -> Vec<Error> {
+/// Checks the raw configuration for keys without effect and for unsupported policies.
+pub(super) fn policy(written: &RawConfig) -> Vec<Error> {
     let databases = written.databases().iter();
-    idle(written).chain(databases.flat_map(|name| policy_of(written, name))).collect()
+    ineffective_keys(written).chain(databases.flat_map(|name| policy_of(written, name))).collect()
 }
 
-fn policy_of(written: &Written, name: &str) -> Vec<Error> {
+fn policy_of(written: &RawConfig, name: &str) -> Vec<Error> {
     let key = |rest: &str| format!("databases.{name}.{rest}");
-    let nonsense: Vec<Error> = NONSENSE
+    let conflicts: Vec<Error> = POLICY_CONFLICTS
         .iter()
         .filter(|rule| {
             let holds = |(part, value): (&str, &str)| written.text(&key(part)) == Some(value);
@@ -73,8 +72,8 @@ fn policy_of(written: &Written, name: &str) -> Vec<Error> {
         })
         .map(|rule| rule.error(name))
         .collect();
-    if !nonsense.is_empty() {
-        return nonsense;
+    if !conflicts.is_empty() {
+        return conflicts;
     }
     let mut found: Vec<Error> =
         keys::POLICY.iter().filter_map(|key| not_yet(written, &key.replace('*', name))).collect();
@@ -84,7 +83,7 @@ fn policy_of(written: &Written, name: &str) -> Vec<Error> {
     found
 }
 
-impl Nonsense {
+impl PolicyConflict {
     fn error(&self, name: &str) -> Error {
         let ((a, x), (b, y)) = (self.one, self.other);
         let message = format!("databases.{name}: {a} = {x:?} with {b} = {y:?}: {}", self.why);
@@ -92,8 +91,8 @@ impl Nonsense {
     }
 }
 
-/// Keys that say something only under another key's value.
-const BELONGS: &[(&str, &str, &str)] = &[
+/// Keys that apply only in one mode: (key, mode key, mode).
+const MODE_KEYS: &[(&str, &str, &str)] = &[
     (keys::TLS_CERT, keys::TLS_MODE, "files"),
     (keys::TLS_KEY, keys::TLS_MODE, "files"),
     (keys::TOKENS_FILE, keys::AUTH_MODE, "tokens"),
@@ -101,19 +100,19 @@ const BELONGS: &[(&str, &str, &str)] = &[
     (keys::JWT_AUDIENCE, keys::AUTH_MODE, "jwt"),
 ];
 
-/// A key that would do nothing, while whoever wrote it relies on it.
-fn idle(written: &Written) -> impl Iterator<Item = Error> {
-    let idle = |(key, mode, value): &&(&str, &str, &str)| {
+/// Reports keys that the chosen mode ignores, because the operator probably relies on them.
+fn ineffective_keys(written: &RawConfig) -> impl Iterator<Item = Error> {
+    let ineffective_keys = |(key, mode, value): &&(&str, &str, &str)| {
         written.get(key).is_some() && written.text(mode) != Some(value)
     };
-    BELONGS.iter().filter(idle).map(|(key, mode, value)| {
+    MODE_KEYS.iter().filter(ineffective_keys).map(|(key, mode, value)| {
         let message = format!("{key} does nothing unless {mode} = {value:?}");
         conflict(message, &format!("remove it, or write {mode} = {value:?}"))
     })
 }
 
-/// An answer that is planned, but not in this version.
-fn not_yet(written: &Written, key: &str) -> Option<Error> {
+/// Reports a value that is planned but not implemented.
+fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     let setting = written.get(key)?;
     let Raw::Text(value) = &setting.raw else { return None };
     let default = keys::find(key)?.default?;
@@ -127,7 +126,7 @@ fn not_yet(written: &Written, key: &str) -> Option<Error> {
         ("ship", "pull" | "stream" | "push" | "queue") => (value.as_str(), ONLY_SHARED),
         ("topology", "ring" | "mesh") => (value.as_str(), ONLY_SHARED),
         ("merge", "last-writer" | "versions" | "rule") => (value.as_str(), ONLY_REFUSE),
-        // No such word: the next step says so.
+        // Resolving reports unknown values.
         _ => return None,
     };
     let message = format!("{key} = {value:?} ({}): {what} is not in this version", setting.origin);
@@ -140,7 +139,7 @@ const ONLY_LEADER: &str = "leave order out: one writer counts (`leader`)";
 const ONLY_SHARED: &str = "leave ship and topology out: readers follow the shared backing database";
 const ONLY_REFUSE: &str = "leave merge out: one writer has nothing to merge";
 
-fn follower(written: &Written, key: &str) -> Error {
+fn follower(written: &RawConfig, key: &str) -> Error {
     let origin = written.get(key).map_or(Origin::Default, |setting| setting.origin.clone());
     let message = format!(
         "{key} = \"follower\" ({origin}): a follower keeps a durable copy of its own under the presets leader and quorum; under `readers` there is none"
@@ -148,16 +147,16 @@ fn follower(written: &Written, key: &str) -> Error {
     Error::invalid("CONFIG_CONFLICT", message).hint("write role = \"reader\"")
 }
 
-/// Checks how the values relate, as meant.
+/// Checks the resolved values against each other.
 pub(super) fn relations(config: &Config) -> Vec<Error> {
-    let mut found = open_door(config);
+    let mut found = check_exposed_addresses(config);
     found.extend(same_address(config));
-    found.extend(nowhere(config));
+    found.extend(missing_advertise(config));
     found.extend(two_defaults(config));
     for (i, database) in config.databases.iter().enumerate() {
         found.extend(reserved(database));
-        found.extend(confirmations(database));
-        found.extend(writer_of_a_writer(database));
+        found.extend(unsupported_acknowledge(database));
+        found.extend(forwarding_writer(database));
         found.extend(reader_without_backing(config, database));
         found.extend(timers(database));
         found.extend(shared_backing(database, &config.databases[..i]));
@@ -165,21 +164,22 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
     found
 }
 
-/// A gateway has one address, and can check tokens and end TLS.
+/// A gateway has one address and no databases.
 pub(super) fn gateway(config: &Config) -> Vec<Error> {
     let mut found: Vec<Error> =
-        ajar(config, keys::LISTEN, &config.node.listen).into_iter().collect();
+        check_exposed_address(config, keys::LISTEN, &config.node.listen).into_iter().collect();
     if config.written.get(keys::TLS_CA).is_some() {
-        let what = "tls.ca: a gateway asks nobody for a certificate yet";
+        let what = "tls.ca: a gateway does not check client certificates yet";
         found.push(
-            Error::invalid("CONFIG_NOT_YET", what).hint("remove it; tokens say who comes in"),
+            Error::invalid("CONFIG_NOT_YET", what)
+                .hint("remove it; use tokens to authenticate clients"),
         );
     }
     found
 }
 
-/// Somebody wrote that a proxy or a firewall sees to it.
-fn is_decided(config: &Config) -> bool {
+/// Whether the operator explicitly left authentication and TLS to a proxy or firewall.
+fn is_protected_externally(config: &Config) -> bool {
     config.auth == Auth::None
         && config.written.is_explicit(keys::AUTH_MODE)
         && config.tls == Tls::External
@@ -189,20 +189,23 @@ fn conflict(message: String, hint: &str) -> Error {
     Error::invalid("CONFIG_CONFLICT", message).hint(hint)
 }
 
-/// Anyone who reaches the address may read and write: that must be somebody's decision.
-fn open_door(config: &Config) -> Vec<Error> {
+/// Refuses addresses that other machines can reach unprotected, unless the operator opted out.
+fn check_exposed_addresses(config: &Config) -> Vec<Error> {
     let node = &config.node;
     let places = [
         (keys::LISTEN, &node.listen),
         (keys::ADMIN_LISTEN, &node.admin_listen),
         (keys::PEER_LISTEN, &node.peer_listen),
     ];
-    places.into_iter().filter_map(|(key, address)| ajar(config, key, address)).collect()
+    places
+        .into_iter()
+        .filter_map(|(key, address)| check_exposed_address(config, key, address))
+        .collect()
 }
 
-fn ajar(config: &Config, key: &str, address: &Address) -> Option<Error> {
+fn check_exposed_address(config: &Config, key: &str, address: &Address) -> Option<Error> {
     let is_guarded = config.tls != Tls::Off && config.auth != Auth::None;
-    if address.is_loopback() || is_guarded || is_decided(config) {
+    if address.is_loopback() || is_guarded || is_protected_externally(config) {
         return None;
     }
     let message = format!(
@@ -225,8 +228,8 @@ fn same_address(config: &Config) -> Option<Error> {
     })
 }
 
-/// `0.0.0.0` is where to listen, but nobody can be sent there.
-fn nowhere(config: &Config) -> Option<Error> {
+/// A node can listen on `0.0.0.0`, but cannot advertise it.
+fn missing_advertise(config: &Config) -> Option<Error> {
     let node = &config.node;
     let ip = node.listen.host.parse::<std::net::IpAddr>();
     let unspecified = ip.is_ok_and(|ip| ip.is_unspecified());
@@ -255,7 +258,7 @@ fn reserved(database: &Database) -> Option<Error> {
     })
 }
 
-fn confirmations(database: &Database) -> Option<Error> {
+fn unsupported_acknowledge(database: &Database) -> Option<Error> {
     let level = database.acknowledge;
     (level > Level::Disk).then(|| {
         conflict(
@@ -268,7 +271,7 @@ fn confirmations(database: &Database) -> Option<Error> {
     })
 }
 
-fn writer_of_a_writer(database: &Database) -> Option<Error> {
+fn forwarding_writer(database: &Database) -> Option<Error> {
     (database.role == Role::Writer && database.writer.is_some()).then(|| {
         let message = format!(
             "databases.{}: `writer` says where a reader forwards writes, and this node is the writer",

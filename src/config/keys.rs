@@ -40,13 +40,13 @@ pub enum Kind {
 /// A key of the configuration.
 #[derive(Debug, Clone, Copy)]
 pub struct Key {
-    /// Where it stands, e.g. `databases.*.heal.check_every`.
+    /// Its dotted path, e.g. `databases.*.heal.check_every`.
     pub path: &'static str,
     /// What its value must look like.
     pub kind: Kind,
     /// Its default as it would be written; `None` where there is none or it depends on others.
     pub default: Option<&'static str>,
-    /// What it means.
+    /// Its description in the reference.
     pub about: &'static str,
     /// Never shown; may also come from the file named by `KEY_file`.
     pub secret: bool,
@@ -89,24 +89,24 @@ declare_keys! {
         [.name NODE_NAME] key("node.name", Text, None, "The node's name in status, receipts and leases. Default: the host name."),
         [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
         [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
-        [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve."),
+        [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a free port and logs it."),
         [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "Where other nodes connect. Nothing listens there in this version: readers share the backing database."),
-        [.advertise] key("node.advertise", Url, None, "How others reach `listen`; stands in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
+        [.advertise] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
         [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
         [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
 
         // `resolved` reads these by name, because the two modes decide which of them apply.
-        [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front ends TLS. `files`: this process does, at `listen` and `admin_listen`."),
+        [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front terminates TLS. `files`: this process does, at `listen` and `admin_listen`."),
         [TLS_CERT] key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again when it is exchanged, and at SIGHUP."),
         [TLS_KEY] key("tls.key", Path, None, "Its private key in PEM (with `files`)."),
-        [TLS_CA] key("tls.ca", Path, None, "Who may have signed the certificates of other nodes, in PEM. Default: whom the system trusts."),
-        [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "Who may connect: everyone, or who shows a token of `tokens_file`, or one that is signed with `jwt_key`."),
+        [TLS_CA] key("tls.ca", Path, None, "The certificate authorities of other nodes, in PEM. Default: the system's."),
+        [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "How clients authenticate: not at all, with a token of `tokens_file`, or with one signed with `jwt_key`."),
         [TOKENS_FILE] key("auth.tokens_file", Path, None, "Hashed tokens (with `tokens`), as `syncline token create` writes them. Read again when it changes, and at SIGHUP."),
-        [JWT_KEY] secret("auth.jwt_key", Text, "What checks signed tokens (with `jwt`): a public key in PEM, or the secret of `HS256`."),
+        [JWT_KEY] secret("auth.jwt_key", Text, "The key that verifies signed tokens (with `jwt`): a public key in PEM, or the secret of `HS256`."),
         [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
-        [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: it is not looked at."),
-        [NODE_TOKEN] secret("auth.node_token", Text, "What this node shows other nodes: a token with the scope `replicate`."),
+        [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: not checked."),
+        [NODE_TOKEN] secret("auth.node_token", Text, "The token that this node sends to other nodes. It needs the scope `replicate`."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn http_limits(read) -> HttpLimits {
@@ -115,7 +115,7 @@ declare_keys! {
         [.connections] key("limits.connections", Count, Some("4096"), "Open connections."),
         [.streams] key("limits.streams", Count, Some("4096"), "Open streams: clients that hold a baton."),
         [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
-        [.forward_wait] key("limits.forward_wait", Duration, Some("2s"), "A forwarded write waits so long at most for a writer to be known, and then for the own copy to show it."),
+        [.forward_wait] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it."),
         [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
     } with { ..HttpLimits::default() }
 
@@ -133,8 +133,8 @@ declare_keys! {
     } with { buffers: http.buffers.clone() }
 
     fn database(read) -> Database {
-        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "The combination of answers that people want. Only `readers` is in this version."),
-        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "follower"]), Some("writer"), "What this node is to the database."),
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. Only `readers` is in this version."),
+        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "follower"]), Some("writer"), "This node's role for the database."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
         [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
         [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
@@ -146,13 +146,13 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
-        [.lease] key("databases.*.lease", Duration, Some("10s"), "How long a writer that fell silent keeps its place."),
+        [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
-        [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader looks at the backing database when nothing wakes it."),
+        [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
         [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
-        [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, whoever still needs it."),
+        [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
         [.reader_expiry] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
     } with { name: read.database.into() }
 }
@@ -170,18 +170,18 @@ pub(super) fn expand(databases: &[String]) -> impl Iterator<Item = (&'static Key
     )
 }
 
-/// The key that stands at `path`, where a database's own name stands for `*`.
+/// Finds the key at `path`. Any database name matches `*`.
 pub fn find(path: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| matches(key.path, path))
 }
 
-/// The secret whose `_file` form stands at `path`.
+/// Finds the secret key whose `_file` form is `path`.
 pub fn find_secret_file(path: &str) -> Option<&'static Key> {
     let base = path.strip_suffix("_file")?;
     find(base).filter(|key| key.secret)
 }
 
-/// Whether some key stands below `path`.
+/// Whether `path` has keys below it.
 pub fn is_section(path: &str) -> bool {
     let parts = path.split('.').count();
     KEYS.iter().any(|key| {
@@ -196,7 +196,7 @@ fn matches(pattern: &str, path: &str) -> bool {
         && parts.next().is_none()
 }
 
-/// The keys of one database, or those of none.
+/// The per-database keys if `wanted`, else the global ones.
 pub fn of_database(wanted: bool) -> impl Iterator<Item = &'static Key> {
     KEYS.iter().filter(move |key| key.path.starts_with("databases.") == wanted)
 }
@@ -221,7 +221,7 @@ fn prefixes(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('.').map(|(at, _)| &path[..at]).chain([path])
 }
 
-/// How many letters must be put in, taken out or exchanged (Levenshtein).
+/// The Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

@@ -1,19 +1,14 @@
-//! The configuration, in two steps: as written, then as meant.
+//! Loads the configuration in two steps: raw, then resolved.
 //!
 //! ```text
-//!   file ─┐
-//!   environment ─┼─► written: key → (value, where it came from)     unknown keys end here
-//!   flags ─┘               │ defaults
-//!                          ▼
-//!                     meant: types, and relations between keys      nonsense ends here
-//!                          │
-//!                          ▼
-//!                     engine::DatabaseOptions, one for each database
+//! file, environment, flags
+//!   ─► raw         key → (value, origin)                    refuses unknown keys
+//!   ─► resolved    defaults, types, checks across keys      refuses invalid values and conflicts
+//!   ─► engine::DatabaseOptions, one for each database
 //! ```
 //!
-//! Every problem is reported, not only the first, each with the place it came from and what to
-//! write instead. Nothing here looks at the environment or at a file by itself: [`Sources`] carries
-//! all of it, so that tests and other programs can say what there is.
+//! Loading reports every problem with its origin and a hint. This module reads neither the environment nor files
+//! itself: the caller passes them in as [`Sources`]. Each key is declared in [`keys`].
 //!
 //! Left out: reloading. A changed file takes effect at the next start.
 
@@ -31,11 +26,15 @@ use std::fmt;
 
 use crate::error::Error;
 
-pub use raw::{Flag, Origin, Raw, Setting, Sources, Written};
+pub use raw::{Flag, Origin, Raw, RawConfig, Setting, Sources};
 pub use resolved::Config;
 pub use sections::{Address, Auth, Database, Limits, Node, Tls};
 pub use server::server_place;
 pub use show::reference;
+
+/// The raw settings, by key.
+#[deprecated(note = "renamed to `RawConfig`")]
+pub type Written = RawConfig;
 
 /// Everything that is wrong with a configuration; never empty.
 #[derive(Debug)]
@@ -70,7 +69,7 @@ impl Config {
         relations: fn(&Config) -> Vec<Error>,
     ) -> Result<Config, Problems> {
         let mut problems = Vec::new();
-        let mut written = Written::merge(sources, &mut problems);
+        let mut written = RawConfig::merge(sources, &mut problems);
         resolved::fill_defaults(&mut written, &sources.host);
         problems.extend(checks::policy(&written));
         let config = resolved::resolve(written, &mut problems);

@@ -1,4 +1,4 @@
-//! The first step: what was written, and where.
+//! The first step: collects raw values and their origins.
 //!
 //! File, environment and flags become one table from key to setting. Later sources replace earlier
 //! ones key by key; nothing is interpreted yet except that a key must exist.
@@ -17,7 +17,7 @@ use crate::error::Error;
 /// Where a value came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody wrote it.
+    /// The key's default.
     Default,
     /// A line of the file.
     File(String, usize),
@@ -38,7 +38,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A value before anybody has asked what it means.
+/// A value before it is parsed into its key's type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Raw {
     /// A string; all that the environment and flags can say.
@@ -77,7 +77,7 @@ pub struct Setting {
     pub origin: Origin,
 }
 
-/// What a flag of the command line says about a key.
+/// A command-line flag that sets a key.
 #[derive(Debug, Clone)]
 pub struct Flag {
     /// The flag, for messages.
@@ -88,7 +88,7 @@ pub struct Flag {
     pub value: String,
 }
 
-/// Everything a configuration is made from; nothing is read behind the caller's back.
+/// All inputs of a configuration.
 pub struct Sources<'a> {
     /// The file's name and text.
     pub file: Option<(String, String)>,
@@ -104,15 +104,15 @@ pub struct Sources<'a> {
 
 /// All settings, by key.
 #[derive(Debug, Clone, Default)]
-pub struct Written {
+pub struct RawConfig {
     settings: BTreeMap<String, Setting>,
     databases: Vec<String>,
 }
 
-impl Written {
+impl RawConfig {
     /// Merges the sources; what is wrong with them goes to `problems`.
-    pub fn merge(sources: &Sources<'_>, problems: &mut Vec<Error>) -> Written {
-        let mut written = Written::default();
+    pub fn merge(sources: &Sources<'_>, problems: &mut Vec<Error>) -> RawConfig {
+        let mut written = RawConfig::default();
         if let Some((name, text)) = &sources.file {
             written.add_file(name, text, problems);
         }
@@ -137,7 +137,7 @@ impl Written {
         &self.databases
     }
 
-    /// What stands at a key.
+    /// The setting at `key`.
     pub fn get(&self, key: &str) -> Option<&Setting> {
         self.settings.get(key)
     }
@@ -155,7 +155,7 @@ impl Written {
         }
     }
 
-    /// Sets a default, where nobody wrote anything.
+    /// Sets `key` unless it is already set.
     pub fn set_default(&mut self, key: String, value: String) {
         let setting = Setting { raw: Raw::Text(value), origin: Origin::Default };
         self.settings.entry(key).or_insert(setting);
@@ -237,7 +237,7 @@ impl Written {
         }
     }
 
-    /// A variable's name has no case and no `-`: it means the database of the file, if one fits.
+    /// Matches a variable's database name, which has no case and no `-`, to a database of the file.
     fn known_database(&self, name: &str) -> String {
         let plain = |name: &str| name.to_ascii_lowercase().replace('-', "_");
         let known = self.databases.iter().find(|known| plain(known) == name);

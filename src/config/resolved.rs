@@ -1,9 +1,9 @@
-//! The second step: what was meant.
+//! The second step: applies defaults and parses the raw values.
 
 use std::path::{Path, PathBuf};
 
 use super::keys;
-use super::raw::Written;
+use super::raw::RawConfig;
 use super::sections::{Auth, Database, Limits, Node, Secret, Tls};
 use super::typed::SettingReader;
 use crate::api::Jwt;
@@ -11,7 +11,7 @@ use crate::dial::Peers;
 use crate::engine::DatabaseOptions;
 use crate::error::Error;
 
-/// A configuration as meant: every default resolved, every relation checked.
+/// A resolved configuration, with all defaults applied and all checks passed.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// `[node]`
@@ -20,18 +20,18 @@ pub struct Config {
     pub tls: Tls,
     /// `[auth]`
     pub auth: Auth,
-    /// What this node shows other nodes, and whom it believes.
+    /// The token and trusted certificates for requests to other nodes.
     pub peers: Peers,
     /// `[limits]`
     pub limits: Limits,
     /// `[databases.*]`, in the order in which they were written.
     pub databases: Vec<Database>,
-    /// As written, with the defaults.
-    pub written: Written,
+    /// The raw settings, including defaults.
+    pub written: RawConfig,
 }
 
 impl Database {
-    /// What the engine opens. `advertise` is known only once the node listens.
+    /// The engine's options. `advertise` is known only once the node listens.
     pub fn options(&self, config: &Config, advertise: &str, take_over: bool) -> DatabaseOptions {
         DatabaseOptions {
             name: self.name.clone(),
@@ -62,7 +62,7 @@ impl Database {
 }
 
 /// Fills in the defaults, so that all later steps read one table.
-pub(super) fn fill_defaults(written: &mut Written, host: &str) {
+pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     let names = written.databases().to_vec();
     for (key, path) in keys::expand(&names) {
         if let Some(default) = key.default {
@@ -80,7 +80,7 @@ pub(super) fn fill_defaults(written: &mut Written, host: &str) {
 }
 
 /// Parses every value into its type.
-pub(super) fn resolve(written: Written, problems: &mut Vec<Error>) -> Config {
+pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let mut read =
         SettingReader { written: &written, problems, database: "", data_dir: Path::new("") };
     let node = keys::node(&mut read);

@@ -8,7 +8,7 @@ use crate::acknowledge::Level;
 use crate::api::HttpLimits;
 use crate::engine::{self, BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
 
-/// This process.
+/// The `[node]` section.
 #[derive(Debug, Clone)]
 pub struct Node {
     /// Its name.
@@ -19,24 +19,24 @@ pub struct Node {
     pub listen: Address,
     /// For operators.
     pub admin_listen: Address,
-    /// Nobody asked for that address: a free port does, too.
+    /// Whether `admin_listen` is the default, which may move to a free port when it is taken.
     pub admin_may_move: bool,
     /// For other nodes.
     pub peer_listen: Address,
-    /// How others reach `listen`, if somebody wrote it.
+    /// The URL at which others reach `listen`, if configured.
     pub advertise: Option<String>,
-    /// Further names it answers to.
+    /// Further accepted values of the `Host` header.
     pub hosts: Vec<String>,
     /// Origins whose pages may use it.
     pub origins: Vec<String>,
-    /// Where it writes down who did what that matters.
+    /// The audit log file.
     pub audit_log: Option<PathBuf>,
 }
 
-/// Who ends TLS.
+/// Where TLS is terminated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Tls {
-    /// Nobody.
+    /// No TLS.
     Off,
     /// A proxy in front.
     External,
@@ -49,25 +49,25 @@ pub enum Tls {
     },
 }
 
-/// Who may connect.
+/// How clients authenticate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Auth {
-    /// Everyone who reaches the address.
+    /// No authentication.
     None,
-    /// Whoever has a token whose hash is in this file.
+    /// Tokens whose hashes are in this file.
     Tokens(PathBuf),
-    /// Whoever has a token that is signed so.
+    /// Signed tokens.
     Jwt {
         /// The one algorithm.
         algorithm: String,
-        /// What checks it.
+        /// The verification key.
         key: Secret,
-        /// For whom a token must be, if that is looked at.
+        /// The required `aud` claim, if any.
         audience: Option<String>,
     },
 }
 
-/// A text that is never shown.
+/// A string that `Debug` hides.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 
@@ -77,7 +77,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What one client may use.
+/// The `[limits]` section.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// What the servers enforce.
@@ -86,7 +86,7 @@ pub struct Limits {
     pub engine: engine::Limits,
 }
 
-/// A place to listen at.
+/// A listen address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// A name or an IP address, without brackets.
@@ -123,26 +123,26 @@ impl fmt::Display for Address {
     }
 }
 
-/// A database under preset `readers`, as meant.
+/// A `[databases.NAME]` section under preset `readers`.
 #[derive(Debug, Clone)]
 pub struct Database {
     /// Its name.
     pub name: String,
     /// Whether it is the one at the root of `listen`.
     pub default: bool,
-    /// What this node is to it.
+    /// This node's role.
     pub role: Role,
     /// The backing database.
     pub backing: BackingPlace,
     /// Where the copy that serves SQL lives.
     pub working_copy: WorkingCopy,
-    /// Where a reader forwards writes, if somebody wrote it.
+    /// Where a reader forwards writes, if configured.
     pub writer: Option<String>,
-    /// When "done" is said.
+    /// When a write is acknowledged.
     pub acknowledge: Level,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
-    /// How often a reader looks by itself.
+    /// How often a reader polls the backing database.
     pub check_every: Duration,
     /// How often a copy recounts.
     pub full_every: Duration,
@@ -156,7 +156,7 @@ pub struct Database {
     pub keep_size: u64,
     /// How long a silent reader holds it back.
     pub reader_expiry: Duration,
-    /// How long a silent writer keeps its place.
+    /// The duration of the writer's lease.
     pub lease: Duration,
     /// Read connections.
     pub read_connections: usize,

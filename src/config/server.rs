@@ -1,17 +1,17 @@
-//! A database on a server, by its URL: the one place that knows which servers this build can speak to.
+//! Maps the URL of a backing server to its store implementation.
 
 use std::sync::Arc;
 
 use crate::error::Result;
 use crate::store::ServerPlace;
 
-/// Reads a URL. Nobody is asked yet.
+/// Parses a URL without connecting.
 #[cfg(feature = "postgres")]
 pub fn server_place(url: &str) -> Result<Arc<dyn ServerPlace>> {
     Ok(Arc::new(crate::store::postgres::PostgresPlace::read(url)?))
 }
 
-/// Reads a URL. Nobody is asked yet.
+/// Parses a URL without connecting.
 #[cfg(not(feature = "postgres"))]
 pub fn server_place(_url: &str) -> Result<Arc<dyn ServerPlace>> {
     use crate::error::Error;

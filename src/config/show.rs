@@ -1,14 +1,14 @@
-//! A configuration as meant, in words; and the page that lists all keys.
+//! Renders `config show` and the reference page.
 
 use std::fmt::Write as _;
 
 use super::keys::{KEYS, Key, Kind, expand};
-use super::raw::{Raw, Setting, Written};
+use super::raw::{Raw, RawConfig, Setting};
 use super::typed::split_list;
 use crate::dial::discreet;
 
-impl Written {
-    /// As meant, in TOML that can be used again, with the origin of each value; secrets hidden.
+impl RawConfig {
+    /// Renders the settings as loadable TOML, with the origin of each value. Secrets are hidden.
     pub fn show(&self) -> String {
         let lines = expand(self.databases()).filter_map(|(key, path)| self.line(key, &path));
         render(&lines.collect::<Vec<_>>())
@@ -38,7 +38,7 @@ fn render(lines: &[(String, String, Setting)]) -> String {
     out
 }
 
-/// A value as it may be shown: the environment's and flags' texts in their own type again.
+/// Renders a value in its TOML type (the environment and flags supply only strings), without secrets.
 fn shown(key: &Key, raw: &Raw) -> String {
     match (key.kind, raw) {
         (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => format!("{path:?}"),
@@ -106,17 +106,17 @@ const HEAD: &str = r#"# Configuration
 `syncline serve -c FILE` reads a TOML file. Every key has a default; without a file a node is the
 writer of one database `main` in `--data-dir`. `syncline config check -c FILE` reports everything
 that is wrong with a file, each with its line and what to write instead; `syncline config show -c
-FILE` prints what is meant, with where each value came from and secrets hidden.
+FILE` prints the resolved values, with their origins and secrets hidden.
 
 - Unknown keys are errors, and the nearest known key is named.
 - Durations are written `"250ms"`, `"40s"`, `"5m"`, `"24h"`, `"7d"`; sizes `"64KiB"`, `"8MiB"`, `"10GiB"`.
-- The environment stands over the file: `SYNCLINE__NODE__LISTEN` is `node.listen`,
+- The environment overrides the file: `SYNCLINE__NODE__LISTEN` is `node.listen`,
   `SYNCLINE__DATABASES__MAIN__HEAL__CHECK_EVERY` is `databases.main.heal.check_every`. Flags of the
-  command line stand over both.
+  command line override both.
 - A secret can also be given as `KEY_file`, the path of a file that holds it.
 - Relative paths are relative to the working directory; `backing` is relative to `node.data_dir`.
 - An address that other machines can reach is refused without authentication and TLS, unless
-  `auth.mode = "none"` and `tls.mode = "external"` are written in so many words.
+  `auth.mode = "none"` and `tls.mode = "external"` are set explicitly.
 
 A writer and a reader of one database on one machine, two files:
 

@@ -37,23 +37,23 @@ fn without_a_file_there_is_one_writer_with_the_engines_defaults() {
     let config = load("");
     let database = &config.databases[0];
     assert!(database.default);
-    let meant = database.options(&config, "http://127.0.0.1:8080", false);
+    let resolved = database.options(&config, "http://127.0.0.1:8080", false);
     let engine = DatabaseOptions::writer("syncline-data/main.db");
-    assert_eq!(meant.name, engine.name);
-    assert_eq!(meant.node, "here");
-    assert_eq!(meant.backing.to_string(), engine.backing.to_string());
-    assert_eq!(meant.role, Role::Writer);
-    assert_eq!(meant.acknowledge, engine.acknowledge);
-    assert_eq!(meant.lease, engine.lease);
-    assert_eq!(meant.readers, engine.readers);
+    assert_eq!(resolved.name, engine.name);
+    assert_eq!(resolved.node, "here");
+    assert_eq!(resolved.backing.to_string(), engine.backing.to_string());
+    assert_eq!(resolved.role, Role::Writer);
+    assert_eq!(resolved.acknowledge, engine.acknowledge);
+    assert_eq!(resolved.lease, engine.lease);
+    assert_eq!(resolved.readers, engine.readers);
     let timers = |o: &DatabaseOptions| (o.flush_every, o.check_every, o.full_every);
-    assert_eq!(timers(&meant), timers(&engine));
+    assert_eq!(timers(&resolved), timers(&engine));
     let log = |o: &DatabaseOptions| (o.log_keep_for, o.log_keep_size, o.reader_expiry);
-    assert_eq!(log(&meant), log(&engine));
+    assert_eq!(log(&resolved), log(&engine));
     let http = crate::api::HttpLimits::default();
     // What a library is not told to count, a node counts.
     let limits = engine::Limits { buffers: http.buffers.clone(), ..engine::Limits::default() };
-    assert_eq!(format!("{:?}", meant.limits), format!("{limits:?}"));
+    assert_eq!(format!("{:?}", resolved.limits), format!("{limits:?}"));
     assert_eq!(format!("{:?}", config.limits.http), format!("{http:?}"));
 }
 
@@ -165,7 +165,7 @@ fn secrets_come_from_files_and_are_never_shown() {
         Ok("s3cret\n".into())
     };
     let mut problems = Vec::new();
-    let shown = Written::merge(&from, &mut problems).show();
+    let shown = RawConfig::merge(&from, &mut problems).show();
     assert!(problems.is_empty() && shown.contains("jwt_key = \"(hidden)\""), "{shown}");
     assert!(!shown.contains("s3cret"));
     let missing = wrong("[auth]\njwt_key_file = '/nowhere'");
@@ -281,7 +281,7 @@ fn what_cannot_work_is_refused_with_a_reason_and_a_way_out() {
 }
 
 #[test]
-fn an_open_door_is_somebodys_decision() {
+fn an_exposed_address_needs_an_explicit_opt_out() {
     let said = "[auth]\nmode = 'none'\n[tls]\nmode = 'external'\n[node]\nlisten = '0.0.0.0:8080'";
     let refusal = wrong(said);
     assert!(refusal.contains("CONFIG_MISSING") && refusal.contains("node.advertise"), "{refusal}");

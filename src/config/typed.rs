@@ -1,10 +1,10 @@
-//! Values with their types: what one looks like, and what to say of one that does not.
+//! Parses raw values into their types.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::keys::{self, Kind};
-use super::raw::{Raw, Setting, Written};
+use super::raw::{Raw, RawConfig, Setting};
 use super::sections::Address;
 use super::server::server_place;
 use super::units;
@@ -15,9 +15,9 @@ use crate::dial::http::Target;
 use crate::engine::{BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
 use crate::error::Error;
 
-/// Reads typed values; what is wrong is noted, and reading goes on with the default.
+/// Reads typed values. It records an invalid value as a problem and continues with the default.
 pub(super) struct SettingReader<'a> {
-    pub written: &'a Written,
+    pub written: &'a RawConfig,
     pub problems: &'a mut Vec<Error>,
     /// The database that `*` in a key stands for.
     pub database: &'a str,
@@ -246,7 +246,7 @@ fn is_postgres(text: &str) -> bool {
 fn bad_value(key: &str, known: &keys::Key, setting: &Setting, hint: &str) -> Error {
     let value = match &setting.raw {
         _ if known.secret => "its value".into(),
-        // Somebody may have put a password there.
+        // The value may contain a password.
         Raw::Text(text) => format!("{:?}", discreet(text)),
         raw => raw.to_string(),
     };

@@ -1,8 +1,8 @@
 //! The data: flights from New York City in 2013 (see `data/README.md`), and a trickle of writes.
 //!
-//! The rows go in over HTTP like anybody's. Each request carries a chunk as one JSON argument, which
-//! SQLite takes apart with `json_each`: one statement, one commit, thousands of rows. The trickle
-//! uses `random()` and the clock: rows are shipped, never statements, so the copies stay equal.
+//! The rows are loaded through the ordinary HTTP API. Each request carries a chunk as one JSON argument, which
+//! `json_each` expands in a single statement. The trickle uses `random()` and the clock to show that copies stay equal,
+//! because rows are shipped and not statements.
 
 use std::io::Read;
 
@@ -13,31 +13,31 @@ use crate::client::{Rows, SqlError, Stream};
 /// Rows in one request.
 const CHUNK: usize = 2_000;
 
-struct Table {
+struct DemoTable {
     name: &'static str,
     columns: &'static str,
     csv: &'static [u8],
 }
 
-const TABLES: &[Table] = &[
-    Table {
+const TABLES: &[DemoTable] = &[
+    DemoTable {
         name: "airlines",
         columns: "carrier TEXT PRIMARY KEY NOT NULL, name TEXT NOT NULL",
         csv: include_bytes!("../../../data/airlines.csv.gz"),
     },
-    Table {
+    DemoTable {
         name: "airports",
         columns: "faa TEXT PRIMARY KEY NOT NULL, name TEXT, lat REAL, lon REAL, alt INTEGER, \
                   tz INTEGER, dst TEXT, tzone TEXT",
         csv: include_bytes!("../../../data/airports.csv.gz"),
     },
-    Table {
+    DemoTable {
         name: "planes",
         columns: "tailnum TEXT PRIMARY KEY NOT NULL, year INTEGER, type TEXT, manufacturer TEXT, \
                   model TEXT, engines INTEGER, seats INTEGER, speed INTEGER, engine TEXT",
         csv: include_bytes!("../../../data/planes.csv.gz"),
     },
-    Table {
+    DemoTable {
         name: "weather",
         columns: "origin TEXT, year INTEGER, month INTEGER, day INTEGER, hour INTEGER, temp REAL, \
                   dewp REAL, humid REAL, wind_dir INTEGER, wind_speed REAL, wind_gust REAL, \
@@ -81,7 +81,7 @@ pub async fn load(stream: &mut Stream) -> Result<usize, Failure> {
     Ok(total)
 }
 
-/// Makes the `n`-th write of the trickle, unless somebody else writes for longer than it may wait; whether it did.
+/// Runs the `n`-th write of the trickle. Returns false if another client kept the writer busy.
 pub async fn trickle(stream: &mut Stream, n: usize) -> Result<bool, Failure> {
     let sql = TRICKLE[n % TRICKLE.len()];
     written(sql, stream.execute(sql, &[]).await?)
@@ -105,7 +105,7 @@ fn refused(sql: &str, error: &SqlError) -> Failure {
     Failure::new(Exit::No, &error.code, &message, error.hint.as_deref().unwrap_or_default())
 }
 
-impl Table {
+impl DemoTable {
     /// Each row as a JSON array of texts and nulls; the columns' affinity makes numbers of them.
     fn rows(&self) -> Result<Vec<serde_json::Value>, Failure> {
         let mut text = String::new();
@@ -131,7 +131,7 @@ impl Table {
 mod tests {
     use super::*;
 
-    /// Whoever tries a long transaction on the demo's writer must not end the demo by it.
+    /// A user's long transaction on the writer must not end the demo.
     #[test]
     fn a_write_that_others_keep_out_is_left_out() {
         let answer = |code: &str| {

@@ -7,8 +7,8 @@
 //!             once: kill a reader, start it again, watch it catch up
 //! ```
 //!
-//! A round stops writing before it asks, so that positions of the same moment are compared; what it
-//! shows as lag is the time from the writer's answer to the first look that finds the write there.
+//! A round pauses writing before it polls, so that it compares positions of the same moment. The lag is the time from
+//! the writer's response to the first poll that finds the write at a reader.
 
 mod flights;
 mod nodes;
@@ -20,28 +20,28 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use super::arguments::Demo;
+use super::arguments::DemoArgs;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{say, say_line, tell};
+use super::output::{print, print_line, try_print};
 use super::runtime::block_on;
 use crate::client::{PositionAnswer, Stream};
-use nodes::{Node, Nodes};
-use view::{Seen, Verdict};
+use nodes::{DemoNode, Nodes};
+use view::{CopyComparison, NodeSample};
 
 const WRITES_A_ROUND: usize = 10;
 const BETWEEN_WRITES: Duration = Duration::from_millis(40);
 /// How long a round waits for a copy before it shows it as behind.
-const PATIENCE: Duration = Duration::from_millis(250);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
 const AT_THE_END: Duration = Duration::from_secs(10);
 const EVENTS: usize = 6;
 
-/// Runs the show until its time is over or somebody interrupts it.
-pub fn run(arguments: &Demo) -> Outcome {
+/// Runs the demo until its time is over or the user interrupts it.
+pub fn run(arguments: &DemoArgs) -> Outcome {
     block_on(async {
         tokio::select! {
             outcome = show(arguments) => outcome,
             () = interrupted() => {
-                say_line("\nstopped; the temporary folder is gone")?;
+                print_line("\nstopped; the temporary folder is gone")?;
                 Ok(Exit::Yes)
             }
         }
@@ -61,68 +61,67 @@ async fn interrupted() {
     }
 }
 
-async fn show(arguments: &Demo) -> Outcome {
+async fn show(arguments: &DemoArgs) -> Outcome {
     let nodes = Nodes::start(arguments.port).await?;
-    say_line("three processes share one SQLite file: a writer and two readers")?;
+    print_line("three processes share one SQLite file: a writer and two readers")?;
     let mut stream = nodes.writer().client.stream();
     let begin = Instant::now();
     let rows = flights::load(&mut stream).await?;
-    say_line(format_args!(
+    print_line(format_args!(
         "loaded {rows} rows over HTTP in {:.1} s",
         begin.elapsed().as_secs_f64()
     ))?;
-    let mut stage = Stage::new(nodes, stream, arguments);
-    say_line(format_args!("\n{}", stage.snippets()))?;
-    stage.play(arguments.duration).await?;
-    stage.curtain().await
+    let mut demo = DemoRun::new(nodes, stream, arguments);
+    print_line(format_args!("\n{}", demo.snippets()))?;
+    demo.run_rounds(arguments.duration).await?;
+    demo.finish().await
 }
 
-/// The two moments of the killed reader, counted from the first round.
+/// When the reader is killed and restarted, counted from the first round.
 #[derive(Debug, Clone, Copy)]
-struct Plot {
+struct CrashSchedule {
     kill: Duration,
     back: Duration,
 }
 
-impl Plot {
-    /// A quarter and a half of a short show; 8 and 12 seconds into a long one.
-    fn of(length: Option<Duration>) -> Plot {
+impl CrashSchedule {
+    /// At a quarter and a half of a short demo; after 8 and 12 seconds of a long one.
+    fn of(length: Option<Duration>) -> CrashSchedule {
         let (kill, back) = (Duration::from_secs(8), Duration::from_secs(12));
         let length = length.unwrap_or(Duration::MAX);
-        Plot { kill: kill.min(length / 4), back: back.min(length / 2) }
+        CrashSchedule { kill: kill.min(length / 4), back: back.min(length / 2) }
     }
 }
 
-/// How far the plot has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Act {
+enum CrashPhase {
     Before,
     Killed,
     Returning(Instant),
     After,
 }
 
-struct Stage {
+struct DemoRun {
     nodes: Nodes,
     stream: Stream,
     traffic: bool,
     terminal: bool,
-    plot: Plot,
-    act: Act,
+    schedule: CrashSchedule,
+    phase: CrashPhase,
     begin: Instant,
     writes: usize,
     events: VecDeque<String>,
 }
 
-impl Stage {
-    fn new(nodes: Nodes, stream: Stream, arguments: &Demo) -> Stage {
-        Stage {
+impl DemoRun {
+    fn new(nodes: Nodes, stream: Stream, arguments: &DemoArgs) -> DemoRun {
+        DemoRun {
             nodes,
             stream,
             traffic: !arguments.no_traffic,
             terminal: std::io::stdout().is_terminal(),
-            plot: Plot::of(arguments.duration),
-            act: Act::Before,
+            schedule: CrashSchedule::of(arguments.duration),
+            phase: CrashPhase::Before,
             begin: Instant::now(),
             writes: 0,
             events: VecDeque::new(),
@@ -135,13 +134,13 @@ impl Stage {
         view::snippets(&writer.url, &reader.url, &consoles)
     }
 
-    /// Round after round, until the time is over or nobody looks any more.
-    async fn play(&mut self, length: Option<Duration>) -> Result<(), Failure> {
+    /// Runs rounds until the time is over or standard output closes.
+    async fn run_rounds(&mut self, length: Option<Duration>) -> Result<(), Failure> {
         while length.is_none_or(|length| self.begin.elapsed() < length) {
             self.write().await?;
             self.advance()?;
-            let seen = self.look(PATIENCE).await;
-            self.welcome_back(&seen)?;
+            let seen = self.poll_all(CATCH_UP_TIMEOUT).await;
+            self.report_recovery(&seen)?;
             if !self.draw(&seen)? {
                 break;
             }
@@ -157,7 +156,7 @@ impl Stage {
             }
             if self.traffic {
                 if !flights::trickle(&mut self.stream, self.writes).await? {
-                    // The others of this round would wait as long, and nothing would move meanwhile.
+                    // The remaining writes would wait as long and freeze the display.
                     return Ok(());
                 }
                 self.writes += 1;
@@ -166,18 +165,18 @@ impl Stage {
         Ok(())
     }
 
-    /// Kills the reader, or brings it back, when its moment has come.
+    /// Kills or restarts the reader when the schedule says so.
     fn advance(&mut self) -> Result<(), Failure> {
         let now = self.begin.elapsed();
-        match self.act {
-            Act::Before if now >= self.plot.kill => {
+        match self.phase {
+            CrashPhase::Before if now >= self.schedule.kill => {
                 let victim = self.nodes.victim();
                 let name = victim.name;
                 victim.kill();
-                self.act = Act::Killed;
+                self.phase = CrashPhase::Killed;
                 self.event(format!("{name} is killed (SIGKILL); the writer does not wait for it"))?;
             }
-            Act::Killed if now >= self.plot.back => self.bring_back()?,
+            CrashPhase::Killed if now >= self.schedule.back => self.bring_back()?,
             _ => {}
         }
         Ok(())
@@ -187,18 +186,18 @@ impl Stage {
         let victim = self.nodes.victim();
         let name = victim.name;
         victim.start()?;
-        self.act = Act::Returning(Instant::now());
+        self.phase = CrashPhase::Returning(Instant::now());
         self.event(format!("{name} is started again"))
     }
 
-    /// Tells when the killed reader is in step again.
-    fn welcome_back(&mut self, seen: &[Seen]) -> Result<(), Failure> {
-        let (Act::Returning(since), [writer, .., victim]) = (self.act, seen) else {
+    /// Reports when the restarted reader has caught up.
+    fn report_recovery(&mut self, seen: &[NodeSample]) -> Result<(), Failure> {
+        let (CrashPhase::Returning(since), [writer, .., victim]) = (self.phase, seen) else {
             return Ok(());
         };
-        if victim.verdict(writer.position.as_ref()) == Verdict::Equal {
+        if victim.verdict(writer.position.as_ref()) == CopyComparison::Equal {
             let took = since.elapsed().as_secs_f64();
-            self.act = Act::After;
+            self.phase = CrashPhase::After;
             self.event(format!("{} is in step again, {took:.1} s after its start", victim.name))?;
         }
         Ok(())
@@ -207,7 +206,7 @@ impl Stage {
     fn event(&mut self, event: String) -> Result<(), Failure> {
         let event = format!("[{:5.1} s] {event}", self.begin.elapsed().as_secs_f64());
         if !self.terminal {
-            say_line(&event)?;
+            print_line(&event)?;
         }
         self.events.push_back(event);
         if self.events.len() > EVENTS {
@@ -216,62 +215,67 @@ impl Stage {
         Ok(())
     }
 
-    /// Asks the writer, then every reader until it is as far or `patience` is over.
-    async fn look(&self, patience: Duration) -> Vec<Seen> {
+    /// Polls the writer, then each reader until it has caught up or `patience` has elapsed.
+    async fn poll_all(&self, patience: Duration) -> Vec<NodeSample> {
         let begin = Instant::now();
-        let writer = see(self.nodes.writer(), None, patience, begin).await;
+        let writer = poll(self.nodes.writer(), None, patience, begin).await;
         let target = writer.position.clone();
         let readers = &self.nodes.all[1..];
-        let readers = readers.iter().map(|node| see(node, target.as_ref(), patience, begin));
+        let readers = readers.iter().map(|node| poll(node, target.as_ref(), patience, begin));
         let readers = join_all(readers).await;
         std::iter::once(writer).chain(readers).collect()
     }
 
-    /// Shows where all stand; false if nobody looks any more.
-    fn draw(&self, seen: &[Seen]) -> Result<bool, Failure> {
+    /// Prints all positions. Returns false if standard output is closed.
+    fn draw(&self, seen: &[NodeSample]) -> Result<bool, Failure> {
         if !self.terminal {
-            return Ok(tell(&format!("{}\n", view::line(seen, self.begin.elapsed())))?);
+            return Ok(try_print(&format!("{}\n", view::line(seen, self.begin.elapsed())))?);
         }
         let events: Vec<&str> = self.events.iter().map(String::as_str).collect();
         let (snippets, full) = (self.snippets(), view::full(seen, self.writes));
-        Ok(tell(&format!(
+        Ok(try_print(&format!(
             "\x1b[H\x1b[2J{snippets}\n{full}\n{}\n\nCtrl-C stops all and cleans up.\n",
             events.join("\n")
         ))?)
     }
 
-    /// The end: every copy must be equal.
-    async fn curtain(mut self) -> Outcome {
-        if self.act == Act::Killed {
+    /// Checks that all copies are equal.
+    async fn finish(mut self) -> Outcome {
+        if self.phase == CrashPhase::Killed {
             self.bring_back()?;
         }
         let begin = Instant::now();
-        let mut seen = self.look(AT_THE_END).await;
+        let mut seen = self.poll_all(AT_THE_END).await;
         while !all_equal(&seen) && begin.elapsed() < AT_THE_END {
-            seen = self.look(AT_THE_END).await;
+            seen = self.poll_all(AT_THE_END).await;
         }
-        self.welcome_back(&seen)?;
+        self.report_recovery(&seen)?;
         let equal = all_equal(&seen);
         let verdict = if equal { "all copies are equal" } else { "the copies are NOT equal" };
-        say(&format!("\n{}{verdict}\n", view::full(&seen, self.writes)))?;
+        print(&format!("\n{}{verdict}\n", view::full(&seen, self.writes)))?;
         Ok(if equal { Exit::Yes } else { Exit::No })
     }
 }
 
-fn all_equal(seen: &[Seen]) -> bool {
+fn all_equal(seen: &[NodeSample]) -> bool {
     let writer = seen[0].position.as_ref();
-    seen.iter().all(|node| node.verdict(writer) == Verdict::Equal)
+    seen.iter().all(|node| node.verdict(writer) == CopyComparison::Equal)
 }
 
-/// Looks at a node until it has reached `target` (if there is one), or `patience` is over.
-async fn see(
-    node: &Node,
+/// Polls a node until it reaches `target` (if any) or `patience` has elapsed.
+async fn poll(
+    node: &DemoNode,
     target: Option<&PositionAnswer>,
     patience: Duration,
     since: Instant,
-) -> Seen {
-    let mut seen =
-        Seen { name: node.name, role: node.role, url: node.url.clone(), position: None, lag: None };
+) -> NodeSample {
+    let mut seen = NodeSample {
+        name: node.name,
+        role: node.role,
+        url: node.url.clone(),
+        position: None,
+        lag: None,
+    };
     loop {
         seen.position = node.client.position("flights").await.ok();
         let reached = |position: &PositionAnswer| {
@@ -294,9 +298,9 @@ mod tests {
 
     #[test]
     fn the_plot_fits_into_a_short_show() {
-        let short = Plot::of(Some(Duration::from_secs(4)));
+        let short = CrashSchedule::of(Some(Duration::from_secs(4)));
         assert_eq!((short.kill, short.back), (Duration::from_secs(1), Duration::from_secs(2)));
-        let long = Plot::of(None);
+        let long = CrashSchedule::of(None);
         assert_eq!((long.kill, long.back), (Duration::from_secs(8), Duration::from_secs(12)));
     }
 }

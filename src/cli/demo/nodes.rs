@@ -18,26 +18,21 @@ const ADMIN: u16 = 10;
 const START: Duration = Duration::from_secs(20);
 const STOP: Duration = Duration::from_secs(5);
 
-/// One process.
-pub struct Node {
-    /// Its name.
+pub struct DemoNode {
     pub name: &'static str,
     /// `writer` or `reader`.
     pub role: &'static str,
-    /// For clients.
     pub url: String,
-    /// For operators.
     pub admin_url: String,
-    /// Speaks to it.
     pub client: Client,
     folder: PathBuf,
     child: Option<Child>,
 }
 
-/// A writer and two readers, in a folder that goes when they go.
+/// A writer and two readers in a temporary folder.
 pub struct Nodes {
     /// The writer first.
-    pub all: Vec<Node>,
+    pub all: Vec<DemoNode>,
     // Dropped after the processes above have ended.
     _folder: tempfile::TempDir,
 }
@@ -49,9 +44,9 @@ impl Nodes {
         check_ports(port)?;
         let folder = tempfile::Builder::new().prefix("syncline-demo-").tempdir()?;
         let names = [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")];
-        let all: Result<Vec<Node>, Failure> = (port..)
+        let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
-            .map(|(port, (name, role))| Node::prepare(folder.path(), name, role, port))
+            .map(|(port, (name, role))| DemoNode::prepare(folder.path(), name, role, port))
             .collect();
         let mut nodes = Nodes { all: all?, _folder: folder };
         for node in &mut nodes.all {
@@ -61,25 +56,24 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// The one that writes.
-    pub fn writer(&self) -> &Node {
+    pub fn writer(&self) -> &DemoNode {
         &self.all[0]
     }
 
-    /// The one that the show kills.
-    pub fn victim(&mut self) -> &mut Node {
+    /// The reader that the demo kills.
+    pub fn victim(&mut self) -> &mut DemoNode {
         self.all.last_mut().expect("there are three nodes")
     }
 }
 
 impl Drop for Nodes {
-    /// Readers first, so that they see the writer's end as an end and not as a loss.
+    /// Stops the readers first, so that they do not report a lost writer.
     fn drop(&mut self) {
-        self.all.iter_mut().rev().for_each(Node::stop);
+        self.all.iter_mut().rev().for_each(DemoNode::stop);
     }
 }
 
-/// All ports or none: a demo that fails half-way is a bad one.
+/// Checks all ports before any process starts.
 fn check_ports(port: u16) -> Result<(), Failure> {
     let hint = "choose others: `syncline demo --port 9000` takes 9000 to 9002 and 9010 to 9012";
     let taken = |port: u16, e: &io::Error| {
@@ -96,13 +90,13 @@ fn check_ports(port: u16) -> Result<(), Failure> {
     Ok(())
 }
 
-impl Node {
+impl DemoNode {
     fn prepare(
         shared: &Path,
         name: &'static str,
         role: &'static str,
         port: u16,
-    ) -> Result<Node, Failure> {
+    ) -> Result<DemoNode, Failure> {
         let folder = shared.join(name);
         fs::create_dir(&folder)?;
         let backing = shared.join("flights.db");
@@ -113,10 +107,9 @@ impl Node {
         let url = format!("http://127.0.0.1:{port}");
         let client = Client::new(Endpoint::parse(&url)?, Duration::from_secs(10))?;
         let admin_url = format!("http://127.0.0.1:{}", port + ADMIN);
-        Ok(Node { name, role, url, admin_url, client, folder, child: None })
+        Ok(DemoNode { name, role, url, admin_url, client, folder, child: None })
     }
 
-    /// Starts the process.
     pub fn start(&mut self) -> Result<(), Failure> {
         let log = File::options().create(true).append(true).open(self.log())?;
         let child = Command::new(std::env::current_exe()?)
@@ -130,7 +123,6 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it answers.
     pub async fn answers(&mut self) -> Result<(), Failure> {
         let begin = Instant::now();
         while self.client.position("flights").await.is_err() {
@@ -142,7 +134,7 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the process has ended although nobody killed it.
+    /// Whether the process has exited unexpectedly.
     pub fn ended(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| !matches!(child.try_wait(), Ok(None)))
     }

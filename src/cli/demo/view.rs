@@ -1,4 +1,4 @@
-//! What the demo shows: pure text from what was observed.
+//! Renders the demo's observations as text.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -6,16 +6,13 @@ use std::time::Duration;
 use super::super::shell::table;
 use crate::client::PositionAnswer;
 
-/// A node as it was seen.
 #[derive(Debug, Clone)]
-pub struct Seen {
-    /// Its name.
+pub struct NodeSample {
     pub name: &'static str,
     /// `writer` or `reader`.
     pub role: &'static str,
-    /// Where it serves.
     pub url: String,
-    /// Where it stands; none: it does not answer.
+    /// `None` if the node does not respond.
     pub position: Option<PositionAnswer>,
     /// How long after the writer's answer the last write was visible here; none: not yet.
     pub lag: Option<Duration>,
@@ -23,44 +20,47 @@ pub struct Seen {
 
 /// How a copy compares to the writer's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CopyComparison {
     /// Same history, same rows.
     Equal,
-    /// On its way.
     Behind(u64),
-    /// Same place, other rows or other history: what must never be.
+    /// Same version, but different rows or history. This must never happen.
     Different,
     /// Does not answer.
     Away,
 }
 
-impl Seen {
+impl NodeSample {
     /// Compares with the writer's position at the same moment.
-    pub fn verdict(&self, writer: Option<&PositionAnswer>) -> Verdict {
-        let (Some(mine), Some(theirs)) = (&self.position, writer) else { return Verdict::Away };
+    pub fn verdict(&self, writer: Option<&PositionAnswer>) -> CopyComparison {
+        let (Some(mine), Some(theirs)) = (&self.position, writer) else {
+            return CopyComparison::Away;
+        };
         match theirs.number().saturating_sub(mine.number()) {
-            0 if mine.chain == theirs.chain && mine.digest == theirs.digest => Verdict::Equal,
-            0 => Verdict::Different,
-            behind => Verdict::Behind(behind),
+            0 if mine.chain == theirs.chain && mine.digest == theirs.digest => {
+                CopyComparison::Equal
+            }
+            0 => CopyComparison::Different,
+            behind => CopyComparison::Behind(behind),
         }
     }
 }
 
-impl std::fmt::Display for Verdict {
+impl std::fmt::Display for CopyComparison {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Verdict::Equal => f.write_str("equal"),
-            Verdict::Behind(n) => write!(f, "{n} behind"),
-            Verdict::Different => f.write_str("DIFFERENT"),
-            Verdict::Away => f.write_str("away"),
+            CopyComparison::Equal => f.write_str("equal"),
+            CopyComparison::Behind(n) => write!(f, "{n} behind"),
+            CopyComparison::Different => f.write_str("DIFFERENT"),
+            CopyComparison::Away => f.write_str("away"),
         }
     }
 }
 
 /// The table of a terminal.
-pub fn full(nodes: &[Seen], commits: usize) -> String {
+pub fn full(nodes: &[NodeSample], commits: usize) -> String {
     let writer = nodes[0].position.clone();
-    let row = |node: &Seen| {
+    let row = |node: &NodeSample| {
         let part = |get: &dyn Fn(&PositionAnswer) -> String| {
             node.position.as_ref().map_or("-".into(), get)
         };
@@ -83,9 +83,9 @@ pub fn full(nodes: &[Seen], commits: usize) -> String {
 }
 
 /// One line for a log.
-pub fn line(nodes: &[Seen], at: Duration) -> String {
+pub fn line(nodes: &[NodeSample], at: Duration) -> String {
     let writer = nodes[0].position.clone();
-    let one = |node: &Seen| match (&node.position, node.role) {
+    let one = |node: &NodeSample| match (&node.position, node.role) {
         (None, _) => format!("{} away", node.name),
         (Some(p), "writer") => format!("writer at {} digest {:.16}", p.version, p.digest),
         (Some(p), _) => {
@@ -102,7 +102,7 @@ pub fn line(nodes: &[Seen], at: Duration) -> String {
     format!("[{:5.1} s] {}", at.as_secs_f64(), parts.join(" | "))
 }
 
-fn lag(node: &Seen) -> String {
+fn lag(node: &NodeSample) -> String {
     match (node.role, node.lag) {
         ("writer", _) | (_, None) => "-".into(),
         (_, Some(lag)) => format!("{:.1} ms", lag.as_secs_f64() * 1e3),
@@ -138,7 +138,7 @@ Try it in another terminal. Readers take writes too: they forward them.
 mod tests {
     use super::*;
 
-    fn seen(role: &'static str, version: Option<u64>, digest: &str) -> Seen {
+    fn seen(role: &'static str, version: Option<u64>, digest: &str) -> NodeSample {
         let position = version.map(|version| PositionAnswer {
             epoch: "1".into(),
             version: version.to_string(),
@@ -148,17 +148,17 @@ mod tests {
             tables: Default::default(),
         });
         let lag = (role == "reader").then(|| Duration::from_micros(1_500));
-        Seen { name: role, role, url: "http://h:1".into(), position, lag }
+        NodeSample { name: role, role, url: "http://h:1".into(), position, lag }
     }
 
     #[test]
     fn only_the_same_rows_at_the_same_place_are_equal() {
         let writer = seen("writer", Some(9), "aa").position;
         let verdict = |version, digest| seen("reader", version, digest).verdict(writer.as_ref());
-        assert_eq!(verdict(Some(9), "aa"), Verdict::Equal);
-        assert_eq!(verdict(Some(9), "ab"), Verdict::Different);
-        assert_eq!(verdict(Some(7), "aa"), Verdict::Behind(2));
-        assert_eq!(verdict(None, "aa"), Verdict::Away);
+        assert_eq!(verdict(Some(9), "aa"), CopyComparison::Equal);
+        assert_eq!(verdict(Some(9), "ab"), CopyComparison::Different);
+        assert_eq!(verdict(Some(7), "aa"), CopyComparison::Behind(2));
+        assert_eq!(verdict(None, "aa"), CopyComparison::Away);
     }
 
     #[test]

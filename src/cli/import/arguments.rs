@@ -1,10 +1,10 @@
-//! What may be written behind `import`.
+//! Arguments of `import`.
 
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
-use super::super::arguments::Node;
+use super::super::arguments::NodeArgs;
 use super::kinds::Decimal;
 use crate::config::units;
 
@@ -12,22 +12,22 @@ use crate::config::units;
 #[derive(Debug, Args)]
 #[group(skip)]
 #[command(group = ArgGroup::new("source").required(true).args(["csv", "sqlite"]))]
-pub struct Import {
+pub struct ImportArgs {
     /// The node.
     #[command(flatten)]
-    pub node: Node,
+    pub node: NodeArgs,
     /// The rows of this CSV file, `-` for standard input; gzip is recognised.
     #[arg(long, value_name = "FILE", requires = "table")]
     pub csv: Option<PathBuf>,
     /// Tables, indexes, views and triggers of this SQLite file, with all rows.
     #[arg(long, value_name = "FILE", conflicts_with = "table")]
     pub sqlite: Option<PathBuf>,
-    /// The table that gets the rows of the CSV file; made if it is not there.
+    /// The table for the rows of the CSV file; created if missing.
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
     /// How the CSV file is to be read.
     #[command(flatten)]
-    pub reading: Reading,
+    pub reading: CsvArgs,
     /// Leaves this table of the SQLite file out; may be given several times, or with commas.
     #[arg(long, value_name = "TABLE", value_delimiter = ',', conflicts_with = "csv")]
     pub exclude: Vec<String>,
@@ -42,11 +42,11 @@ pub struct Import {
 /// How a CSV file is to be read.
 #[derive(Debug, Args, Default)]
 #[group(skip)]
-pub struct Reading {
-    /// What stands between two fields: a character, or `tab`; found by itself if not given.
+pub struct CsvArgs {
+    /// The field delimiter: a character, or `tab`; detected if not given.
     #[arg(long, value_name = "CHAR", value_parser = delimiter, conflicts_with = "sqlite")]
     pub delimiter: Option<u8>,
-    /// How many lines stand above the names, such as a title.
+    /// How many lines to skip before the header, such as a title.
     #[arg(long, value_name = "LINES", default_value_t = 0, conflicts_with = "sqlite")]
     pub skip: usize,
     /// The first line holds values, not names.
@@ -55,8 +55,7 @@ pub struct Reading {
     /// This spelling is NULL, too; an empty field without quotes always is. May be given several times.
     #[arg(long, value_name = "TEXT", conflicts_with = "sqlite")]
     pub null: Vec<String>,
-    /// What stands before the decimals of numbers: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such
-    /// numbers stay text.
+    /// The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text.
     #[arg(long, value_name = "CHAR", value_parser = decimal, conflicts_with = "sqlite")]
     pub decimal: Option<Decimal>,
     /// Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL.
@@ -65,7 +64,7 @@ pub struct Reading {
     /// The columns' names in the file's order, in place of those on its first line.
     #[arg(long, value_name = "A,B,…", value_delimiter = ',', conflicts_with = "sqlite")]
     pub columns: Vec<String>,
-    /// The primary key of a table that is made, separated by commas.
+    /// The primary key of a created table, separated by commas.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', conflicts_with = "sqlite")]
     pub primary_key: Vec<String>,
 }

@@ -1,19 +1,19 @@
-//! Which encodings a text that is no UTF-8 may be in.
+//! Suggests encodings for a text that is not UTF-8.
 //!
-//! Nothing in a file says it, and the wrong one reads well: `Łódź` of Windows' Central European pages is `£ódŸ` in its
-//! Western one. So no encoding is assumed. Those are named under which all words seen are words, each with what it makes
-//! of one of them, and the reader chooses.
+//! A wrong encoding decodes without error: `Łódź` in Windows-1250 is `£ódŸ` in Windows-1252. So the import never
+//! guesses. The hint lists each encoding under which all sampled words are plausible, with an example, and the user
+//! chooses.
 //!
-//! Of encodings with several bytes a character, those are named whose pairs of bytes the text has.
+//! Multi-byte encodings are suggested by their typical byte pairs.
 //!
-//! Left out: what a text reads under these; and telling Chinese from Korean.
+//! Left out: examples for multi-byte encodings, and telling Chinese from Korean.
 
 use std::collections::BTreeSet;
 
 /// A name as `iconv` takes it, and the characters of the bytes from 0x80 on; NUL where there is none.
-type Page = (&'static str, &'static str);
+type CodePage = (&'static str, &'static str);
 
-const PAGES: [Page; 7] = [
+const PAGES: [CodePage; 7] = [
     (
         "WINDOWS-1252",
         "€\0‚ƒ„…†‡ˆ‰Š‹Œ\0Ž\0\0‘’“”•–—˜™š›œ\0žŸ\u{a0}¡¢£¤¥¦§¨©ª«¬\u{ad}®¯°±²³´µ¶·¸¹º»¼½¾¿\
@@ -51,10 +51,9 @@ const PAGES: [Page; 7] = [
     ),
 ];
 
-/// More words than these tell nothing new.
+/// The sample size.
 const WORDS: usize = 2000;
 
-/// What to do with a text that is no UTF-8.
 pub fn hint(text: &[u8]) -> String {
     if is_mostly_utf8(text) {
         return "the rest of it is UTF-8: mend that line, or drop such bytes with iconv -c -f UTF-8 -t UTF-8".into();
@@ -64,7 +63,8 @@ pub fn hint(text: &[u8]) -> String {
         .filter(|word| !word.is_ascii())
         .take(WORDS)
         .collect();
-    let all = |page: &Page| words.iter().map(|word| read(page, word)).collect::<Option<Vec<_>>>();
+    let all =
+        |page: &CodePage| words.iter().map(|word| read(page, word)).collect::<Option<Vec<_>>>();
     let mut fitting: Vec<(&str, Vec<String>)> =
         PAGES.iter().filter_map(|page| Some((page.0, all(page)?))).collect();
     // Of languages with another alphabet, most letters are beyond ASCII.
@@ -125,8 +125,8 @@ fn east_asian(text: &[u8]) -> Vec<(&'static str, &'static str)> {
     }
 }
 
-/// A word under a page; none if it is no word there.
-fn read((_, page): &Page, word: &[u8]) -> Option<String> {
+/// Decodes a word, or returns `None` if the result is implausible.
+fn read((_, page): &CodePage, word: &[u8]) -> Option<String> {
     let character = |byte: &u8| match byte.checked_sub(0x80) {
         None => Some(char::from(*byte)),
         Some(place) => page.chars().nth(place.into()).filter(|c| *c != '\0'),
@@ -141,7 +141,7 @@ fn read((_, page): &Page, word: &[u8]) -> Option<String> {
     is_word.then_some(text)
 }
 
-/// What stands beside words in texts of people.
+/// Whether `c` is common punctuation or a common symbol.
 fn is_sign(c: char) -> bool {
     "\u{a0}€‚„…‘’“”•–—«»§°©®™£µ±²³½¼·×".contains(c)
 }

@@ -1,4 +1,4 @@
-//! A SQLite file as a source: its tables, their rows, then what hangs on them.
+//! Reads a SQLite file for import, in this order:
 //!
 //! ```text
 //! CREATE TABLE …      in the order in which they were made
@@ -8,34 +8,33 @@
 //! PRAGMA user_version, application_id       where the database has none of its own
 //! ```
 //!
-//! The file is opened read-only and read in one snapshot. With write-ahead logging others may write meanwhile; without,
-//! they could not, so a private copy is read, which SQLite keeps among its temporary files. A rowid that is no column is brought along: rows of a
-//! table without a key are told apart by it. Generated columns are made again by the node.
+//! The file is read in one read-only snapshot. Without write-ahead logging that would block writers, so a temporary
+//! copy is read instead. Implicit rowids are preserved, because they identify the rows of a table without a key. The
+//! node recomputes generated columns.
 //!
-//! Left out: virtual tables (`--exclude` leaves one out, with the tables behind it), tables that bear names of
-//! Syncline's own, statistics of ANALYZE, which the node gathers anew.
+//! Left out: virtual tables (`--exclude` skips one with its shadow tables), tables with Syncline's reserved names, and
+//! ANALYZE statistics, which the node gathers again.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rusqlite::backup::{Backup, StepResult};
-use rusqlite::types::ValueRef as Cell;
+use rusqlite::types::ValueRef as ColumnConverter;
 use rusqlite::{Connection, Statement};
 
 use super::super::exit::{Exit, Failure};
-use super::items::{Goal, Packer};
-use super::needs::needing_others;
+use super::dependents::broken_dependents;
+use super::items::{InsertTarget, Packer};
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::endpoint::sqlite::open_to_read;
 
 /// Rows of a larger file are not counted beforehand, nor is it copied: that would read all of it.
 const COUNTED: u64 = 1 << 30;
 
-/// A SQLite file that is about to be read.
-pub struct File {
+pub struct SqliteFile {
     connection: Connection,
-    tables: Vec<Table>,
+    tables: Vec<SourceTable>,
     /// Indexes, views and triggers.
     others: Vec<String>,
     versions: Vec<String>,
@@ -49,20 +48,20 @@ pub struct File {
     pub locks: bool,
 }
 
-struct Table {
+struct SourceTable {
     name: String,
     sql: String,
     /// What is read and written, the rowid first where it is no column.
     columns: Vec<String>,
-    /// Where AUTOINCREMENT stands.
+    /// The AUTOINCREMENT counter.
     counter: Option<i64>,
-    /// Its rows are told apart by the rowid, and columns have all of that one's names.
+    /// The rowid is the only key, and columns shadow all of its names.
     shadowed: bool,
 }
 
 /// What tells the rows of a table apart.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Key {
+enum RowIdentity {
     /// The rowid alone.
     Rowid,
     /// The rowid, which is no column, or columns that are never NULL.
@@ -72,24 +71,28 @@ enum Key {
 }
 
 /// An entry of the file's catalogue.
-pub(super) struct Entry {
+pub(super) struct SourceObject {
     pub kind: String,
     pub name: String,
     pub table: String,
     pub sql: String,
 }
 
-impl File {
+impl SqliteFile {
     /// Opens a file and reads its schema; leaves the tables `exclude` out. `versions` are those that the database
     /// has: (user_version, application_id).
-    pub fn open(path: &Path, exclude: &[String], versions: [i64; 2]) -> Result<File, Failure> {
+    pub fn open(
+        path: &Path,
+        exclude: &[String],
+        versions: [i64; 2],
+    ) -> Result<SqliteFile, Failure> {
         if !path.is_file() {
             let there = if path.exists() { "it is no file" } else { "there is no such file" };
             return Err(unreadable(path, there));
         }
         let small = path.metadata().is_ok_and(|about| about.len() <= COUNTED);
         let file = open_to_read(path)?;
-        let open = || -> rusqlite::Result<(Connection, Vec<Entry>, bool)> {
+        let open = || -> rusqlite::Result<(Connection, Vec<SourceObject>, bool)> {
             file.execute_batch("BEGIN; PRAGMA cache_size = -8000")?;
             let entries = catalogue(&file)?;
             let mode: String = file.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
@@ -114,10 +117,10 @@ impl File {
         entries.iter().try_for_each(|entry| check(entry, &kinds))?;
         let broken = match exclude.is_empty() {
             true => Vec::new(),
-            false => needing_others(&entries),
+            false => broken_dependents(&entries),
         };
         entries.retain(|entry| !broken.contains(&entry.name));
-        let mut file = File {
+        let mut file = SqliteFile {
             broken,
             tables: Vec::new(),
             others: Vec::new(),
@@ -133,7 +136,7 @@ impl File {
         Ok(file)
     }
 
-    fn sort(&mut self, entries: Vec<Entry>) -> rusqlite::Result<()> {
+    fn sort(&mut self, entries: Vec<SourceObject>) -> rusqlite::Result<()> {
         for wanted in ["table", "index", "view", "trigger"] {
             for entry in entries.iter().filter(|entry| entry.kind == wanted) {
                 match wanted {
@@ -145,32 +148,31 @@ impl File {
         Ok(())
     }
 
-    fn table(&self, entry: &Entry) -> rusqlite::Result<Table> {
+    fn table(&self, entry: &SourceObject) -> rusqlite::Result<SourceTable> {
         let name = entry.name.clone();
         let (mut columns, key) = columns(&self.connection, &name)?;
         let rowid = rowid_name(&columns);
-        let shadowed = rowid.is_none() && key == Key::Rowid;
-        if key != Key::Columns {
+        let shadowed = rowid.is_none() && key == RowIdentity::Rowid;
+        if key != RowIdentity::Columns {
             columns.splice(0..0, rowid.map(str::to_owned));
         }
         let counter = counter(&self.connection, &name)?;
-        Ok(Table { name, sql: entry.sql.clone(), columns, counter, shadowed })
+        Ok(SourceTable { name, sql: entry.sql.clone(), columns, counter, shadowed })
     }
 
     fn count(&self) -> rusqlite::Result<u64> {
-        let count = |table: &Table| {
+        let count = |table: &SourceTable| {
             let sql = format!("SELECT count(*) FROM {}", quoted(&table.name));
             self.connection.query_row(&sql, [], |row| row.get::<_, i64>(0)).map(|n| n as u64)
         };
         self.tables.iter().map(count).sum()
     }
 
-    /// The tables' names.
     pub fn tables(&self) -> impl Iterator<Item = &str> {
         self.tables.iter().map(|table| table.name.as_str())
     }
 
-    /// Gives everything.
+    /// Sends the schema and all rows to `packer`.
     pub fn feed(self, packer: &mut Packer) -> Result<(), Failure> {
         self.tables.iter().try_for_each(|table| packer.statement(&table.sql))?;
         self.tables.iter().try_for_each(|table| self.rows(table, packer))?;
@@ -186,10 +188,10 @@ impl File {
         self.others.iter().chain(&self.versions).try_for_each(|sql| packer.statement(sql))
     }
 
-    fn rows(&self, table: &Table, packer: &mut Packer) -> Result<(), Failure> {
+    fn rows(&self, table: &SourceTable, packer: &mut Packer) -> Result<(), Failure> {
         let names: Vec<String> = table.columns.iter().map(|name| quoted(name)).collect();
         let sql = format!("SELECT {} FROM {} NOT INDEXED", names.join(", "), quoted(&table.name));
-        let goal = Goal::new(&table.name, &table.columns, "row");
+        let goal = InsertTarget::new(&table.name, &table.columns, "row");
         let mut statement = self.connection.prepare(&sql).map_err(|e| failed(&e))?;
         each(&mut statement, |values, at| {
             self.read.fetch_add(1, Ordering::Relaxed);
@@ -210,11 +212,13 @@ fn each(
     while let Some(found) = rows.next().map_err(|e| failed(&e))? {
         at += 1;
         let value = |i: usize| match found.get_ref_unwrap(i) {
-            Cell::Null => Ok(ValueRef::Null),
-            Cell::Integer(n) => Ok(ValueRef::Integer(n)),
-            Cell::Real(x) => Ok(ValueRef::Real(x)),
-            Cell::Text(bytes) => std::str::from_utf8(bytes).map(ValueRef::Text).map_err(|_| i),
-            Cell::Blob(bytes) => Ok(ValueRef::Blob(bytes)),
+            ColumnConverter::Null => Ok(ValueRef::Null),
+            ColumnConverter::Integer(n) => Ok(ValueRef::Integer(n)),
+            ColumnConverter::Real(x) => Ok(ValueRef::Real(x)),
+            ColumnConverter::Text(bytes) => {
+                std::str::from_utf8(bytes).map(ValueRef::Text).map_err(|_| i)
+            }
+            ColumnConverter::Blob(bytes) => Ok(ValueRef::Blob(bytes)),
         };
         row((0..columns).map(value).collect(), at)?;
     }
@@ -234,21 +238,21 @@ fn copied(file: &Connection) -> rusqlite::Result<Connection> {
     }
 }
 
-fn catalogue(connection: &Connection) -> rusqlite::Result<Vec<Entry>> {
+fn catalogue(connection: &Connection) -> rusqlite::Result<Vec<SourceObject>> {
     let mut statement = connection.prepare(
         "SELECT type, name, tbl_name, sql FROM sqlite_schema \
          WHERE sql IS NOT NULL AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY rowid",
     )?;
     let entry = |row: &rusqlite::Row<'_>| {
         let (kind, name) = (row.get(0)?, row.get(1)?);
-        Ok(Entry { kind, name, table: row.get(2)?, sql: row.get(3)? })
+        Ok(SourceObject { kind, name, table: row.get(2)?, sql: row.get(3)? })
     };
     statement.query_map([], entry)?.collect()
 }
 
 /// Each table's name and what it is: table, view, shadow or virtual.
 fn kinds(connection: &Connection) -> rusqlite::Result<Vec<(String, String)>> {
-    // SQLite knows the tables behind a virtual one only after it has looked at that.
+    // SQLite reports shadow tables only after their virtual table was accessed.
     for (name, _) in table_list(connection)?.iter().filter(|(_, kind)| kind == "virtual") {
         drop(connection.prepare(&format!("SELECT * FROM {}", quoted(name))));
     }
@@ -261,9 +265,9 @@ fn table_list(connection: &Connection) -> rusqlite::Result<Vec<(String, String)>
     statement.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
 }
 
-/// Refuses what cannot be brought in.
-fn check(entry: &Entry, kinds: &[(String, String)]) -> Result<(), Failure> {
-    let Entry { name, .. } = entry;
+/// Refuses objects that cannot be imported.
+fn check(entry: &SourceObject, kinds: &[(String, String)]) -> Result<(), Failure> {
+    let SourceObject { name, .. } = entry;
     if kinds.iter().any(|(table, kind)| kind == "virtual" && table == name) {
         return Err(Failure::new(
             Exit::Usage,
@@ -288,9 +292,9 @@ pub fn check_name(name: &str, hint: &str) -> Result<(), Failure> {
     }
 }
 
-/// Refuses a table that the node would: its rows are told apart by a rowid that nothing can name.
-fn reachable(table: &Table) -> Result<(), Failure> {
-    let Table { name, .. } = table;
+/// Refuses a table whose only key is a shadowed rowid, as the node would.
+fn reachable(table: &SourceTable) -> Result<(), Failure> {
+    let SourceTable { name, .. } = table;
     match table.shadowed {
         false => Ok(()),
         true => Err(Failure::new(
@@ -304,8 +308,8 @@ fn reachable(table: &Table) -> Result<(), Failure> {
     }
 }
 
-/// The columns of a table that hold something, and what tells its rows apart.
-fn columns(connection: &Connection, table: &str) -> rusqlite::Result<(Vec<String>, Key)> {
+/// Returns a table's stored columns and its kind of key.
+fn columns(connection: &Connection, table: &str) -> rusqlite::Result<(Vec<String>, RowIdentity)> {
     let mut statement = connection
         .prepare("SELECT name, \"notnull\", pk FROM pragma_table_xinfo(?1) WHERE hidden = 0")?;
     let column = |row: &rusqlite::Row<'_>| {
@@ -326,9 +330,9 @@ fn columns(connection: &Connection, table: &str) -> rusqlite::Result<(Vec<String
     let keyed = all.iter().any(|(_, _, pk)| *pk > 0);
     let filled = all.iter().all(|(_, notnull, pk)| *pk == 0 || *notnull);
     let key = match () {
-        () if without_rowid || keyed && !indexed => Key::Columns,
-        () if keyed && filled => Key::Either,
-        () => Key::Rowid,
+        () if without_rowid || keyed && !indexed => RowIdentity::Columns,
+        () if keyed && filled => RowIdentity::Either,
+        () => RowIdentity::Rowid,
     };
     Ok((all.into_iter().map(|(name, ..)| name).collect(), key))
 }
@@ -373,7 +377,7 @@ fn failed(error: &rusqlite::Error) -> Failure {
     Failure::new(Exit::Usage, "IMPORT_UNREADABLE", &format!("the file cannot be read: {error}"), "")
 }
 
-fn not_text(table: &Table, column: usize, at: u64) -> Failure {
+fn not_text(table: &SourceTable, column: usize, at: u64) -> Failure {
     let (table, column) = (&table.name, &table.columns[column]);
     Failure::new(
         Exit::No,

@@ -1,26 +1,24 @@
-//! What the values of a column suggest: its type, and what is to be said where one would expect numbers.
+//! Infers a column's type from its values.
 //!
-//! A single value that is no number makes a column TEXT: `n/a`, a total below the last row, a comma before the
-//! decimals. Sums over it are wrong then, and nobody sees why. So it is said which value that is, and which option
-//! reads it otherwise.
+//! One non-numeric value (`n/a`, a total, a decimal comma) makes a column TEXT, and sums over it are then silently
+//! wrong. So the import reports that value and the option that would parse it.
 
 use super::super::output::printable;
-use super::kinds::{Decimal, Fit, Kind, fit};
+use super::kinds::{Decimal, Fit, ImportType, fit};
 
 /// How much of a value is shown.
 const SHOWN: usize = 40;
 
-/// What was seen of a column.
 #[derive(Debug, Clone, Default)]
 pub struct Guess {
     /// The type, if values are read as asked for.
     asked: Narrowest,
-    /// The type, if numbers are read as people write them.
+    /// The type under each decimal separator.
     comma: Narrowest,
     point: Narrowest,
     numbers: u64,
     others: u64,
-    /// The first of the others, and its line.
+    /// The first non-numeric value and its line.
     first: Option<(String, u64)>,
     /// One looks like a number and would lose digits as one: the column is text on purpose.
     codes: bool,
@@ -29,15 +27,14 @@ pub struct Guess {
 }
 
 impl Guess {
-    /// Takes a value in.
     pub fn see(&mut self, text: &str, line: u64, decimal: Option<Decimal>) {
-        let value = Value::of(text, decimal);
+        let value = ValueTraits::of(text, decimal);
         self.asked.see(value);
         for (read, decimal) in
             [(&mut self.comma, Decimal::Comma), (&mut self.point, Decimal::Point)]
         {
             let matters = Decimal::matters(text);
-            read.see(if matters { Value::of(text, Some(decimal)) } else { value });
+            read.see(if matters { ValueTraits::of(text, Some(decimal)) } else { value });
         }
         self.codes |= value.is_code;
         let shown = || (printable(text).chars().take(SHOWN).collect(), line);
@@ -54,27 +51,27 @@ impl Guess {
     }
 
     /// The type; text if nothing was seen.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> ImportType {
         self.asked.kind()
     }
 
     /// Why a column of numbers is text, and what makes numbers of them.
     pub fn note(&self, column: &str) -> Option<String> {
-        let numbers = |read: &Narrowest| read.kind() != Kind::Text;
+        let numbers = |read: &Narrowest| read.kind() != ImportType::Text;
         let option = match (numbers(&self.comma), numbers(&self.point)) {
             _ if numbers(&self.asked) => return None,
             _ if self.asked.is_undecided() => return self.code_or_number(column),
             (true, true) => "--decimal , or --decimal .",
             (true, false) => "--decimal ,",
             (false, true) => "--decimal .",
-            (false, false) => return self.stranger(column),
+            (false, false) => return self.outlier(column),
         };
         Some(format!(
             "{column}: its numbers are written for people and stay text; {option} reads them as numbers"
         ))
     }
 
-    /// The value for which a column that may be numbers is text.
+    /// Reports the ambiguous value that kept the column text.
     fn code_or_number(&self, column: &str) -> Option<String> {
         let (first, line) = self.doubtful.as_ref()?;
         Some(format!(
@@ -83,8 +80,8 @@ impl Guess {
         ))
     }
 
-    /// The value that makes text of a column that is numbers for the most part.
-    fn stranger(&self, column: &str) -> Option<String> {
+    /// Reports the value that makes a mostly numeric column text.
+    fn outlier(&self, column: &str) -> Option<String> {
         let (first, line) = self.first.as_ref()?;
         (!self.codes && self.numbers > self.others).then(|| {
             format!(
@@ -95,9 +92,8 @@ impl Guess {
     }
 }
 
-/// What one value is.
 #[derive(Debug, Clone, Copy)]
-struct Value {
+struct ValueTraits {
     is_integer: bool,
     /// A double holds it.
     is_real: bool,
@@ -107,27 +103,27 @@ struct Value {
     is_doubtful: bool,
 }
 
-impl Value {
-    fn of(text: &str, decimal: Option<Decimal>) -> Value {
+impl ValueTraits {
+    fn of(text: &str, decimal: Option<Decimal>) -> ValueTraits {
         /// A double holds any number of so many digits.
         const SAFE: usize = 15;
-        let found = fit(Kind::Integer, text, decimal);
+        let found = fit(ImportType::Integer, text, decimal);
         let is_integer = matches!(found, Fit::Integer(_));
         let is_altered = found == Fit::Altered;
         let is_real = match is_integer && text.len() > SAFE || is_altered {
-            true => matches!(fit(Kind::Real, text, decimal), Fit::Real(_)),
+            true => matches!(fit(ImportType::Real, text, decimal), Fit::Real(_)),
             false => is_integer || matches!(found, Fit::Real(_)),
         };
         let is_doubtful = is_altered && is_real;
-        Value { is_integer, is_real, is_code: is_altered && !is_real, is_doubtful }
+        ValueTraits { is_integer, is_real, is_code: is_altered && !is_real, is_doubtful }
     }
 }
 
 /// The narrowest kind that holds all values seen.
 #[derive(Debug, Clone, Copy, Default)]
 struct Narrowest {
-    kind: Option<Kind>,
-    /// One of the integers is none that a double holds.
+    kind: Option<ImportType>,
+    /// Some integer does not fit a double exactly.
     wide: bool,
     /// One of the numbers may be a code.
     doubtful: bool,
@@ -136,29 +132,29 @@ struct Narrowest {
 }
 
 impl Narrowest {
-    fn see(&mut self, value: Value) {
+    fn see(&mut self, value: ValueTraits) {
         self.doubtful |= value.is_doubtful;
         self.sure |= value.is_real && !value.is_integer && !value.is_doubtful;
         self.kind = Some(match self.kind {
-            Some(Kind::Text) => Kind::Text,
-            None | Some(Kind::Integer) if value.is_integer => {
+            Some(ImportType::Text) => ImportType::Text,
+            None | Some(ImportType::Integer) if value.is_integer => {
                 self.wide |= !value.is_real;
-                Kind::Integer
+                ImportType::Integer
             }
-            _ if value.is_real && !self.wide => Kind::Real,
-            _ => Kind::Text,
+            _ if value.is_real && !self.wide => ImportType::Real,
+            _ => ImportType::Text,
         });
     }
 
-    /// All may be numbers, and nothing says that they are.
+    /// Whether all values could be either numbers or codes.
     fn is_undecided(self) -> bool {
-        self.kind == Some(Kind::Real) && self.doubtful && !self.sure
+        self.kind == Some(ImportType::Real) && self.doubtful && !self.sure
     }
 
-    fn kind(self) -> Kind {
+    fn kind(self) -> ImportType {
         match self.kind {
             Some(kind) if !self.is_undecided() => kind,
-            _ => Kind::Text,
+            _ => ImportType::Text,
         }
     }
 }
@@ -175,7 +171,7 @@ mod tests {
 
     #[test]
     fn types_are_found_so_that_no_digit_is_lost() {
-        use Kind::*;
+        use ImportType::*;
         for (values, kind) in [
             (&["1", "-20", "0"][..], Integer),
             (&["9223372036854775807", "-9223372036854775808"], Integer),
@@ -248,6 +244,6 @@ mod tests {
             assert!(note.unwrap_or_default().contains(words.unwrap_or_default()), "{values:?}");
         }
         let read = seen(&["12,5", "1.234,50"], Some(Decimal::Comma));
-        assert_eq!((read.kind(), read.note("n")), (Kind::Real, None));
+        assert_eq!((read.kind(), read.note("n")), (ImportType::Real, None));
     }
 }

@@ -1,11 +1,10 @@
-//! From statements and rows, one after the other, to transactions of a size.
+//! Packs statements and rows into transactions of a given size.
 //!
-//! A source gives the same items in the same order whenever it is read. So a place in it is how many there were,
-//! and a hash over all of them: a source that is read again is passed over up to the place, and must have the
-//! place's hash there. Another file, or one that has changed above that place, is seen; what follows it may be
-//! mended.
+//! A source yields the same items in the same order on every read, so a checkpoint is an item count and a hash of those
+//! items. Resuming skips that many items and compares the hash. This detects a different file or a change before the
+//! checkpoint, while the user may still correct what follows it.
 //!
-//! Where transactions end is no part of a place: another size may be asked for the next time.
+//! Checkpoints do not depend on transaction boundaries, so the batch size may change between runs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -25,7 +24,7 @@ const PARAMETERS: usize = 32_766;
 
 /// How far an import has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Place {
+pub struct ImportCheckpoint {
     /// Statements and rows.
     pub items: u64,
     /// Rows.
@@ -34,20 +33,20 @@ pub struct Place {
     pub proof: u128,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ImportCheckpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{:032x}", self.items, self.rows, self.proof)
     }
 }
 
-impl FromStr for Place {
+impl FromStr for ImportCheckpoint {
     type Err = ();
 
-    fn from_str(text: &str) -> Result<Place, ()> {
+    fn from_str(text: &str) -> Result<ImportCheckpoint, ()> {
         let mut parts = text.splitn(3, '.');
         let mut next = || parts.next().ok_or(());
         let number = |text: &str| text.parse().map_err(|_| ());
-        Ok(Place {
+        Ok(ImportCheckpoint {
             items: number(next()?)?,
             rows: number(next()?)?,
             proof: u128::from_str_radix(next()?, 16).map_err(|_| ())?,
@@ -57,22 +56,20 @@ impl FromStr for Place {
 
 /// A table that rows go into.
 #[derive(Debug, Clone)]
-pub struct Goal {
-    /// Its name.
+pub struct InsertTarget {
     pub table: Arc<str>,
-    /// What its rows stand on in the source: lines, or rows.
+    /// The unit of source positions in messages: lines or rows.
     pub unit: &'static str,
     /// How an INSERT begins, up to the rows.
     pub insert: Arc<str>,
     cells: usize,
 }
 
-impl Goal {
-    /// These columns of a table; `unit` is what a row's place in the source counts.
-    pub fn new(table: &str, columns: &[String], unit: &'static str) -> Goal {
+impl InsertTarget {
+    pub fn new(table: &str, columns: &[String], unit: &'static str) -> InsertTarget {
         let names: Vec<String> = columns.iter().map(|name| quoted(name)).collect();
         let insert = format!("INSERT INTO {} ({}) VALUES ", quoted(table), names.join(","));
-        Goal { table: table.into(), unit, insert: insert.into(), cells: columns.len() }
+        InsertTarget { table: table.into(), unit, insert: insert.into(), cells: columns.len() }
     }
 
     fn rows_at_once(&self) -> usize {
@@ -80,11 +77,11 @@ impl Goal {
     }
 }
 
-/// What one statement of a transaction is about.
+/// The origin of a statement, for error messages.
 #[derive(Debug)]
-pub enum About {
+pub enum StatementOrigin {
     /// Rows of a table, and where each stands in the source.
-    Rows(Goal, Vec<u64>),
+    Rows(InsertTarget, Vec<u64>),
     /// A statement of the source.
     Statement(String),
 }
@@ -92,55 +89,51 @@ pub enum About {
 /// A transaction, ready to be sent.
 #[derive(Debug)]
 pub struct Packed {
-    /// It.
     pub transaction: Transaction,
-    /// What each of its statements is about.
-    pub about: Vec<About>,
-    /// The place it goes on from.
-    pub from: Place,
-    /// The place it leads to.
-    pub to: Place,
+    /// The origin of each statement.
+    pub about: Vec<StatementOrigin>,
+    pub from: ImportCheckpoint,
+    pub to: ImportCheckpoint,
 }
 
 /// An INSERT to which rows are added.
-struct Open {
-    goal: Goal,
+struct PendingInsert {
+    goal: InsertTarget,
     sql: String,
     arguments: Arguments,
-    /// Where its rows stand in the source.
+    /// The source position of each row.
     places: Vec<u64>,
 }
 
-/// Takes items and gives transactions.
 pub struct Packer {
     out: Sender<Packed>,
     before: &'static [&'static str],
     limit: usize,
-    resume: Place,
-    here: Place,
-    sent: Place,
+    resume: ImportCheckpoint,
+    here: ImportCheckpoint,
+    sent: ImportCheckpoint,
     hash: Xxh3,
     scratch: Vec<u8>,
     transaction: Transaction,
-    about: Vec<About>,
-    open: Option<Open>,
+    about: Vec<StatementOrigin>,
+    open: Option<PendingInsert>,
 }
 
 impl Packer {
-    /// Passes over what lies before `resume`, and sends the rest in transactions of about `limit` bytes, each
-    /// with `before` in front of it.
+    /// Skips the items before `resume` and sends the rest in transactions of about `limit` bytes, each preceded by
+    /// `before`.
     pub fn new(
         out: Sender<Packed>,
         before: &'static [&'static str],
         limit: usize,
-        resume: Place,
+        resume: ImportCheckpoint,
     ) -> Packer {
         Packer {
             out,
             before,
             limit,
             resume,
-            here: Place::default(),
+            here: ImportCheckpoint::default(),
             sent: resume,
             hash: Xxh3::new(),
             scratch: Vec::new(),
@@ -163,12 +156,17 @@ impl Packer {
             return Ok(());
         }
         self.transaction.push(sql, &Arguments::default());
-        self.about.push(About::Statement(sql.to_owned()));
+        self.about.push(StatementOrigin::Statement(sql.to_owned()));
         self.flush()
     }
 
-    /// A row; `at` is where it stands in the source.
-    pub fn row(&mut self, goal: &Goal, values: &[ValueRef<'_>], at: u64) -> Result<(), Failure> {
+    /// Adds the row at source position `at`.
+    pub fn row(
+        &mut self,
+        goal: &InsertTarget,
+        values: &[ValueRef<'_>],
+        at: u64,
+    ) -> Result<(), Failure> {
         let passed = self.passed();
         self.scratch.clear();
         values.iter().for_each(|value| hash_value(&mut self.scratch, *value));
@@ -179,7 +177,7 @@ impl Packer {
         if self.open.as_ref().is_some_and(|open| open.goal.table != goal.table) {
             self.close();
         }
-        let open = self.open.get_or_insert_with(|| Open::new(goal));
+        let open = self.open.get_or_insert_with(|| PendingInsert::new(goal));
         open.add(values, at);
         let waiting = open.arguments.size();
         if open.places.len() == goal.rows_at_once() {
@@ -188,8 +186,8 @@ impl Packer {
         if self.transaction.size() + waiting >= self.limit { self.flush() } else { Ok(()) }
     }
 
-    /// Sends what is left; gives the place at the end.
-    pub fn finish(mut self) -> Result<Place, Failure> {
+    /// Sends the remaining items and returns the final checkpoint.
+    pub fn finish(mut self) -> Result<ImportCheckpoint, Failure> {
         if self.passed() {
             return Err(changed());
         }
@@ -198,7 +196,7 @@ impl Packer {
         Ok(self.here)
     }
 
-    /// Whether the next item lies before the place to go on from.
+    /// Whether the next item was imported by an earlier run.
     fn passed(&self) -> bool {
         self.here.items < self.resume.items
     }
@@ -221,7 +219,7 @@ impl Packer {
     fn close(&mut self) {
         if let Some(open) = self.open.take() {
             self.transaction.push(&open.sql, &open.arguments);
-            self.about.push(About::Rows(open.goal, open.places));
+            self.about.push(StatementOrigin::Rows(open.goal, open.places));
         }
     }
 
@@ -235,15 +233,15 @@ impl Packer {
         let about = std::mem::take(&mut self.about);
         let packed = Packed { transaction, about, from: self.sent, to: self.here };
         self.sent = self.here;
-        // Nobody takes it: the import has failed or was stopped, and says so itself.
+        // The receiver is gone if the import failed or was stopped, and reports that itself.
         self.out.blocking_send(packed).map_err(|_| stopped())
     }
 }
 
-impl Open {
-    fn new(goal: &Goal) -> Open {
+impl PendingInsert {
+    fn new(goal: &InsertTarget) -> PendingInsert {
         let (sql, arguments) = (goal.insert.to_string(), Arguments::default());
-        Open { goal: goal.clone(), sql, arguments, places: Vec::new() }
+        PendingInsert { goal: goal.clone(), sql, arguments, places: Vec::new() }
     }
 
     fn add(&mut self, values: &[ValueRef<'_>], at: u64) {
@@ -285,7 +283,7 @@ fn hash_value(out: &mut Vec<u8>, value: ValueRef<'_>) {
     }
 }
 
-/// The place of an import is not one of this source.
+/// The stored checkpoint does not match this source.
 pub fn changed() -> Failure {
     Failure::new(
         Exit::No,
@@ -311,15 +309,15 @@ mod tests {
     use super::*;
     use tokio::sync::mpsc::channel;
 
-    fn goal() -> Goal {
-        Goal::new("t", &["a".into(), "b".into()], "line")
+    fn goal() -> InsertTarget {
+        InsertTarget::new("t", &["a".into(), "b".into()], "line")
     }
 
     /// Packs `rows` numbers from a place on, at a size; what came out.
-    fn pack(rows: i64, limit: usize, resume: Place) -> Result<Vec<Packed>, String> {
+    fn pack(rows: i64, limit: usize, resume: ImportCheckpoint) -> Result<Vec<Packed>, String> {
         let (sender, mut receiver) = channel(10_000);
         let mut packer = Packer::new(sender, &[], limit, resume);
-        let run = || -> Result<Place, Failure> {
+        let run = || -> Result<ImportCheckpoint, Failure> {
             packer.statement("CREATE TABLE t (a, b)")?;
             for n in 0..rows {
                 packer.row(&goal(), &[ValueRef::Integer(n), ValueRef::Text("x")], n as u64 + 2)?;
@@ -337,7 +335,7 @@ mod tests {
 
     #[test]
     fn places_join_up_and_can_be_gone_on_from_at_another_size() {
-        let whole = pack(1000, 4000, Place::default()).unwrap();
+        let whole = pack(1000, 4000, ImportCheckpoint::default()).unwrap();
         assert!(whole.len() > 10);
         let end = whole.last().unwrap().to;
         assert_eq!((end.items, end.rows), (1001, 1000));
@@ -354,8 +352,8 @@ mod tests {
 
     #[test]
     fn another_source_is_seen() {
-        let place = pack(1000, 4000, Place::default()).unwrap()[5].to;
-        let other = Place { proof: place.proof ^ 1, ..place };
+        let place = pack(1000, 4000, ImportCheckpoint::default()).unwrap()[5].to;
+        let other = ImportCheckpoint { proof: place.proof ^ 1, ..place };
         assert!(pack(1000, 4000, other).unwrap_err().contains("IMPORT_SOURCE_CHANGED"));
         assert!(pack(10, 4000, place).unwrap_err().contains("IMPORT_SOURCE_CHANGED"));
         // What comes after the place may be another.
@@ -364,14 +362,14 @@ mod tests {
 
     #[test]
     fn a_place_is_written_and_read() {
-        let place = Place { items: 7, rows: 5, proof: 3 };
+        let place = ImportCheckpoint { items: 7, rows: 5, proof: 3 };
         assert_eq!(place.to_string().parse(), Ok(place));
-        assert_eq!("7.5".parse::<Place>(), Err(()));
+        assert_eq!("7.5".parse::<ImportCheckpoint>(), Err(()));
     }
 
     #[test]
     fn what_json_cannot_say_stands_in_the_statement() {
-        let mut open = Open::new(&goal());
+        let mut open = PendingInsert::new(&goal());
         open.add(&[ValueRef::Real(f64::INFINITY), ValueRef::Real(0.5)], 2);
         open.add(&[ValueRef::Null, ValueRef::Real(f64::NEG_INFINITY)], 3);
         assert_eq!(open.sql, "INSERT INTO \"t\" (\"a\",\"b\") VALUES (9e999,?),(?,-9e999)");

@@ -1,4 +1,4 @@
-//! What becomes of a text in a column of a type.
+//! Converts CSV fields to a column's type.
 //!
 //! ```text
 //! all of a column's values are …                     type
@@ -12,23 +12,22 @@
 //! that write all digits of a double, as `%.18e` does, write more than it holds: such a number is one if the double
 //! gives the same digits back.
 //!
-//! `12E4` is an article as often as 120000, and `5.` a place in a list: such texts are numbers only in a column that
-//! has decimals elsewhere, which codes have not.
+//! `12E4` may be an article code and `5.` a list position, so these count as numbers only in a column that has decimals
+//! elsewhere.
 //!
-//! People write `1.234,50` or `1,234.50`, and `1,234` is another number to each of them. So a [`Decimal`] is asked
-//! for and never guessed: without it such numbers stay text.
+//! The value of `1,234` depends on the locale. The [`Decimal`] separator is therefore never guessed: without it such
+//! numbers stay text.
 //!
-//! What is found in a sample may be wrong further down, and a table that was there has types of its own. There
-//! SQLite's affinity would turn a text that looks like a number into one, `007` into 7: such a text is refused,
-//! unless the type was asked for by name. A text that looks like no number stays text in any column.
+//! A type inferred from a sample, or that of an existing table, may not fit a later value. SQLite's affinity would then
+//! turn `007` into 7, so such a value is refused unless the user named the type. Non-numeric text stays text in any
+//! column.
 
 use std::borrow::Cow;
 
-/// Spaces at which no line breaks, and Swiss apostrophes.
+/// Thousands separators: non-breaking spaces and Swiss apostrophes.
 const GROUPS: [char; 4] = ['\u{a0}', '\u{202f}', '\'', '’'];
 
-/// What stands before the decimals where people write numbers. The other of the two may group thousands, and so may
-/// [`GROUPS`].
+/// The decimal separator. The other character, or one of [`GROUPS`], may separate thousands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decimal {
     /// `1.234,50`
@@ -38,14 +37,14 @@ pub enum Decimal {
 }
 
 impl Decimal {
-    /// Whether a text may be another number to people than to programs.
+    /// Whether the value of `text` may depend on the locale.
     pub fn matters(text: &str) -> bool {
         text.contains([',', '.'])
             || text.contains(GROUPS)
             || signed(text).0 && !text.starts_with('-')
     }
 
-    /// A number as programs write it; none if its thousands are not grouped as such.
+    /// Normalizes a localized number. Returns `None` if its digit groups are malformed.
     fn plain(self, text: &str) -> Option<String> {
         let (point, other) = match self {
             Decimal::Comma => (',', '.'),
@@ -71,7 +70,7 @@ impl Decimal {
     }
 }
 
-/// Whether a number is negative, and its digits. People write `−5`, too, and accountants `5-` and `(5)`.
+/// Splits off the sign, accepting `−5`, `5-` and `(5)` as negative.
 fn signed(text: &str) -> (bool, &str) {
     let in_brackets = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
     let with_minus = || text.strip_prefix(['-', '−']).or_else(|| text.strip_suffix('-'));
@@ -81,7 +80,7 @@ fn signed(text: &str) -> (bool, &str) {
     }
 }
 
-/// A text as programs would write it, if it is a number. Spaces around it are no part of it.
+/// Trims and normalizes `text` if it is a number.
 fn plain(text: &str, decimal: Option<Decimal>) -> Option<Cow<'_, str>> {
     let text = text.trim_matches(' ');
     match decimal {
@@ -90,9 +89,9 @@ fn plain(text: &str, decimal: Option<Decimal>) -> Option<Cow<'_, str>> {
     }
 }
 
-/// A column's type, as far as it does something to texts.
+/// How a column converts text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ImportType {
     /// Texts that are integers become integers; other numbers, reals.
     Integer,
     /// Texts that are numbers become reals.
@@ -101,26 +100,26 @@ pub enum Kind {
     Text,
 }
 
-impl Kind {
+impl ImportType {
     /// The kind that SQLite's rules give a declared type.
-    pub fn of_declared(declared: &str) -> Kind {
+    pub fn of_declared(declared: &str) -> ImportType {
         let declared = declared.to_ascii_uppercase();
         let has = |part: &str| declared.contains(part);
         match () {
-            () if has("INT") => Kind::Integer,
-            () if has("CHAR") || has("CLOB") || has("TEXT") || has("BLOB") => Kind::Text,
-            () if declared.is_empty() || declared == "ANY" => Kind::Text,
-            () if has("REAL") || has("FLOA") || has("DOUB") => Kind::Real,
-            () => Kind::Integer,
+            () if has("INT") => ImportType::Integer,
+            () if has("CHAR") || has("CLOB") || has("TEXT") || has("BLOB") => ImportType::Text,
+            () if declared.is_empty() || declared == "ANY" => ImportType::Text,
+            () if has("REAL") || has("FLOA") || has("DOUB") => ImportType::Real,
+            () => ImportType::Integer,
         }
     }
 
     /// How a column of this kind is declared.
     pub fn declared(self) -> &'static str {
         match self {
-            Kind::Integer => "INTEGER",
-            Kind::Real => "REAL",
-            Kind::Text => "TEXT",
+            ImportType::Integer => "INTEGER",
+            ImportType::Real => "REAL",
+            ImportType::Text => "TEXT",
         }
     }
 }
@@ -128,29 +127,26 @@ impl Kind {
 /// A text as a column holds it.
 #[derive(Debug, PartialEq)]
 pub enum Fit {
-    /// An integer.
     Integer(i64),
-    /// A real.
     Real(f64),
-    /// A text, which it stays.
     Text,
     /// A text that the column would turn into a number with other digits.
     Altered,
 }
 
 /// What becomes of `text` in a column of `kind`.
-pub fn fit(kind: Kind, text: &str, decimal: Option<Decimal>) -> Fit {
-    if kind == Kind::Text {
+pub fn fit(kind: ImportType, text: &str, decimal: Option<Decimal>) -> Fit {
+    if kind == ImportType::Text {
         return Fit::Text;
     }
     let number = plain(text, decimal);
     let number = number.as_deref();
-    if kind == Kind::Integer
+    if kind == ImportType::Integer
         && let Some(n) = number.and_then(integer)
     {
         return Fit::Integer(n);
     }
-    let is_sure = || kind == Kind::Real || !number.is_some_and(may_be_code);
+    let is_sure = || kind == ImportType::Real || !number.is_some_and(may_be_code);
     match number.and_then(real) {
         Some(x) if is_sure() => Fit::Real(x),
         _ if looks_numeric(text) => Fit::Altered,
@@ -256,8 +252,8 @@ mod tests {
             ("1,", Fit::Text, Fit::Text),
             ("0,1234567890123456789", Fit::Text, Fit::Text),
         ] {
-            assert_eq!(fit(Kind::Integer, text, Some(Comma)), comma, "{text}");
-            assert_eq!(fit(Kind::Integer, text, Some(Point)), point, "{text}");
+            assert_eq!(fit(ImportType::Integer, text, Some(Comma)), comma, "{text}");
+            assert_eq!(fit(ImportType::Integer, text, Some(Point)), point, "{text}");
         }
     }
 
@@ -306,7 +302,9 @@ mod tests {
             "-0.0",
         ];
         for text in texts {
-            for (column, kind) in [("i", Kind::Integer), ("r", Kind::Real), ("x", Kind::Text)] {
+            for (column, kind) in
+                [("i", ImportType::Integer), ("r", ImportType::Real), ("x", ImportType::Text)]
+            {
                 let sql =
                     format!("INSERT INTO t ({column}) VALUES (?1) RETURNING typeof({column})");
                 let stored: String = db.query_row(&sql, [text], |row| row.get(0)).unwrap();
@@ -324,16 +322,16 @@ mod tests {
     #[test]
     fn declared_types_are_sqlites_affinities() {
         for (declared, kind) in [
-            ("INTEGER", Kind::Integer),
-            ("BIGINT UNSIGNED", Kind::Integer),
-            ("VARCHAR(20)", Kind::Text),
-            ("", Kind::Text),
-            ("BLOB", Kind::Text),
-            ("DOUBLE PRECISION", Kind::Real),
-            ("DECIMAL(10,2)", Kind::Integer),
-            ("CHARINT", Kind::Integer),
+            ("INTEGER", ImportType::Integer),
+            ("BIGINT UNSIGNED", ImportType::Integer),
+            ("VARCHAR(20)", ImportType::Text),
+            ("", ImportType::Text),
+            ("BLOB", ImportType::Text),
+            ("DOUBLE PRECISION", ImportType::Real),
+            ("DECIMAL(10,2)", ImportType::Integer),
+            ("CHARINT", ImportType::Integer),
         ] {
-            assert_eq!(Kind::of_declared(declared), kind, "{declared}");
+            assert_eq!(ImportType::of_declared(declared), kind, "{declared}");
         }
     }
 }

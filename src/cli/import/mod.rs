@@ -1,36 +1,35 @@
-//! `import`: the rows of a CSV file, or all of a SQLite file, into a database of a node.
+//! `import`: loads a CSV or SQLite file into a node's database.
 //!
 //! ```text
 //! records   CSV text ─┐
-//! beginning delimiter │
+//! dialect   delimiter │
 //! encodings hints     │
 //! guess     types     ├ sheet ─┐
 //! kinds     values    ┘        ├ items ──────────────── target ─────────── node
-//! file      a SQLite file ─────┘ transactions of a size, each with its place, once
+//! file      a SQLite file ─────┘ transactions, each with its checkpoint
 //! ```
 //!
-//! The source is read on a thread of its own, so that the next transaction is written while the last one runs;
-//! two wait at most. An import that is stopped, at either end and whenever, is gone on with by the same command:
-//! see [`target`] for how a place is kept, and [`items`] for how it is found again.
+//! A separate thread reads the source and prepares up to two transactions ahead. Running the same command again resumes
+//! an interrupted import: [`target`] stores the checkpoint, and [`items`] finds it in the source.
 //!
-//! Nothing is half-done beyond whole transactions: what is refused (a malformed line, a constraint) leaves those
-//! before it in, and says how many rows that is.
+//! After an error (a malformed line, a constraint), earlier transactions stay committed and their row count is
+//! reported.
 //!
-//! Left out: rows that are passed over where they are refused, other databases as sources (`sync` reads
-//! those), more than one request at a time: the node writes one after the other anyway.
+//! Left out: skipping refused rows, other databases as sources (`sync` reads those), and concurrent requests, since the
+//! node serializes writes anyway.
 
 mod arguments;
-mod beginning;
+mod dependents;
+mod dialect;
 mod encodings;
 mod file;
 mod guess;
 mod items;
 mod kinds;
-mod needs;
+mod progress;
 mod records;
 mod refused;
 mod sheet;
-mod show;
 mod target;
 
 use std::path::Path;
@@ -39,43 +38,40 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::channel;
 
-pub use arguments::Import;
-use arguments::Reading;
+use arguments::CsvArgs;
+pub use arguments::ImportArgs;
 
 use super::exit::{Exit, Failure, Outcome};
 use super::output::note;
 use super::runtime::block_on;
 use super::runtime::stop_on_signals;
 use crate::client::Client;
-use items::{Packer, Place, changed};
-use show::Show;
-use target::{Target, check};
+use items::{ImportCheckpoint, Packer, changed};
+use progress::ImportProgress;
+use target::{ImportTarget, check};
 
 /// A transaction, or an index over many rows, may take minutes.
 const TIMEOUT: Duration = Duration::from_secs(900);
 /// Bytes of a request.
 const BATCH: usize = 2 << 20;
-/// Transactions that are written and wait for the one that runs.
+/// How many prepared transactions may be queued.
 const AHEAD: usize = 2;
 
-/// Reads a source to its end; what is to be said of it.
-type Feed = Box<dyn FnOnce(&mut Packer) -> Result<Vec<String>, Failure> + Send>;
+/// Reads a whole source and returns notes for the user.
+type ReadSource = Box<dyn FnOnce(&mut Packer) -> Result<Vec<String>, Failure> + Send>;
 
-/// An import that is about to begin.
-struct Job {
-    target: Target,
-    /// Where it goes on.
-    resume: Place,
+struct ImportJob {
+    target: ImportTarget,
+    resume: ImportCheckpoint,
     /// The tables that are made for it, before any row.
     made: Vec<String>,
     /// What runs in front of each transaction.
     before: &'static [&'static str],
-    feed: Feed,
-    show: Show,
+    feed: ReadSource,
+    show: ImportProgress,
 }
 
-/// Imports.
-pub fn run(arguments: &Import) -> Outcome {
+pub fn run(arguments: &ImportArgs) -> Outcome {
     let client = arguments.node.client(TIMEOUT)?;
     let stop = stop_on_signals()?;
     block_on(async {
@@ -86,26 +82,26 @@ pub fn run(arguments: &Import) -> Outcome {
             }
             _ => unreachable!("clap asks for one of them"),
         };
-        carry(job, arguments.batch, &stop).await
+        run_job(job, arguments.batch, &stop).await
     })
 }
 
-/// Brings the rows of a CSV file into a table, with nothing said about how it is to be read.
+/// Imports a CSV file with default options.
 pub async fn sheet_into(client: Client, path: &Path, table: &str) -> Result<(), Failure> {
-    let job = sheet_job(&Reading::default(), false, client, path, table).await?;
-    carry(job, BATCH, &AtomicBool::new(false)).await.map(drop)
+    let job = sheet_job(&CsvArgs::default(), false, client, path, table).await?;
+    run_job(job, BATCH, &AtomicBool::new(false)).await.map(drop)
 }
 
 async fn sheet_job(
-    reading: &Reading,
+    reading: &CsvArgs,
     json: bool,
     client: Client,
     path: &Path,
     table: &str,
-) -> Result<Job, Failure> {
+) -> Result<ImportJob, Failure> {
     file::check_name(table, "name another table")?;
-    let sheet = sheet::Sheet::open(path, reading)?;
-    let target = Target::new(client, format!("table {}", table.to_ascii_lowercase()));
+    let sheet = sheet::CsvSource::open(path, reading)?;
+    let target = ImportTarget::new(client, format!("table {}", table.to_ascii_lowercase()));
     let place = target.place().await?;
     let mut columns = target.columns(table).await?;
     let is_new = columns.is_empty();
@@ -114,26 +110,30 @@ async fn sheet_job(
         _ => {
             let make = if is_new { vec![sheet.create(table)] } else { Vec::new() };
             target.enter(&make, place.is_some()).await?;
-            Place::default()
+            ImportCheckpoint::default()
         }
     };
     if is_new {
         columns = target.columns(table).await?;
     }
     let meter = sheet.meter.clone();
-    let show = Show::new(json, Box::new(move || meter.part()), resume);
+    let show = ImportProgress::new(json, Box::new(move || meter.part()), resume);
     let table = table.to_owned();
     let made = if is_new { vec![table.clone()] } else { Vec::new() };
-    let feed: Feed = Box::new(move |packer| sheet.feed(&table, &columns, packer));
-    Ok(Job { target, resume, made, before: &[], feed, show })
+    let feed: ReadSource = Box::new(move |packer| sheet.feed(&table, &columns, packer));
+    Ok(ImportJob { target, resume, made, before: &[], feed, show })
 }
 
-async fn file_job(arguments: &Import, client: Client, path: &Path) -> Result<Job, Failure> {
-    // Of files with one name in several folders each has a place of its own.
+async fn file_job(
+    arguments: &ImportArgs,
+    client: Client,
+    path: &Path,
+) -> Result<ImportJob, Failure> {
+    // Files of the same name in different folders get separate checkpoints.
     let whole = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    let target = Target::new(client, format!("file {}", whole.display()));
+    let target = ImportTarget::new(client, format!("file {}", whole.display()));
     let versions = [target.pragma("user_version").await?, target.pragma("application_id").await?];
-    let file = file::File::open(path, &arguments.exclude, versions)?;
+    let file = file::SqliteFile::open(path, &arguments.exclude, versions)?;
     if file.locks {
         note(format_args!(
             "note: other programs cannot write to {} until this import ends; after PRAGMA journal_mode = WAL in that \
@@ -169,49 +169,54 @@ async fn file_job(arguments: &Import, client: Client, path: &Path) -> Result<Job
     let resume = place.unwrap_or_default();
     let (read, size) = (file.read.clone(), file.size);
     let part = move || Some(read.load(Ordering::Relaxed) as f64 / size?.max(1) as f64);
-    let show = Show::new(arguments.json, Box::new(part), resume);
+    let show = ImportProgress::new(arguments.json, Box::new(part), resume);
     let made = file.tables().map(str::to_owned).collect();
-    let feed: Feed = Box::new(move |packer| file.feed(packer).map(|()| Vec::new()));
-    Ok(Job { target, resume, made, before: &["PRAGMA foreign_keys = OFF"], feed, show })
+    let feed: ReadSource = Box::new(move |packer| file.feed(packer).map(|()| Vec::new()));
+    Ok(ImportJob { target, resume, made, before: &["PRAGMA foreign_keys = OFF"], feed, show })
 }
 
-/// Carries an import out. One that fails with no row in leaves nothing behind.
-async fn carry(mut job: Job, batch: usize, stop: &AtomicBool) -> Outcome {
+/// Runs an import, and cleans up if it fails before the first row.
+async fn run_job(mut job: ImportJob, batch: usize, stop: &AtomicBool) -> Outcome {
     let (target, made) = (job.target.clone(), std::mem::take(&mut job.made));
     let mut reached = job.resume;
-    let ended = carry_all(job, batch, stop, &mut reached).await;
-    // Beyond the tables, a file without rows has views and triggers: those stay, and are gone on with.
+    let ended = transfer(job, batch, stop, &mut reached).await;
+    // Views and triggers already imported from a file without rows stay, and the next run resumes after them.
     if ended.is_err() && reached.rows == 0 && reached.items <= made.len() as u64 {
         target.forget_start(reached, &made).await;
     }
     ended
 }
 
-/// Reads on one thread what is brought in on another; keeps the place that it has reached.
-async fn carry_all(job: Job, batch: usize, stop: &AtomicBool, reached: &mut Place) -> Outcome {
-    let Job { target, resume, before, feed, mut show, .. } = job;
+/// Reads on one thread and sends on another, tracking the checkpoint reached.
+async fn transfer(
+    job: ImportJob,
+    batch: usize,
+    stop: &AtomicBool,
+    reached: &mut ImportCheckpoint,
+) -> Outcome {
+    let ImportJob { target, resume, before, feed, mut show, .. } = job;
     let (sender, mut packed) = channel(AHEAD);
     let mut packer = Packer::new(sender, before, batch, resume);
     let reader = std::thread::Builder::new().name("import".into()).spawn(move || {
         let notes = feed(&mut packer)?;
         Ok::<_, Failure>((packer.finish()?, notes))
     })?;
-    let mut brought = Ok(());
+    let mut committed = Ok(());
     while let Some(packed) = packed.recv().await {
-        brought = match check(stop) {
-            Ok(()) => target.bring(&packed).await,
+        committed = match check(stop) {
+            Ok(()) => target.commit(&packed).await,
             stopped => stopped,
         };
-        if brought.is_err() {
+        if committed.is_err() {
             break;
         }
         *reached = packed.to;
-        show.brought(&packed);
+        show.committed(&packed);
     }
     drop(packed);
     show.clear();
-    // Why the node took no more comes before that nobody took what was read.
-    brought?;
+    // Report the node's error first: it causes the reader's.
+    committed?;
     let panicked = |_| Failure::new(Exit::No, "INTERNAL", "reading the source met a bug", "");
     let (end, notes) = reader.join().map_err(panicked)??;
     show.done(end, &notes)?;

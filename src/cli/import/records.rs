@@ -1,15 +1,12 @@
-//! Records of a CSV text, one after the other, at the memory of one record.
+//! A streaming CSV parser that holds one record in memory.
 //!
-//! As RFC 4180 and what people make of it: fields may be quoted, a quote inside of them is doubled, quoted line
-//! ends belong to the field, lines end with LF or CR LF. What is malformed is refused with its line, never
-//! guessed at: a quote that does not end, text after one, a record with more or fewer fields than the first,
-//! bytes that are no UTF-8, a CR without its LF outside of quotes (in files of old systems it ends each line). Blank
-//! lines are passed over where a record has several fields. Some programs write blanks behind delimiters, or a
-//! delimiter at the end of each line: a [`Layout`] says so.
+//! It follows RFC 4180, with LF or CR LF line ends. It refuses malformed input with the line number: an unterminated
+//! quote, text after a closing quote, a field count that differs from the first record's, invalid UTF-8, or a lone CR
+//! outside quotes. Blank lines are skipped if records have several fields. A [`CsvLayout`] allows padding and trailing
+//! delimiters.
 //!
-//! The `csv` crate, which the tests take as the twin, reads the same where the text is well-formed. It does not
-//! tell whether an empty field was quoted, which is what keeps NULL and the empty text apart, and it reads past
-//! a quote that never ends.
+//! The tests use the `csv` crate as an oracle. It cannot replace this parser: it does not report whether an empty field
+//! was quoted, which distinguishes NULL from the empty text, and it accepts an unterminated quote.
 //!
 //! Left out: other quotes than `"`, escapes with `\`, comments.
 
@@ -28,22 +25,20 @@ pub struct Malformed {
     pub line: u64,
     /// The sentence after "line N".
     pub what: String,
-    /// The next step.
     pub hint: Cow<'static, str>,
 }
 
-/// What some programs write around fields.
+/// Tolerated deviations from RFC 4180.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Layout {
+pub struct CsvLayout {
     /// Blanks behind a delimiter and behind a closing quote, as in `JAN, "Oslo"`: they belong to no field.
     pub blanks: bool,
     /// A delimiter at the end of each line, as in `JAN;Oslo;`: no field follows it.
     pub closing: bool,
 }
 
-/// One record.
 #[derive(Debug, Default)]
-pub struct Record {
+pub struct CsvRecord {
     text: Vec<u8>,
     /// Where each field ends, and whether it was quoted.
     ends: Vec<(usize, bool)>,
@@ -55,8 +50,7 @@ pub struct Record {
     pub trimmed: bool,
 }
 
-impl Record {
-    /// How many fields it has.
+impl CsvRecord {
     pub fn len(&self) -> usize {
         self.ends.len()
     }
@@ -81,7 +75,7 @@ impl Record {
         matches!(self.ends[..], [(_, false)]) && self.text.trim_ascii().is_empty()
     }
 
-    /// Passes over a delimiter at its end, where the record has one field more than others, and that is empty.
+    /// Drops the empty extra field that a trailing delimiter produces.
     fn trim(&mut self, fields: Option<usize>) {
         let is_empty = match self.ends[..] {
             [.., (before, _), (end, false)] => before == end,
@@ -93,7 +87,6 @@ impl Record {
         }
     }
 
-    /// What to do with bytes that are no UTF-8.
     fn encoding_hint(&self) -> String {
         let mut start = 0;
         let field =
@@ -102,9 +95,8 @@ impl Record {
     }
 }
 
-/// Where in a field the reader is.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum At {
+enum ParserState {
     Start,
     Plain,
     Quoted,
@@ -118,37 +110,34 @@ enum At {
     Bare,
 }
 
-/// Reads records.
-pub struct Records<R> {
+pub struct CsvParser<R> {
     input: R,
     delimiter: u8,
-    layout: Layout,
+    layout: CsvLayout,
     line: u64,
-    record: Record,
+    record: CsvRecord,
     fields: Option<usize>,
 }
 
-impl<R: BufRead> Records<R> {
-    /// Of a text whose byte order mark, if it has one, is gone.
-    pub fn new(input: R, delimiter: u8) -> Records<R> {
+impl<R: BufRead> CsvParser<R> {
+    /// `input` must not start with a byte order mark.
+    pub fn new(input: R, delimiter: u8) -> CsvParser<R> {
         let (layout, record) = Default::default();
-        Records { input, delimiter, layout, line: 1, record, fields: None }
+        CsvParser { input, delimiter, layout, line: 1, record, fields: None }
     }
 
-    /// Says what stands around the fields.
-    pub fn laid_out(mut self, layout: Layout) -> Records<R> {
+    pub fn with_layout(mut self, layout: CsvLayout) -> CsvParser<R> {
         self.layout = layout;
         self
     }
 
-    /// Counts lines that were passed over before.
-    pub fn below(mut self, lines: usize) -> Records<R> {
+    /// Adds skipped lines to the line numbers.
+    pub fn below(mut self, lines: usize) -> CsvParser<R> {
         self.line += lines as u64;
         self
     }
 
-    /// The next record; none at the end.
-    pub fn next(&mut self) -> Result<Option<&Record>, Malformed> {
+    pub fn next(&mut self) -> Result<Option<&CsvRecord>, Malformed> {
         loop {
             if !self.read()? {
                 return Ok(None);
@@ -182,7 +171,7 @@ impl<R: BufRead> Records<R> {
         record.text.clear();
         record.ends.clear();
         (record.line, record.closed, record.trimmed) = (self.line, false, false);
-        let (mut at, mut quoted, mut any) = (At::Start, false, false);
+        let (mut at, mut quoted, mut any) = (ParserState::Start, false, false);
         loop {
             let chunk = match self.input.fill_buf() {
                 Ok(chunk) => chunk,
@@ -198,19 +187,19 @@ impl<R: BufRead> Records<R> {
             for &byte in chunk {
                 used += 1;
                 match step(at, byte, self.delimiter, self.layout.blanks) {
-                    Step::Keep(next) => {
+                    ParserAction::Keep(next) => {
                         record.text.push(byte);
                         (at, self.line) = (next, self.line + u64::from(byte == b'\n'));
                     }
-                    Step::Pass(next) => {
-                        quoted |= next == At::Quoted;
+                    ParserAction::Pass(next) => {
+                        quoted |= next == ParserState::Quoted;
                         at = next;
                     }
-                    Step::Field => {
+                    ParserAction::Field => {
                         record.ends.push((record.text.len(), std::mem::take(&mut quoted)));
-                        at = At::Start;
+                        at = ParserState::Start;
                     }
-                    Step::Record | Step::Strange | Step::Alone => {
+                    ParserAction::Record | ParserAction::Unexpected | ParserAction::LoneReturn => {
                         done = Some(byte);
                         break;
                     }
@@ -219,7 +208,7 @@ impl<R: BufRead> Records<R> {
             self.input.consume(used);
             match done {
                 Some(b'\n') => return Ok(self.close(quoted)),
-                Some(_) if at == At::Bare => return Err(self.alone()),
+                Some(_) if at == ParserState::Bare => return Err(self.alone()),
                 Some(_) => return Err(self.strange()),
                 None if record.text.len() > LONGEST => return Err(self.endless()),
                 None => {}
@@ -235,12 +224,12 @@ impl<R: BufRead> Records<R> {
         true
     }
 
-    /// The text ends here.
-    fn end(&mut self, at: At, quoted: bool, any: bool) -> Result<bool, Malformed> {
+    /// Handles the end of the input.
+    fn end(&mut self, at: ParserState, quoted: bool, any: bool) -> Result<bool, Malformed> {
         match at {
-            At::Quoted => Err(self.endless()),
-            At::Bare => Err(self.alone()),
-            At::Start if !any => Ok(false),
+            ParserState::Quoted => Err(self.endless()),
+            ParserState::Bare => Err(self.alone()),
+            ParserState::Start if !any => Ok(false),
             _ => {
                 self.record.ends.push((self.record.text.len(), quoted));
                 Ok(true)
@@ -267,45 +256,51 @@ impl<R: BufRead> Records<R> {
     }
 }
 
-impl Records<&[u8]> {
-    /// Whether all of the text was read.
+impl CsvParser<&[u8]> {
     pub fn is_at_end(&self) -> bool {
         self.input.is_empty()
     }
 }
 
-enum Step {
+enum ParserAction {
     /// The byte belongs to the field.
-    Keep(At),
-    /// The byte is only a sign.
-    Pass(At),
+    Keep(ParserState),
+    /// The byte is syntax.
+    Pass(ParserState),
     /// The field ends.
     Field,
     /// The record ends.
     Record,
-    /// Such a byte may not stand here.
-    Strange,
-    /// The CR before it ends nothing.
-    Alone,
+    /// The byte is not allowed here.
+    Unexpected,
+    /// The preceding CR has no LF.
+    LoneReturn,
 }
 
-fn step(at: At, byte: u8, delimiter: u8, blanks: bool) -> Step {
+fn step(at: ParserState, byte: u8, delimiter: u8, blanks: bool) -> ParserAction {
     match (at, byte) {
-        (At::Quoted, b'"') => Step::Pass(At::Quote),
-        (At::Quoted, _) => Step::Keep(At::Quoted),
-        (At::Quote, b'"') => Step::Keep(At::Quoted),
-        (At::Start, b'"') => Step::Pass(At::Quoted),
-        (At::Start, b' ') if blanks => Step::Pass(At::Start),
-        (At::Quote | At::Behind, b' ') if blanks => Step::Pass(At::Behind),
-        (At::Quote | At::Behind | At::Return | At::Bare, b'\n') => Step::Record,
-        (At::Quote | At::Behind, b'\r') => Step::Pass(At::Return),
-        (At::Return, _) => Step::Strange,
-        (At::Bare, _) => Step::Alone,
-        (At::Start | At::Plain, b'\r') => Step::Pass(At::Bare),
-        (_, byte) if byte == delimiter => Step::Field,
-        (At::Quote | At::Behind, _) => Step::Strange,
-        (_, b'\n') => Step::Record,
-        _ => Step::Keep(At::Plain),
+        (ParserState::Quoted, b'"') => ParserAction::Pass(ParserState::Quote),
+        (ParserState::Quoted, _) => ParserAction::Keep(ParserState::Quoted),
+        (ParserState::Quote, b'"') => ParserAction::Keep(ParserState::Quoted),
+        (ParserState::Start, b'"') => ParserAction::Pass(ParserState::Quoted),
+        (ParserState::Start, b' ') if blanks => ParserAction::Pass(ParserState::Start),
+        (ParserState::Quote | ParserState::Behind, b' ') if blanks => {
+            ParserAction::Pass(ParserState::Behind)
+        }
+        (
+            ParserState::Quote | ParserState::Behind | ParserState::Return | ParserState::Bare,
+            b'\n',
+        ) => ParserAction::Record,
+        (ParserState::Quote | ParserState::Behind, b'\r') => {
+            ParserAction::Pass(ParserState::Return)
+        }
+        (ParserState::Return, _) => ParserAction::Unexpected,
+        (ParserState::Bare, _) => ParserAction::LoneReturn,
+        (ParserState::Start | ParserState::Plain, b'\r') => ParserAction::Pass(ParserState::Bare),
+        (_, byte) if byte == delimiter => ParserAction::Field,
+        (ParserState::Quote | ParserState::Behind, _) => ParserAction::Unexpected,
+        (_, b'\n') => ParserAction::Record,
+        _ => ParserAction::Keep(ParserState::Plain),
     }
 }
 
@@ -316,7 +311,7 @@ mod tests {
 
     fn all(text: &[u8]) -> Result<Vec<Vec<(String, bool)>>, Malformed> {
         // Small pieces: every state meets a border between two of them.
-        let mut records = Records::new(std::io::BufReader::with_capacity(3, text), b',');
+        let mut records = CsvParser::new(std::io::BufReader::with_capacity(3, text), b',');
         let mut out = Vec::new();
         while let Some(record) = records.next()? {
             out.push(record.fields().map(|(text, quoted)| (text.to_owned(), quoted)).collect());
@@ -353,7 +348,7 @@ mod tests {
     fn what_stands_around_fields_belongs_to_none() {
         let read = |text: &str, blanks, closing| {
             let mut records =
-                Records::new(text.as_bytes(), b',').laid_out(Layout { blanks, closing });
+                CsvParser::new(text.as_bytes(), b',').with_layout(CsvLayout { blanks, closing });
             let mut out = Vec::new();
             while let Some(record) = records.next()? {
                 let fields: Vec<&str> = record.fields().map(|(text, _)| text).collect();

@@ -1,17 +1,17 @@
-//! Which row of a refused statement it was.
+//! Finds the row that made a multi-row INSERT fail.
 //!
-//! A statement brings many rows, and SQLite's error names none of them. So the transaction is tried again with a
-//! statement for each of its rows, and a last one that always fails: nothing of it is ever kept.
+//! SQLite's error does not name the row. So the transaction is retried with one statement per row, followed by a
+//! statement that always fails and forces a rollback.
 
-use super::items::{About, Packed};
+use super::items::{Packed, StatementOrigin};
 use crate::client::{Arguments, Transaction};
 
-/// NULL, which the table refuses.
+/// Always violates NOT NULL.
 const NEVER: &str = "INSERT INTO unfinished_imports (what, place) VALUES ('a look', NULL)";
 
 /// The statements before the `n`th, then its rows one by one; none if that brings a single row, or none.
 pub fn by_row(packed: &Packed, n: usize) -> Option<Transaction> {
-    let Some(About::Rows(goal, places)) = packed.about.get(n) else { return None };
+    let Some(StatementOrigin::Rows(goal, places)) = packed.about.get(n) else { return None };
     let (sql, arguments) = packed.transaction.statement(n)?;
     let rows = sql.strip_prefix(&*goal.insert)?.strip_prefix('(')?.strip_suffix(')')?;
     if places.len() < 2 {
@@ -29,11 +29,10 @@ pub fn by_row(packed: &Packed, n: usize) -> Option<Transaction> {
     Some(one_by_one)
 }
 
-/// Where the row stands that was refused, if it was one alone: of a transaction as [`by_row`] makes it, the statement
-/// that failed.
+/// Maps the failed statement of a [`by_row`] transaction to its row's source position.
 pub fn place(packed: &Packed, n: usize, failed: usize) -> Option<u64> {
     match packed.about.get(n) {
-        Some(About::Rows(_, places)) => places.get(failed.checked_sub(n)?).copied(),
+        Some(StatementOrigin::Rows(_, places)) => places.get(failed.checked_sub(n)?).copied(),
         _ => None,
     }
 }

@@ -1,7 +1,7 @@
-//! A CSV file as a source: its bytes, its columns, and its records as rows.
+//! Reads a CSV file for import.
 //!
-//! The first 8 MiB are looked at before anything is written: for gzip, a byte order mark, the delimiter, the names
-//! and the types. So standard input can be read once, and a file of any size takes the same memory.
+//! The first 8 MiB are sampled for gzip, a byte order mark, the delimiter, the header and the types. The rest is
+//! streamed, so standard input works and memory does not grow with the file.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Chain, Cursor, Read};
@@ -11,25 +11,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::exit::{Exit, Failure};
 use super::super::output::printable;
-use super::arguments::Reading;
-use super::beginning::{
-    check_encoding, check_text, delimiter_of, layout_of, named_delimiter, pass_over,
+use super::arguments::CsvArgs;
+use super::dialect::{
+    check_encoding, check_text, delimiter_of, layout_of, named_delimiter, skip_lines,
 };
 use super::guess::Guess;
-use super::items::{Goal, Packer};
-use super::kinds::{self, Decimal, Fit, Kind};
-use super::records::{Layout, Malformed, Records};
+use super::items::{InsertTarget, Packer};
+use super::kinds::{self, Decimal, Fit, ImportType};
+use super::records::{CsvLayout, CsvParser, Malformed};
 use super::target::TargetColumn;
 use crate::change::{ValueRef, quoted};
 
-/// How much is looked at beforehand. The tests need not write as much.
+/// The sample size; smaller in tests.
 const SAMPLE: u64 = if cfg!(test) { 64 << 10 } else { 8 << 20 };
 
 type Input = Chain<Cursor<Vec<u8>>, Box<dyn BufRead + Send>>;
 
-/// A CSV file that is about to be read.
-pub struct Sheet {
-    records: Records<Input>,
+pub struct CsvSource {
+    records: CsvParser<Input>,
     /// The columns, in the file's order.
     pub columns: Vec<String>,
     guesses: Vec<Guess>,
@@ -38,13 +37,12 @@ pub struct Sheet {
     /// Types given by name: (column, type).
     types: Vec<(String, String)>,
     key: Vec<String>,
-    /// How much of it has gone by.
-    pub meter: Meter,
+    pub meter: ReadProgress,
 }
 
-/// How much of a file has gone by: bytes of the file, of its text, and of the records that were taken from it.
+/// Read progress in bytes: of the file, of its decompressed text, and of the parsed records.
 #[derive(Clone)]
-pub struct Meter {
+pub struct ReadProgress {
     read: Arc<AtomicU64>,
     text: Arc<AtomicU64>,
     used: Arc<AtomicU64>,
@@ -52,8 +50,8 @@ pub struct Meter {
     size: Option<u64>,
 }
 
-impl Meter {
-    /// The part that has gone by; of a compressed file, if the rest of it is like its beginning.
+impl ReadProgress {
+    /// The fraction read, assuming a uniform compression ratio.
     pub fn part(&self) -> Option<f64> {
         let [read, text, used] =
             [&self.read, &self.text, &self.used].map(|n| n.load(Ordering::Relaxed) as f64);
@@ -62,10 +60,9 @@ impl Meter {
     }
 }
 
-/// Counts what is read.
-struct Counted<R>(R, Arc<AtomicU64>);
+struct CountingReader<R>(R, Arc<AtomicU64>);
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let n = self.0.read(buffer)?;
         self.1.fetch_add(n as u64, Ordering::Relaxed);
@@ -73,9 +70,9 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-impl Sheet {
+impl CsvSource {
     /// Opens a file, or standard input, and looks at its beginning.
-    pub fn open(path: &Path, reading: &Reading) -> Result<Sheet, Failure> {
+    pub fn open(path: &Path, reading: &CsvArgs) -> Result<CsvSource, Failure> {
         let (raw, size): (Box<dyn Read + Send>, _) = match path == Path::new("-") {
             true => (Box::new(io::stdin()), None),
             false => {
@@ -85,7 +82,7 @@ impl Sheet {
             }
         };
         let meter =
-            Meter { read: Arc::default(), text: Arc::default(), used: Arc::default(), size };
+            ReadProgress { read: Arc::default(), text: Arc::default(), used: Arc::default(), size };
         let mut input = plain(raw, &meter).map_err(|e| unreadable(path, &e))?;
         let mut sample = Vec::new();
         input.by_ref().take(SAMPLE).read_to_end(&mut sample).map_err(|e| unreadable(path, &e))?;
@@ -96,24 +93,24 @@ impl Sheet {
         }
         let named = named_delimiter(&sample);
         let above = reading.skip.max(usize::from(named.is_some()));
-        pass_over(&mut sample, above);
+        skip_lines(&mut sample, above);
         check_encoding(&sample, above)?;
         let delimiter = match reading.delimiter.or(named) {
             Some(delimiter) => delimiter,
             None => delimiter_of(&sample, above)?,
         };
         let layout = layout(&sample, delimiter, cut, reading);
-        let beginning = Records::new(&sample[..], delimiter).laid_out(layout).below(above);
-        let (columns, guesses) = look(beginning, cut, reading)?;
+        let dialect = CsvParser::new(&sample[..], delimiter).with_layout(layout).below(above);
+        let (columns, guesses) = look(dialect, cut, reading)?;
         let input = Cursor::new(sample).chain(input);
-        let mut records = Records::new(input, delimiter).laid_out(layout).below(above);
+        let mut records = CsvParser::new(input, delimiter).with_layout(layout).below(above);
         if !reading.no_header {
             records.next().map_err(malformed)?;
         }
         let (nulls, types) = (reading.null.clone(), reading.types.clone());
         let key = reading.primary_key.clone();
         let decimal = reading.decimal;
-        let sheet = Sheet { records, columns, guesses, decimal, nulls, types, key, meter };
+        let sheet = CsvSource { records, columns, guesses, decimal, nulls, types, key, meter };
         sheet.check_names()?;
         Ok(sheet)
     }
@@ -158,7 +155,7 @@ impl Sheet {
         found.map(|(_, declared)| declared.as_str())
     }
 
-    /// Gives all rows, for a table with these columns; what is to be said of them at the end.
+    /// Sends all rows to the packer and returns notes for the user.
     pub fn feed(
         mut self,
         table: &str,
@@ -166,7 +163,7 @@ impl Sheet {
         packer: &mut Packer,
     ) -> Result<Vec<String>, Failure> {
         let (names, mut cells) = self.cells(table, there)?;
-        let goal = Goal::new(table, &names, "line");
+        let goal = InsertTarget::new(table, &names, "line");
         let mut blank = None;
         while let Some(record) = self.records.next().map_err(malformed)? {
             if record.len() != cells.len() {
@@ -190,7 +187,7 @@ impl Sheet {
         let blank = blank.map(|(rows, first): (u64, u64)| {
             format!("{rows} rows have no value at all, the first on line {first}")
         });
-        Ok(cells.iter().filter_map(Cell::note).chain(blank).collect())
+        Ok(cells.iter().filter_map(ColumnConverter::note).chain(blank).collect())
     }
 
     /// The table's own names of the columns, and how each takes texts.
@@ -198,7 +195,7 @@ impl Sheet {
         &self,
         table: &str,
         there: &[TargetColumn],
-    ) -> Result<(Vec<String>, Vec<Cell>), Failure> {
+    ) -> Result<(Vec<String>, Vec<ColumnConverter>), Failure> {
         let mut names = Vec::new();
         let mut cells = Vec::new();
         for (column, guess) in self.columns.iter().zip(&self.guesses) {
@@ -212,9 +209,9 @@ impl Sheet {
                 ));
             };
             names.push(target.name.clone());
-            cells.push(Cell {
+            cells.push(ColumnConverter {
                 column: target.name.clone(),
-                kind: Kind::of_declared(&target.declared),
+                kind: ImportType::of_declared(&target.declared),
                 is_rowid: target.is_rowid,
                 decimal: self.decimal,
                 asked_for: self.given(column).is_some(),
@@ -227,16 +224,16 @@ impl Sheet {
     }
 }
 
-/// A column on its way in.
-struct Cell {
+/// Converts the fields of one column.
+struct ColumnConverter {
     column: String,
-    kind: Kind,
+    kind: ImportType,
     /// It is the rowid: SQLite would make a number up for NULL.
     is_rowid: bool,
     decimal: Option<Decimal>,
     /// Its type was given by name: then SQLite's conversions are wanted.
     asked_for: bool,
-    /// What is to be said if it is text.
+    /// The note to print if the column is text.
     why_text: Option<String>,
     /// Texts among numbers.
     texts: u64,
@@ -244,13 +241,13 @@ struct Cell {
     first: u64,
 }
 
-impl Cell {
+impl ColumnConverter {
     fn value<'t>(&mut self, text: &'t str, line: u64) -> Result<ValueRef<'t>, Failure> {
         Ok(match kinds::fit(self.kind, text, self.decimal) {
             Fit::Integer(n) => ValueRef::Integer(n),
             Fit::Real(x) => ValueRef::Real(x),
             Fit::Text => {
-                if self.kind != Kind::Text {
+                if self.kind != ImportType::Text {
                     self.first = if self.texts == 0 { line } else { self.first };
                     self.texts += 1;
                 }
@@ -284,8 +281,8 @@ impl Cell {
     }
 
     fn note(&self) -> Option<String> {
-        let Cell { column, texts, first, .. } = self;
-        if self.kind == Kind::Text && !self.asked_for {
+        let ColumnConverter { column, texts, first, .. } = self;
+        if self.kind == ImportType::Text && !self.asked_for {
             return self.why_text.clone();
         }
         (*texts > 0).then(|| {
@@ -304,39 +301,39 @@ fn same(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b)
 }
 
-/// The text behind gzip, if it is there.
-fn plain(raw: Box<dyn Read + Send>, meter: &Meter) -> io::Result<Box<dyn BufRead + Send>> {
+/// Decompresses the input if it is gzip.
+fn plain(raw: Box<dyn Read + Send>, meter: &ReadProgress) -> io::Result<Box<dyn BufRead + Send>> {
     const PIECE: usize = 128 << 10;
-    let mut raw = BufReader::with_capacity(PIECE, Counted(raw, meter.read.clone()));
+    let mut raw = BufReader::with_capacity(PIECE, CountingReader(raw, meter.read.clone()));
     let text: Box<dyn Read + Send> = match raw.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
         true => Box::new(flate2::bufread::MultiGzDecoder::new(raw)),
         false => Box::new(raw),
     };
-    Ok(Box::new(BufReader::with_capacity(PIECE, Counted(text, meter.text.clone()))))
+    Ok(Box::new(BufReader::with_capacity(PIECE, CountingReader(text, meter.text.clone()))))
 }
 
-/// What stands around the fields. Without names in the file, an empty field at each line's end may be a column.
-fn layout(sample: &[u8], delimiter: u8, cut: bool, reading: &Reading) -> Layout {
+/// Detects the layout. Without a header, a trailing empty field may be a real column.
+fn layout(sample: &[u8], delimiter: u8, cut: bool, reading: &CsvArgs) -> CsvLayout {
     let layout = layout_of(sample, delimiter, cut);
     let closing = layout.closing
         && match reading.columns.len() {
             0 => !reading.no_header,
             named => {
-                let first = Records::new(sample, delimiter)
-                    .laid_out(layout)
+                let first = CsvParser::new(sample, delimiter)
+                    .with_layout(layout)
                     .next()
                     .map(|r| r.map(|r| r.len()));
                 first == Ok(Some(named))
             }
         };
-    Layout { closing, ..layout }
+    CsvLayout { closing, ..layout }
 }
 
-/// The columns' names and types, as the beginning has them; it may be cut off anywhere.
+/// Infers column names and types from the sample, which may end anywhere.
 fn look(
-    mut records: Records<&[u8]>,
+    mut records: CsvParser<&[u8]>,
     cut: bool,
-    reading: &Reading,
+    reading: &CsvArgs,
 ) -> Result<(Vec<String>, Vec<Guess>), Failure> {
     let mut names: Option<Vec<String>> = None;
     let mut guesses: Vec<Guess> = Vec::new();
@@ -344,7 +341,7 @@ fn look(
         let record = match records.next() {
             Ok(Some(record)) if record.closed || !cut => record,
             Ok(_) => break,
-            // What is cut off may look malformed; if it is, that is said when it is read.
+            // A truncated record may look malformed. The full read reports real errors.
             Err(_) if cut && names.is_some() => break,
             Err(wrong) => return Err(malformed(wrong)),
         };
@@ -373,7 +370,10 @@ fn look(
 }
 
 /// The columns' names: given, on the first line, or numbered.
-fn first_names(record: &super::records::Record, reading: &Reading) -> Result<Vec<String>, Failure> {
+fn first_names(
+    record: &super::records::CsvRecord,
+    reading: &CsvArgs,
+) -> Result<Vec<String>, Failure> {
     let names: Vec<String> = match (&reading.columns[..], reading.no_header) {
         ([], false) => record.fields().map(|(name, _)| name.trim().to_owned()).collect(),
         ([], true) => (1..=record.len()).map(|n| format!("c{n}")).collect(),
@@ -434,8 +434,8 @@ mod tests {
         let rows = row.repeat(SAMPLE as usize / row.len() + 2);
         for (before, skip) in [("", 0), ("\u{feff}", 0), ("A title\n", 1)] {
             std::fs::write(&path, format!("{before}a,b,c\n{rows}")).unwrap();
-            let reading = Reading { skip, ..Reading::default() };
-            let sheet = Sheet::open(&path, &reading).unwrap_or_else(|e| panic!("{}", e.text));
+            let reading = CsvArgs { skip, ..CsvArgs::default() };
+            let sheet = CsvSource::open(&path, &reading).unwrap_or_else(|e| panic!("{}", e.text));
             assert_eq!(sheet.columns, ["a", "b", "c"], "{before:?}");
         }
     }

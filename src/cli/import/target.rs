@@ -1,42 +1,42 @@
-//! The database that is imported into, and how far an import has come in it.
+//! The target database of an import, which also stores its checkpoint.
 //!
 //! ```text
 //! unfinished_imports (what, place)      a plain table of the database, there while an import is under way
 //! ```
 //!
-//! Each transaction of an import moves its `place` from where it was to where its rows lead, and fails as a
-//! whole if the place is another. So a request may be sent again when nobody knows what became of it: it counts
-//! once, also when the first one arrives late. Whoever comes back reads the place and goes on from there.
+//! Each transaction advances the checkpoint (`place`) by compare-and-set. A request with an unknown outcome can
+//! therefore be retried and takes effect once, even if the first attempt arrives late. A later run resumes from the
+//! stored checkpoint.
 //!
-//! The row goes when all is in and has been said to be; the table goes with the last row.
+//! The row is deleted after success was reported, and the table is dropped with its last row.
 
 use std::time::{Duration, Instant};
 
 use super::super::exit::{Exit, Failure};
 use super::super::output::note;
-use super::items::{About, Packed, Place, stopped};
+use super::items::{ImportCheckpoint, Packed, StatementOrigin, stopped};
 use super::refused;
 use crate::change::{Value, ValueRef, quoted};
 use crate::client::{self, Arguments, Client, Rows, SqlError, StepError, Transaction};
 
-/// A node that is away, or busy, is waited for so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long to retry while the node is unreachable or busy.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const MAKE: &str = "CREATE TABLE IF NOT EXISTS unfinished_imports \
                     (what TEXT PRIMARY KEY NOT NULL, place TEXT NOT NULL)";
 const ENTER: &str = "INSERT INTO unfinished_imports (what, place) VALUES (?1, ?2)";
 const FORGET: &str = "DELETE FROM unfinished_imports WHERE what = ?1";
-/// NULL, which the table refuses, if another import is under way.
+/// Violates NOT NULL if another import is in progress.
 const ONLY_THE_LAST: &str = "INSERT INTO unfinished_imports (what, place) \
     SELECT 'another', NULL WHERE EXISTS (SELECT 1 FROM unfinished_imports)";
-/// NULL, which the table refuses, unless the place is where it must be.
+/// Advances the checkpoint; violates NOT NULL unless it has the expected value.
 const MOVE: &str = "INSERT INTO unfinished_imports (what, place) SELECT ?1, \
     (SELECT CASE WHEN place = ?2 THEN ?3 END FROM unfinished_imports WHERE what = ?1) WHERE true \
     ON CONFLICT (what) DO UPDATE SET place = excluded.place";
-/// NULL, which the table refuses, unless the place is that one.
+/// Violates NOT NULL unless the checkpoint has the given value.
 const ONLY_AT: &str = "INSERT INTO unfinished_imports (what, place) SELECT 'another', NULL \
     WHERE NOT EXISTS (SELECT 1 FROM unfinished_imports WHERE what = ?1 AND place = ?2)";
-/// NULL, which the table refuses, if the other one has rows.
+/// Violates NOT NULL if the imported table has rows.
 const ONLY_IF_EMPTY: &str = "INSERT INTO unfinished_imports (what, place) SELECT 'rows', NULL \
     WHERE EXISTS (SELECT 1 FROM $table)";
 /// Reads at the writer, whichever node is asked.
@@ -50,32 +50,28 @@ const COLUMNS: &str = "SELECT c.name, c.type, c.pk > 0 AND upper(c.type) = 'INTE
         (SELECT type FROM sqlite_schema WHERE name = $table COLLATE NOCASE AND type IN ('table', 'view')) \
     FROM pragma_table_xinfo($table) AS c WHERE c.hidden = 0 ORDER BY c.cid";
 
-/// A database, for one import.
 #[derive(Clone)]
-pub struct Target {
+pub struct ImportTarget {
     client: Client,
     /// What is imported: `table T`, or `file F`.
     what: String,
 }
 
-/// A column of a table that is there.
 #[derive(Debug, Clone)]
 pub struct TargetColumn {
-    /// Its name.
     pub name: String,
-    /// As declared.
+    /// The declared type.
     pub declared: String,
     /// It is an INTEGER PRIMARY KEY, and so the rowid.
     pub is_rowid: bool,
 }
 
-impl Target {
-    /// For an import of `what`.
-    pub fn new(client: Client, what: String) -> Target {
-        Target { client, what }
+impl ImportTarget {
+    pub fn new(client: Client, what: String) -> ImportTarget {
+        ImportTarget { client, what }
     }
 
-    /// The columns of a table that rows can be given to; none if it is not there.
+    /// The insertable columns of a table, if it exists.
     pub async fn columns(&self, table: &str) -> Result<Vec<TargetColumn>, Failure> {
         let literal = format!("'{}'", table.replace('\'', "''"));
         let rows = self.look(&COLUMNS.replace("$table", &literal)).await?.rows;
@@ -113,7 +109,7 @@ impl Target {
     }
 
     /// How far this import has come, if it is under way.
-    pub async fn place(&self) -> Result<Option<Place>, Failure> {
+    pub async fn place(&self) -> Result<Option<ImportCheckpoint>, Failure> {
         let what = [Value::Text(self.what.clone())];
         let rows = match self.client.stream().execute(READ, &what).await? {
             Err(error) if error.message.contains("no such table") => return Ok(None),
@@ -125,48 +121,49 @@ impl Target {
         Ok(place.and_then(|place| place.parse().ok()))
     }
 
-    /// Begins, with `statements` in the same transaction; `anew`: what was begun before is forgotten.
+    /// Registers the import and runs `statements` in the same transaction. `anew` discards an earlier checkpoint.
     pub async fn enter(&self, statements: &[String], anew: bool) -> Result<(), Failure> {
         let none = Arguments::default();
         let mut transaction = Transaction::new(&[]);
         if anew {
             transaction.push(FORGET, &self.arguments(&[]));
         }
-        let start = Place::default().to_string();
+        let start = ImportCheckpoint::default().to_string();
         transaction.push(ENTER, &self.arguments(&[&start]));
         statements.iter().for_each(|sql| transaction.push(sql, &none));
         let answer = self.client.transact(&transaction, MAKE, &none).await?;
         answer.map_err(|failed| refused(&failed.error, "the import cannot begin"))
     }
 
-    /// Brings a transaction in, once, and waits for a node that is away.
-    pub async fn bring(&self, packed: &Packed) -> Result<(), Failure> {
+    /// Commits a transaction exactly once, retrying while the node is unreachable.
+    pub async fn commit(&self, packed: &Packed) -> Result<(), Failure> {
         let arguments = self.arguments(&[&packed.from.to_string(), &packed.to.to_string()]);
-        let mut patience = Patience::default();
+        let mut backoff = ImportBackoff::default();
         loop {
             match self.client.transact(&packed.transaction, MOVE, &arguments).await {
                 Ok(Ok(())) => return Ok(()),
-                Ok(Err(failed)) if failed.first => match self.arrived(packed, &mut patience).await?
-                {
-                    true => return Ok(()),
-                    false => return Err(elsewhere()),
-                },
+                Ok(Err(failed)) if failed.first => {
+                    match self.arrived(packed, &mut backoff).await? {
+                        true => return Ok(()),
+                        false => return Err(elsewhere()),
+                    }
+                }
                 Ok(Err(failed)) if failed.error.is_busy() => {
-                    patience.wait_or(|| told(packed, &failed, None)).await?;
+                    backoff.wait_or(|| describe_refusal(packed, &failed, None)).await?;
                 }
                 Ok(Err(failed)) => {
                     let row = self.refused_row(packed, &failed).await;
-                    return Err(told(packed, &failed, row));
+                    return Err(describe_refusal(packed, &failed, row));
                 }
                 Err(failure) if failure.code() == "BODY_TOO_LARGE" => {
                     return Err(too_large(&failure));
                 }
-                Err(failure) => patience.pass(failure).await?,
+                Err(failure) => backoff.pass(failure).await?,
             }
         }
     }
 
-    /// Where the row stands that was refused; none if that cannot be told.
+    /// The source position of the refused row, if it can be found.
     async fn refused_row(&self, packed: &Packed, failed: &StepError) -> Option<u64> {
         let n = failed.statement?;
         let one_by_one = refused::by_row(packed, n)?;
@@ -177,32 +174,32 @@ impl Target {
         }
     }
 
-    /// Whether a transaction whose place is not where it was has arrived already.
-    async fn arrived(&self, packed: &Packed, patience: &mut Patience) -> Result<bool, Failure> {
+    /// After a checkpoint mismatch, checks whether an earlier attempt already committed.
+    async fn arrived(&self, packed: &Packed, backoff: &mut ImportBackoff) -> Result<bool, Failure> {
         loop {
             match self.place().await {
                 Ok(place) => return Ok(place == Some(packed.to)),
-                Err(failure) => patience.wait_or(|| failure).await?,
+                Err(failure) => backoff.wait_or(|| failure).await?,
             }
         }
     }
 
-    /// All is in: forgets the place, and the table with the last one. Whatever becomes of that, the rows are in, and
-    /// to begin again would bring them twice: so it is no failure of the import.
+    /// Removes the checkpoint. A failure here does not fail the import, because the rows are committed and starting
+    /// over would duplicate them.
     pub async fn leave(&self) {
-        let mut patience = Patience::default();
+        let mut backoff = ImportBackoff::default();
         let why = loop {
             match self.tidy_up().await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) if error.message.contains("no such table") => return,
                 Ok(Err(error)) if error.is_busy() => {
-                    if let Err(failure) = patience.wait_or(|| refused(&error, "busy")).await {
+                    if let Err(failure) = backoff.wait_or(|| refused(&error, "busy")).await {
                         break failure.text;
                     }
                 }
                 Ok(Err(error)) => break error.message,
                 Err(failure) => {
-                    if let Err(failure) = patience.pass(failure).await {
+                    if let Err(failure) = backoff.pass(failure).await {
                         break failure.text;
                     }
                 }
@@ -214,9 +211,9 @@ impl Target {
         ));
     }
 
-    /// No row of it is in: no place need be kept, nor those tables that were made for it. What is not as it was left
-    /// (somebody else goes on with it, or has put rows into one of them) stays.
-    pub async fn forget_start(&self, reached: Place, made: &[String]) {
+    /// Removes the checkpoint and the created tables of an import without rows. Keeps them if another client has
+    /// resumed the import or inserted rows.
+    pub async fn forget_start(&self, reached: ImportCheckpoint, made: &[String]) {
         let Ok(there) = self.names().await else { return };
         let none = Arguments::default();
         let mut last = Transaction::new(&[]);
@@ -275,22 +272,22 @@ fn text(value: Value) -> Option<String> {
     }
 }
 
-/// Waits a little longer each time, until too much time has gone by.
-struct Patience {
+/// Growing delays between retries, with a deadline.
+struct ImportBackoff {
     since: Instant,
     pause: Duration,
 }
 
-impl Default for Patience {
-    fn default() -> Patience {
-        Patience { since: Instant::now(), pause: Duration::from_millis(100) }
+impl Default for ImportBackoff {
+    fn default() -> ImportBackoff {
+        ImportBackoff { since: Instant::now(), pause: Duration::from_millis(100) }
     }
 }
 
-impl Patience {
+impl ImportBackoff {
     /// Waits, or gives up with what `why` says.
     async fn wait_or(&mut self, why: impl FnOnce() -> Failure) -> Result<(), Failure> {
-        if self.since.elapsed() > PATIENCE {
+        if self.since.elapsed() > RETRY_TIMEOUT {
             return Err(why());
         }
         tokio::time::sleep(self.pause).await;
@@ -298,7 +295,7 @@ impl Patience {
         Ok(())
     }
 
-    /// Waits after a failure that passes.
+    /// Waits after a transient failure.
     async fn pass(&mut self, failure: client::Failure) -> Result<(), Failure> {
         let passes = match &failure {
             client::Failure::Unreachable { .. } => true,
@@ -318,10 +315,10 @@ fn refused(error: &SqlError, doing: &str) -> Failure {
     Failure::new(Exit::No, code, &message, error.hint.as_deref().unwrap_or_default())
 }
 
-/// Why a transaction was refused, and which row of the source it is about, or which rows.
-fn told(packed: &Packed, failed: &StepError, row: Option<u64>) -> Failure {
+/// Describes a refused transaction with the source rows involved.
+fn describe_refusal(packed: &Packed, failed: &StepError, row: Option<u64>) -> Failure {
     let what = match failed.statement.and_then(|n| packed.about.get(n)) {
-        Some(About::Rows(goal, places)) => {
+        Some(StatementOrigin::Rows(goal, places)) => {
             let (table, unit) = (&goal.table, goal.unit);
             let place = match (row, &places[..]) {
                 (Some(row), _) | (None, &[row]) => format!("{unit} {row}"),
@@ -330,7 +327,7 @@ fn told(packed: &Packed, failed: &StepError, row: Option<u64>) -> Failure {
             };
             format!("a row for {table} was refused, {place}")
         }
-        Some(About::Statement(sql)) => {
+        Some(StatementOrigin::Statement(sql)) => {
             let start: String = sql.chars().take(60).collect();
             format!("a statement was refused: {start}…")
         }
@@ -354,7 +351,7 @@ fn elsewhere() -> Failure {
     Failure::new(
         Exit::Decision,
         "IMPORT_ELSEWHERE",
-        "somebody else goes on with this import at the same time, or has removed its row from unfinished_imports",
+        "another process is running this import at the same time, or has removed its row from unfinished_imports",
         "let one of them run to its end",
     )
 }

@@ -1,4 +1,4 @@
-//! The shell's own commands: lines that begin with a point.
+//! The shell's dot commands.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use super::super::arguments::Format;
 use super::super::exit::Failure;
 use super::super::import;
-use super::super::output::{note, printable, say};
-use super::{Session, Went};
+use super::super::output::{note, print, printable};
+use super::{CommandResult, ShellSession};
 use crate::change::Value;
 
 const HELP: &str = "\
@@ -30,13 +30,13 @@ const SCHEMA: &str = "SELECT sql || ';' FROM sqlite_schema WHERE sql IS NOT NULL
 const INDEXES: &str = "SELECT name || ' on ' || tbl_name FROM sqlite_schema WHERE type = 'index' \
                        AND (?1 IS NULL OR tbl_name = ?1 COLLATE NOCASE) ORDER BY tbl_name, name";
 
-impl Session {
+impl ShellSession {
     /// Runs a command. It ends with its line; a `;` out of habit does no harm.
-    pub(super) async fn command(&mut self, line: &str) -> Result<Went, Failure> {
+    pub(super) async fn command(&mut self, line: &str) -> Result<CommandResult, Failure> {
         let words = words(line.trim_end_matches(';'));
         match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
-            [".quit" | ".exit"] => return Ok(Went::End),
-            [".help"] => say(HELP)?,
+            [".quit" | ".exit"] => return Ok(CommandResult::End),
+            [".help"] => print(HELP)?,
             [".tables"] => self.list(TABLES, None).await?,
             [".schema"] => self.list(SCHEMA, Some(None)).await?,
             [".schema", table] => self.list(SCHEMA, Some(Some(table))).await?,
@@ -58,10 +58,10 @@ impl Session {
                         note(format_args!("error: {line} is no command; .help shows what there is"))
                     }
                 }
-                return Ok(Went::Wrong);
+                return Ok(CommandResult::Failed);
             }
         }
-        Ok(Went::Well)
+        Ok(CommandResult::Succeeded)
     }
 
     /// Prints a query's first column, a line each. `about`: the one argument, if it has one.
@@ -71,24 +71,24 @@ impl Session {
         let rows = self.query(sql, argument.as_slice()).await?;
         for value in rows.rows.into_iter().filter_map(|row| row.into_iter().next()) {
             if let Value::Text(text) = value {
-                say(&format!("{}\n", shown(&text)))?;
+                print(&format!("{}\n", shown(&text)))?;
             }
         }
         Ok(())
     }
 
-    fn set_format(&mut self, mode: &str) -> Went {
+    fn set_format(&mut self, mode: &str) -> CommandResult {
         match <Format as clap::ValueEnum>::from_str(mode, true) {
             Ok(format) => {
                 self.format = format;
-                Went::Well
+                CommandResult::Succeeded
             }
             Err(_) => {
                 note(format_args!(
                     "error: {} is no mode; there are table, csv, json and line",
                     printable(mode)
                 ));
-                Went::Wrong
+                CommandResult::Failed
             }
         }
     }
@@ -106,7 +106,7 @@ impl Session {
     }
 }
 
-/// A text for whoever reads it: a terminal would act on some of it, and gets that written out.
+/// Escapes control characters if the output is a terminal.
 fn shown(text: &str) -> String {
     let written = |c: char| match c {
         '\n' | '\t' => c.to_string(),

@@ -1,14 +1,13 @@
 //! What the shell completes: keywords, commands, and the names of tables and their columns.
 //!
-//! The names are read when the shell begins and after each statement that changes them here; what others make
-//! meanwhile shows then.
+//! Names are loaded at startup and after each schema change in this shell. Other clients' changes appear only then.
 
 use std::collections::BTreeSet;
 
 use crate::change::Value;
 use crate::client::Client;
 
-/// Tables, views and columns at most: completion is no place for a catalogue of a million names.
+/// The most names to load.
 const MOST: usize = 10_000;
 
 const NAMES: &str = "SELECT m.name, p.name FROM sqlite_schema AS m, pragma_table_xinfo(m.name) AS p \
@@ -111,12 +110,11 @@ const KEYWORDS: &[&str] = &[
     "WITHOUT",
 ];
 
-/// The names that a database has.
 #[derive(Debug, Default)]
 pub struct Names(Vec<(String, String)>);
 
 impl Names {
-    /// Those of a database; none if they cannot be had.
+    /// Loads the names; empty on error.
     pub async fn of(client: &Client) -> Names {
         let most = [Value::Integer(MOST as i64)];
         let Ok(Ok(rows)) = client.stream().execute(NAMES, &most).await else {
@@ -129,7 +127,7 @@ impl Names {
         Names(rows.rows.into_iter().filter_map(pair).collect())
     }
 
-    /// Where the word before `at` begins, and what it may become.
+    /// Returns the start of the word before `at`, and its completions.
     pub fn complete(&self, line: &str, at: usize) -> (usize, Vec<String>) {
         let before = &line[..at];
         if before.starts_with('.') && !before.contains(char::is_whitespace) {

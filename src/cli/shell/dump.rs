@@ -1,4 +1,4 @@
-//! `.dump`: statements that make the database again.
+//! `.dump`: prints SQL that recreates the database.
 //!
 //! ```text
 //! PRAGMA foreign_keys = OFF
@@ -11,9 +11,8 @@
 //! COMMIT                            or why it is not whole, and ROLLBACK
 //! ```
 //!
-//! Read in one snapshot, a page of each table at a time by its key ([`rows`]): at the memory of some rows, and no
-//! statement runs long. Every value comes back as it was, so a database that is made from a dump has the same digest.
-//! One that breaks off, wherever it does, makes nothing.
+//! Tables are read in one snapshot, page by page ([`rows`]), so memory is bounded and no statement runs long. Values
+//! round-trip exactly, so the recreated database has the same digest. A truncated dump commits nothing.
 //!
 //! Left out: the rows of virtual tables that cannot give them back (full-text indexes without content, modules that are
 //! not SQLite's own): these are made again, empty, and a note says so. Settings that were written into a full-text
@@ -23,8 +22,8 @@
 mod rows;
 
 use super::super::exit::{Exit, Failure};
-use super::super::output::{note, printable, say};
-use super::Session;
+use super::super::output::{note, print, printable};
+use super::ShellSession;
 use crate::change::{Value, hex, quoted};
 
 const OBJECTS: &str = "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL \
@@ -33,14 +32,13 @@ const OBJECTS: &str = "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NO
 const TABLES: &str = "SELECT name, type, wr FROM pragma_table_list WHERE schema = 'main'";
 const COUNTER: &str = "SELECT seq FROM sqlite_sequence WHERE name = ?1";
 
-/// One entry of the schema.
-struct Object {
+struct DumpObject {
     kind: String,
     name: String,
     sql: String,
 }
 
-impl Session {
+impl ShellSession {
     /// Prints the whole database, or what belongs to one table.
     pub(super) async fn dump(&mut self, table: Option<&str>) -> Result<(), Failure> {
         let own = !self.stream.in_transaction();
@@ -56,35 +54,35 @@ impl Session {
 
     async fn dump_snapshot(&mut self, table: Option<&str>) -> Result<(), Failure> {
         let about = table.map_or(Value::Null, |table| Value::Text(table.to_owned()));
-        let objects: Vec<Object> =
+        let objects: Vec<DumpObject> =
             self.texts(OBJECTS, &[about]).await?.into_iter().filter_map(object).collect();
         if let (Some(table), true) = (table, objects.is_empty()) {
             let message = format!("there is no table {}", printable(table));
             return Err(Failure::new(Exit::No, "TABLE_NOT_FOUND", &message, ".tables lists them"));
         }
-        say("PRAGMA foreign_keys = OFF;\nBEGIN TRANSACTION;\n")?;
+        print("PRAGMA foreign_keys = OFF;\nBEGIN TRANSACTION;\n")?;
         match self.dump_objects(objects).await {
-            Ok(()) => Ok(say("COMMIT;\n")?),
+            Ok(()) => Ok(print("COMMIT;\n")?),
             Err(failure) => {
-                say(&broken_off(&failure))?;
+                print(&abort_trailer(&failure))?;
                 Err(failure)
             }
         }
     }
 
-    async fn dump_objects(&mut self, objects: Vec<Object>) -> Result<(), Failure> {
+    async fn dump_objects(&mut self, objects: Vec<DumpObject>) -> Result<(), Failure> {
         objects.iter().for_each(note_line_ends);
         let about = self.kinds().await?;
         let kind = |name: &str| about.iter().find(|row| row.first().is_some_and(|n| n == name));
-        let is = |object: &Object, wanted: &str| {
+        let is = |object: &DumpObject, wanted: &str| {
             kind(&object.name).is_some_and(|row| row.get(1).is_some_and(|kind| kind == wanted))
         };
         let (tables, others): (Vec<_>, Vec<_>) =
             objects.into_iter().partition(|object| object.kind == "table");
-        // What is behind a virtual table, it makes itself.
-        let tables: Vec<Object> =
+        // A virtual table creates its own shadow tables.
+        let tables: Vec<DumpObject> =
             tables.into_iter().filter(|object| !is(object, "shadow")).collect();
-        tables.iter().try_for_each(|object| say(&format!("{};\n", object.sql)))?;
+        tables.iter().try_for_each(|object| print(&format!("{};\n", object.sql)))?;
         let mut rebuilt = Vec::new();
         for object in &tables {
             if is(object, "virtual") {
@@ -112,17 +110,17 @@ impl Session {
         }
         for name in rebuilt {
             let name = quoted(name);
-            say(&format!("INSERT INTO {name} ({name}) VALUES ('rebuild');\n"))?;
+            print(&format!("INSERT INTO {name} ({name}) VALUES ('rebuild');\n"))?;
         }
         for object in &tables {
             self.dump_counter(object).await?;
         }
-        Ok(others.iter().try_for_each(|object| say(&format!("{};\n", object.sql)))?)
+        Ok(others.iter().try_for_each(|object| print(&format!("{};\n", object.sql)))?)
     }
 
     /// Each table's name, what it is, and whether it is without rowids.
     async fn kinds(&mut self) -> Result<Vec<Vec<String>>, Failure> {
-        // SQLite knows the tables behind a virtual one only after it has looked at that.
+        // SQLite reports shadow tables only after their virtual table was accessed.
         for row in self.texts(TABLES, &[]).await? {
             if let [name, kind, ..] = &row[..]
                 && kind == "virtual"
@@ -133,14 +131,14 @@ impl Session {
         self.texts(TABLES, &[]).await
     }
 
-    async fn dump_counter(&mut self, table: &Object) -> Result<(), Failure> {
+    async fn dump_counter(&mut self, table: &DumpObject) -> Result<(), Failure> {
         if !table.sql.to_ascii_uppercase().contains("AUTOINCREMENT") {
             return Ok(());
         }
         let counter = self.texts(COUNTER, &[Value::Text(table.name.clone())]).await?;
         let Some(counter) = counter.into_iter().flatten().next() else { return Ok(()) };
         let name = literal(&Value::Text(table.name.clone()));
-        Ok(say(&format!(
+        Ok(print(&format!(
             "DELETE FROM sqlite_sequence WHERE name = {name};\n\
              INSERT INTO sqlite_sequence (name, seq) VALUES ({name}, {counter});\n"
         ))?)
@@ -158,9 +156,9 @@ impl Session {
     }
 }
 
-fn object(row: Vec<String>) -> Option<Object> {
+fn object(row: Vec<String>) -> Option<DumpObject> {
     let [kind, name, sql] = <[String; 3]>::try_from(row).ok()?;
-    Some(Object { kind, name, sql })
+    Some(DumpObject { kind, name, sql })
 }
 
 /// Where the rows of a virtual table are.
@@ -174,7 +172,7 @@ enum Content {
     Unknown,
 }
 
-/// By the statement that made the table, and whether there is a table behind it for its rows.
+/// Classifies a virtual table by its CREATE statement and whether it has a content table.
 fn content(sql: &str, has_content: bool) -> Content {
     let words = sql.to_ascii_lowercase();
     let Some((_, module)) = words.rsplit_once(" using ") else { return Content::Unknown };
@@ -193,8 +191,8 @@ fn content(sql: &str, has_content: bool) -> Content {
     }
 }
 
-/// A schema's text is dumped as it is: nothing else would be the same.
-fn note_line_ends(object: &Object) {
+/// Warns about line ends in schema text, which has to be dumped verbatim.
+fn note_line_ends(object: &DumpObject) {
     if object.sql.contains("\r\n") {
         let name = printable(&object.name);
         note(format_args!(
@@ -203,13 +201,13 @@ fn note_line_ends(object: &Object) {
     }
 }
 
-/// The end of a dump that is not whole: whoever reads it makes nothing of it.
-fn broken_off(failure: &Failure) -> String {
+/// The trailer of an incomplete dump, which rolls it back.
+fn abort_trailer(failure: &Failure) -> String {
     let why = failure.text.lines().next().unwrap_or_default().replace("*/", "* /");
     format!("/**** {} ****/\nROLLBACK; -- this dump is not whole\n", printable(&why))
 }
 
-/// A value as SQL writes it, such that whoever reads statements reads the same one.
+/// Renders a SQL literal that round-trips through any client.
 fn literal(value: &Value) -> String {
     match value {
         Value::Null => "NULL".into(),
@@ -226,8 +224,8 @@ fn literal(value: &Value) -> String {
     }
 }
 
-/// What may not arrive as it was written: readers of lines drop a CR, SQLite ends at a NUL, a terminal acts on the
-/// others. An LF does.
+/// Whether `c` may be altered in transit: line readers drop CR, SQLite stops at NUL, and terminals interpret other
+/// control characters. LF is safe.
 fn changeable(c: char) -> bool {
     c.is_control() && c != '\n'
 }

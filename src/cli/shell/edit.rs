@@ -1,4 +1,4 @@
-//! Lines from a person: editing, history, completion.
+//! Interactive input: line editing, history and completion.
 //!
 //! The history lies in `$XDG_STATE_HOME/syncline/history` (`~/.local/state` without it), for its owner only. A
 //! statement that begins with a space is not kept, and none that holds the token in use. Where it cannot be
@@ -17,14 +17,12 @@ use rustyline::{CompletionType, Config, Context, Helper};
 use super::super::exit::{Exit, Failure};
 use super::complete::Names;
 
-/// Statements that are kept.
+/// The length of the history.
 const KEPT: usize = 2_000;
 
-/// What came of asking for a line.
-pub enum Read {
-    /// A line.
+pub enum EditorInput {
     Line(String),
-    /// Ctrl-C: what was typed so far is not meant.
+    /// Ctrl-C discards the pending input.
     Cancelled,
     /// Ctrl-D.
     End,
@@ -65,7 +63,7 @@ impl Completer for Completing {
 }
 
 impl Editor {
-    /// On this terminal; `token` is never written down.
+    /// `token` is kept out of the history.
     pub fn new(token: Option<&str>) -> Result<Editor, Failure> {
         let config = Config::builder()
             .history_ignore_space(true)
@@ -78,23 +76,23 @@ impl Editor {
         lines.set_helper(Some(Completing::default()));
         let history = place();
         if let Some(file) = &history {
-            // The first time there is none.
+            // The file is missing on first use.
             drop(lines.load_history(file));
         }
         let token = token.filter(|token| !token.is_empty()).map(str::to_owned);
         Ok(Editor { lines, history, token, names: Names::default(), entry: String::new() })
     }
 
-    /// Asks for a line, on a thread of its own: the runtime goes on meanwhile, and sees when the node closes a
-    /// connection. One that nobody saw closed would be sent the next statement.
-    pub async fn ask(mut self, prompt: &'static str) -> Result<(Editor, Read), Failure> {
+    /// Reads a line on another thread, so that the runtime notices closed connections and does not send the next
+    /// statement on one.
+    pub async fn ask(mut self, prompt: &'static str) -> Result<(Editor, EditorInput), Failure> {
         let asked = tokio::task::spawn_blocking(move || (self.read(prompt), self)).await;
         let panicked = |_| Failure::new(Exit::No, "INTERNAL", "reading a line met a bug", "");
         let (read, editor) = asked.map_err(panicked)?;
         Ok((editor, read?))
     }
 
-    fn read(&mut self, prompt: &str) -> Result<Read, Failure> {
+    fn read(&mut self, prompt: &str) -> Result<EditorInput, Failure> {
         if let Some(helper) = self.lines.helper_mut() {
             std::mem::swap(&mut helper.0, &mut self.names);
         }
@@ -108,10 +106,10 @@ impl Editor {
                     self.entry.push('\n');
                 }
                 self.entry.push_str(&line);
-                Ok(Read::Line(line))
+                Ok(EditorInput::Line(line))
             }
-            Err(ReadlineError::Interrupted) => Ok(Read::Cancelled),
-            Err(ReadlineError::Eof) => Ok(Read::End),
+            Err(ReadlineError::Interrupted) => Ok(EditorInput::Cancelled),
+            Err(ReadlineError::Eof) => Ok(EditorInput::End),
             Err(error) => Err(failed(error)),
         }
     }
@@ -130,7 +128,7 @@ impl Editor {
     }
 }
 
-/// Where the history lies; its folder is made.
+/// Returns the history file's path and creates its folder.
 fn place() -> Option<PathBuf> {
     let set = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
     let state = set("XDG_STATE_HOME").map(PathBuf::from);

@@ -1,4 +1,4 @@
-//! `shell`: SQL from an argument, a pipe or a person.
+//! `shell`: runs SQL from an argument, a pipe or a terminal.
 //!
 //! ```text
 //! a person     edit       lines with history and completion; goes on after an error; Ctrl-C ends the statement
@@ -7,12 +7,11 @@
 //!              commands   .tables .schema .dump …, for both
 //! ```
 //!
-//! A transaction goes on from statement to statement; the prompt shows it. When the connection is lost on the
-//! way, the shell says what became of it, and where that is unknown, so.
+//! Transactions span statements, and the prompt shows an open one. After a lost connection the shell reports the
+//! transaction's outcome, or that it is unknown.
 //!
-//! Results in formats in which a row stands alone, and `.dump`, are printed as they come, at the memory of some
-//! rows. A table needs the widths of all of them first: one beyond the node's limit is refused with
-//! `RESPONSE_TOO_LARGE`.
+//! `.dump` and all formats but `table` are streamed. A table needs all rows for its column widths, so one beyond the
+//! node's limit fails with `RESPONSE_TOO_LARGE`.
 //!
 //! Left out: files to read statements from (a pipe does it), parameters.
 
@@ -26,15 +25,15 @@ pub mod table;
 use std::io::{BufRead, IsTerminal};
 use std::time::{Duration, Instant};
 
-use super::arguments::{Format, Shell};
+use super::arguments::{Format, ShellArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, say, tell};
+use super::output::{note, print, try_print};
 use super::runtime::block_on;
 use crate::change::Value;
 use crate::client::{Client, Part, Rows, SqlError, Stream};
 use crate::store::sqlite::text::begins_with;
 use complete::Names;
-use edit::{Editor, Read};
+use edit::{Editor, EditorInput};
 
 /// A statement may run for minutes (schema steps do).
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -42,38 +41,36 @@ const TIMEOUT: Duration = Duration::from_secs(900);
 const PIECE: usize = 32 << 10;
 
 /// Runs SQL on a node.
-pub fn run(arguments: &Shell) -> Outcome {
+pub fn run(arguments: &ShellArgs) -> Outcome {
     let client = arguments.node.client(TIMEOUT)?;
     let stream = client.stream();
-    let mut shell = Session { client, stream, format: arguments.format, timer: false };
+    let mut shell = ShellSession { client, stream, format: arguments.format, timer: false };
     block_on(async move {
         match &arguments.command {
             Some(text) => shell.lines(whole_lines(text.as_bytes()), false).await,
-            None if std::io::stdin().is_terminal() => shell.converse().await,
+            None if std::io::stdin().is_terminal() => shell.interact().await,
             None => shell.lines(whole_lines(std::io::stdin().lock()), true).await,
         }
     })
 }
 
-struct Session {
+struct ShellSession {
     client: Client,
     stream: Stream,
     format: Format,
     timer: bool,
 }
 
-/// Whether to go on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Went {
-    /// It went well.
-    Well,
-    /// It failed, and that was said.
-    Wrong,
+enum CommandResult {
+    Succeeded,
+    /// The error was already reported.
+    Failed,
     /// The shell ends.
     End,
 }
 
-impl Session {
+impl ShellSession {
     /// Runs lines to their end or to the first error, which names its line if `numbered`. The last
     /// statement needs no `;`.
     async fn lines(
@@ -84,12 +81,12 @@ impl Session {
         let mut script = Script::default();
         for line in lines {
             let statements = match script.take(&line?) {
-                Taken::Command(line) => match self.command(&line).await? {
-                    Went::Well => continue,
-                    Went::Wrong => return Ok(Exit::No),
-                    Went::End => return self.script_ends(),
+                ScriptInput::Command(line) => match self.command(&line).await? {
+                    CommandResult::Succeeded => continue,
+                    CommandResult::Failed => return Ok(Exit::No),
+                    CommandResult::End => return self.script_ends(),
                 },
-                Taken::Statements(statements) => statements,
+                ScriptInput::Statements(statements) => statements,
             };
             for (at, sql) in statements {
                 if !self.statement(&sql, numbered.then_some(at)).await? {
@@ -103,7 +100,7 @@ impl Session {
         }
     }
 
-    /// A script that forgot its COMMIT has done nothing, whatever its statements said.
+    /// Fails if the script left a transaction open, because its changes are rolled back.
     fn script_ends(&self) -> Outcome {
         match self.stream.in_transaction() {
             false => Ok(Exit::Yes),
@@ -116,10 +113,9 @@ impl Session {
         }
     }
 
-    /// Talks to a person until they leave.
-    async fn converse(&mut self) -> Outcome {
+    async fn interact(&mut self) -> Outcome {
         let mut editor = Editor::new(self.client.token())?;
-        say("Statements end with `;`. `.help` shows more, `.quit` ends.\n")?;
+        print("Statements end with `;`. `.help` shows more, `.quit` ends.\n")?;
         editor.names = Names::of(&self.client).await;
         let mut script = Script::default();
         loop {
@@ -131,22 +127,22 @@ impl Session {
             let read;
             (editor, read) = editor.ask(prompt).await?;
             let line = match read {
-                Read::Line(line) => line,
-                Read::Cancelled => {
+                EditorInput::Line(line) => line,
+                EditorInput::Cancelled => {
                     (script, editor.entry) = Default::default();
                     continue;
                 }
-                Read::End => break,
+                EditorInput::End => break,
             };
             match script.take(&line) {
-                Taken::Command(line) => {
+                ScriptInput::Command(line) => {
                     editor.remember();
-                    match self.patiently(async |shell| shell.command(&line).await).await {
-                        Some(Went::End) => break,
+                    match self.interruptible(async |shell| shell.command(&line).await).await {
+                        Some(CommandResult::End) => break,
                         _ => continue,
                     }
                 }
-                Taken::Statements(statements) => {
+                ScriptInput::Statements(statements) => {
                     if script.is_fresh() {
                         editor.remember();
                     }
@@ -166,21 +162,20 @@ impl Session {
         Ok(Exit::Yes)
     }
 
-    /// A person sees what went wrong and goes on, whatever it was; of several statements on a line, those after
-    /// one that failed are not run.
+    /// Runs the statements of one interactive line up to the first error. The shell continues either way.
     async fn run_all(&mut self, statements: &[(usize, String)]) {
         for (_, sql) in statements {
-            let well = self.patiently(async |shell| shell.statement(sql, None).await).await;
+            let well = self.interruptible(async |shell| shell.statement(sql, None).await).await;
             if well != Some(true) {
                 break;
             }
         }
     }
 
-    /// Runs something until it is done, or the person has no more patience; says what is unknown then.
-    async fn patiently<T>(
+    /// Runs a future until it completes or the user presses Ctrl-C, and reports an unknown outcome.
+    async fn interruptible<T>(
         &mut self,
-        what: impl AsyncFnOnce(&mut Session) -> Result<T, Failure>,
+        what: impl AsyncFnOnce(&mut ShellSession) -> Result<T, Failure>,
     ) -> Option<T> {
         let open = self.stream.in_transaction();
         let done = tokio::select! {
@@ -218,9 +213,9 @@ impl Session {
         };
         match ran {
             Ok(rows) => {
-                say(&table::render(&rows, self.format))?;
+                print(&table::render(&rows, self.format))?;
                 if self.timer {
-                    say(&format!("{:.1} ms\n", began.elapsed().as_secs_f64() * 1e3))?;
+                    print(&format!("{:.1} ms\n", began.elapsed().as_secs_f64() * 1e3))?;
                 }
                 Ok(true)
             }
@@ -231,7 +226,7 @@ impl Session {
         }
     }
 
-    /// Prints a query's rows as they come; nothing of them is left.
+    /// Prints a query's rows as they arrive, without keeping them.
     async fn stream_out(&mut self, sql: &str) -> Result<Result<Rows, SqlError>, Failure> {
         let (mut by_row, mut waiting) = (table::ByRow::new(self.format, Vec::new()), String::new());
         let ended = self.stream.each_part(sql, &[], |part| {
@@ -243,13 +238,13 @@ impl Session {
                 Part::Row(row) => waiting += &by_row.row(&row),
             }
             match waiting.len() >= PIECE {
-                true => told(&std::mem::take(&mut waiting)),
+                true => print_part(&std::mem::take(&mut waiting)),
                 false => Ok(true),
             }
         });
         let ended = ended.await?;
-        // What came before an error is right, too.
-        say(&waiting)?;
+        // The rows before an error are valid.
+        print(&waiting)?;
         Ok(ended.map(|_| Rows::default()))
     }
 
@@ -272,23 +267,22 @@ fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Fail
     })
 }
 
-/// Prints a part of a result; false if nobody reads it any more.
-fn told(text: &str) -> Result<bool, String> {
-    tell(text).map_err(|error| error.message().to_owned())
+/// Prints part of a result. Returns false if standard output is closed.
+fn print_part(text: &str) -> Result<bool, String> {
+    try_print(text).map_err(|error| error.message().to_owned())
 }
 
-/// Lines on their way to become statements.
+/// Accumulates lines into statements.
 #[derive(Default)]
 struct Script {
     waiting: String,
-    /// The line on which what waits begins.
+    /// The first line of the pending statement.
     begun: usize,
     lines: usize,
 }
 
-/// What came of a line.
-enum Taken {
-    /// A command of the shell's.
+enum ScriptInput {
+    /// A dot command.
     Command(String),
     /// The statements that it completed, and on which line each begins.
     Statements(Vec<(usize, String)>),
@@ -299,19 +293,19 @@ impl Script {
         split::is_blank(&self.waiting)
     }
 
-    fn take(&mut self, line: &str) -> Taken {
+    fn take(&mut self, line: &str) -> ScriptInput {
         self.lines += 1;
         if self.is_fresh() {
             self.waiting.clear();
             self.begun = self.lines;
             if line.trim_start().starts_with('.') {
-                return Taken::Command(line.trim().to_owned());
+                return ScriptInput::Command(line.trim().to_owned());
             }
         }
         self.waiting.push_str(line);
         self.waiting.push('\n');
         if !line.contains(';') {
-            return Taken::Statements(Vec::new());
+            return ScriptInput::Statements(Vec::new());
         }
         let (statements, rest) = split::split(&self.waiting);
         let on = |part: &str| {
@@ -320,7 +314,7 @@ impl Script {
         };
         let statements = statements.into_iter().map(|sql| (on(sql), sql.to_owned())).collect();
         (self.begun, self.waiting) = (on(rest.trim_start()), rest.to_owned());
-        Taken::Statements(statements)
+        ScriptInput::Statements(statements)
     }
 
     /// A last statement without its `;`.
@@ -329,7 +323,7 @@ impl Script {
     }
 }
 
-/// An error with its finest code and its hint.
+/// Formats an error with its most specific code and its hint.
 fn words(error: &SqlError, line: Option<usize>) -> String {
     let code = error.extended_code.as_deref().unwrap_or(&error.code);
     let hint = error.hint.as_deref().filter(|hint| !hint.is_empty());
@@ -350,8 +344,8 @@ mod tests {
             ["-- first", "", "SELECT 1; SELECT", "2;", ".help", "INSERT", "INTO t; SELECT 3"]
         {
             match script.take(line) {
-                Taken::Command(line) => seen.push((0, line)),
-                Taken::Statements(statements) => seen.extend(statements),
+                ScriptInput::Command(line) => seen.push((0, line)),
+                ScriptInput::Statements(statements) => seen.extend(statements),
             }
         }
         let seen: Vec<(usize, &str)> = seen.iter().map(|(at, sql)| (*at, sql.as_str())).collect();

@@ -19,7 +19,7 @@ pub fn render(rows: &Rows, format: Format) -> String {
     rows.rows.iter().fold(head, |out, row| out + &by_row.row(row))
 }
 
-/// Writes a result row by row, in the formats in which a row stands alone.
+/// Renders a result row by row, for streaming.
 pub struct ByRow {
     format: Format,
     columns: Vec<String>,
@@ -33,7 +33,6 @@ impl ByRow {
         ByRow { format, columns, begun: false }
     }
 
-    /// What stands before the first row.
     pub fn head(&self) -> String {
         let names = || self.columns.iter().map(|name| field(name)).collect::<Vec<_>>().join(",");
         match self.format {
@@ -43,7 +42,6 @@ impl ByRow {
         }
     }
 
-    /// A row.
     pub fn row(&mut self, row: &[Value]) -> String {
         let begun = std::mem::replace(&mut self.begun, true);
         match self.format {
@@ -124,7 +122,7 @@ fn unit(text: &str) -> bool {
     text.split_once(' ').is_some_and(|(number, unit)| number.parse::<f64>().is_ok() && unit == "ms")
 }
 
-/// The columns that a terminal gives to a text: two to most letters of Chinese, Japanese and Korean.
+/// The display width: most CJK characters take two columns.
 fn width(text: &str) -> usize {
     UnicodeWidthStr::width(text)
 }
@@ -140,7 +138,7 @@ fn show(value: &Value) -> String {
     }
 }
 
-/// With a point, so that a real is seen to be one.
+/// Always includes a decimal point, to distinguish reals from integers.
 fn real(x: f64) -> String {
     let text = x.to_string();
     if text.contains(['.', 'e', 'N', 'i']) { text } else { format!("{text}.0") }

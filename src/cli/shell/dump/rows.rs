@@ -1,14 +1,13 @@
 //! The rows of a table, as INSERTs, a page at a time.
 //!
-//! A page begins behind the key with which the last one ended: the rowid, or the primary key of a table without
-//! one. A key that descends, or whose order is not that of bytes, is no help for that; such a table, and one whose
-//! columns take all names of the rowid, is one statement, whose rows leave as they come.
+//! Pages use keyset pagination on the rowid, or on the primary key of a table without one. A table with a descending or
+//! collated key, or with a shadowed rowid, is streamed by a single statement.
 
 use std::fmt::Write as _;
 
 use super::super::super::exit::{Exit, Failure};
-use super::super::super::output::say;
-use super::super::{Session, told};
+use super::super::super::output::print;
+use super::super::{ShellSession, print_part};
 use super::literal;
 use crate::change::{Value, quoted, rowid_name};
 use crate::client::Part;
@@ -26,8 +25,8 @@ const KEY: &str = "SELECT x.name, x.\"desc\" = 0 AND x.coll = 'BINARY' \
     FROM pragma_index_list(?1) AS i, pragma_index_xinfo(i.name) AS x \
     WHERE i.origin = 'pk' AND x.key ORDER BY x.seqno";
 
-impl Session {
-    /// Prints a table's rows; false if nobody reads them any more.
+impl ShellSession {
+    /// Prints a table's rows. Returns false if standard output is closed.
     pub(super) async fn dump_rows(
         &mut self,
         table: &str,
@@ -44,7 +43,7 @@ impl Session {
                 let row = exact(row);
                 rows += 1;
                 last = layout.key.iter().map(|i| row[*i].clone()).collect();
-                insert.add(&row).map_or(Ok(true), |full| told(&full))
+                insert.add(&row).map_or(Ok(true), |full| print_part(&full))
             });
             let heard = page.await?.map_err(|error| {
                 let hint = error.hint.as_deref().unwrap_or_default();
@@ -54,13 +53,13 @@ impl Session {
                 return Ok(false);
             }
             if rows < PAGE || layout.key.is_empty() {
-                say(&insert.take())?;
+                print(&insert.take())?;
                 return Ok(true);
             }
         }
     }
 
-    async fn layout(&mut self, table: &str, without_rowid: bool) -> Result<Layout, Failure> {
+    async fn layout(&mut self, table: &str, without_rowid: bool) -> Result<PagedTable, Failure> {
         let name = [Value::Text(table.to_owned())];
         let found = self.texts(COLUMNS, &name).await?;
         let index = self.texts(KEY, &name).await?;
@@ -80,11 +79,11 @@ impl Session {
                 None => Vec::new(),
             },
         };
-        Ok(Layout { table: quoted(table), columns, key })
+        Ok(PagedTable { table: quoted(table), columns, key })
     }
 }
 
-/// Where the columns of a key stand; nothing, if pages cannot go by it.
+/// The indexes of the key's columns; empty if the key is unusable for paging.
 fn paged_by(columns: &[String], index: &[Vec<String>]) -> Vec<usize> {
     let place = |row: &Vec<String>| match &row[..] {
         [name, fit] if fit == "1" => columns.iter().position(|column| column == name),
@@ -93,8 +92,7 @@ fn paged_by(columns: &[String], index: &[Vec<String>]) -> Vec<usize> {
     index.iter().map(place).collect::<Option<_>>().unwrap_or_default()
 }
 
-/// How a table is read.
-struct Layout {
+struct PagedTable {
     /// Its name, quoted.
     table: String,
     columns: Vec<String>,
@@ -102,7 +100,7 @@ struct Layout {
     key: Vec<usize>,
 }
 
-impl Layout {
+impl PagedTable {
     /// The query for the rows behind `last`, and its arguments.
     fn page(&self, last: &[Value]) -> (String, Vec<Value>) {
         let cells: Vec<String> = self.columns.iter().map(|name| finite(&quoted(name))).collect();
@@ -125,7 +123,7 @@ impl Layout {
     }
 }
 
-/// A value as an argument; the protocol has none for what is infinite.
+/// Binds a value, or inlines it if it is infinite, which the protocol cannot carry.
 fn bound(value: &Value, arguments: &mut Vec<Value>) -> String {
     match value {
         Value::Real(x) if x.is_infinite() => literal(value),
@@ -136,7 +134,7 @@ fn bound(value: &Value, arguments: &mut Vec<Value>) -> String {
     }
 }
 
-/// A column without what is infinite, which the protocol has no form for.
+/// SQL that selects a column without its infinite values.
 fn finite(name: &str) -> String {
     format!("CASE WHEN typeof({name}) = 'real' AND abs({name}) = 9e999 THEN NULL ELSE {name} END")
 }
@@ -149,7 +147,7 @@ fn sign(name: &str) -> String {
     )
 }
 
-/// A row as the table has it, of one behind whose cells their signs stand.
+/// Restores a row's infinite values from the signs that follow its cells.
 fn exact(mut row: Vec<Value>) -> Vec<Value> {
     let signs = row.pop();
     if let Some(Value::Text(signs)) = signs {
@@ -172,7 +170,7 @@ struct Insert {
 }
 
 impl Insert {
-    fn new(layout: &Layout) -> Insert {
+    fn new(layout: &PagedTable) -> Insert {
         let names: Vec<String> = layout.columns.iter().map(|name| quoted(name)).collect();
         let head = format!("INSERT INTO {} ({}) VALUES\n", layout.table, names.join(", "));
         Insert { head, text: String::new(), rows: 0 }

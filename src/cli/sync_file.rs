@@ -6,24 +6,23 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::compared::Selected;
+use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
-use super::sync::Job;
+use super::sync::SyncCommand;
 use crate::config::units;
 use crate::error::{Error, Result};
 use crate::sync::{MaxDelete, SyncOptions};
 
-/// What the file holds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
-    sync: Vec<Written>,
+struct SyncFile {
+    sync: Vec<RawSync>,
 }
 
-/// One `[[sync]]`, as written.
+/// One raw `[[sync]]` table.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Written {
+struct RawSync {
     a: String,
     a_file: Option<String>,
     b: String,
@@ -43,87 +42,87 @@ struct Written {
     limit_rate: Option<String>,
 }
 
-/// One `[[sync]]`, as meant.
+/// One resolved `[[sync]]` table.
 #[derive(Debug)]
-struct Meant {
+struct ResolvedSync {
     a: String,
     b: String,
     every: Duration,
     options: SyncOptions,
 }
 
-fn wrong(file: &Path, what: impl std::fmt::Display) -> Error {
+fn invalid(file: &Path, what: impl std::fmt::Display) -> Error {
     Error::invalid("CONFIG_INVALID", format!("{}: {what}", file.display()))
         .hint("the keys of [[sync]] are those of `syncline sync --help`, with _ for -")
 }
 
-fn read(file: &Path) -> Result<Vec<Meant>> {
-    let text = std::fs::read_to_string(file).map_err(|e| wrong(file, e))?;
-    let written: File = toml::from_str(&text).map_err(|e| wrong(file, e))?;
-    if written.sync.is_empty() {
-        return Err(wrong(file, "there is no [[sync]] in it"));
+fn read(file: &Path) -> Result<Vec<ResolvedSync>> {
+    let text = std::fs::read_to_string(file).map_err(|e| invalid(file, e))?;
+    let raw: SyncFile = toml::from_str(&text).map_err(|e| invalid(file, e))?;
+    if raw.sync.is_empty() {
+        return Err(invalid(file, "there is no [[sync]] in it"));
     }
-    written.sync.into_iter().map(|sync| meant(file, sync)).collect()
+    raw.sync.into_iter().map(|sync| resolve(file, sync)).collect()
 }
 
-fn meant(file: &Path, written: Written) -> Result<Meant> {
+fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
     let time = |name: &str, text: Option<&String>, default: Duration| match text {
         None => Ok(default),
         Some(text) => units::duration(text).ok_or_else(|| {
-            wrong(file, format!("{name} = {text:?}: write a number and a unit, such as 30s"))
+            invalid(file, format!("{name} = {text:?}: write a number and a unit, such as 30s"))
         }),
     };
     let defaults = SyncOptions::default();
     let address = |name: &str, text: String, from: Option<String>| match from {
         Some(path) => secret(file, &path),
         None if text.is_empty() => {
-            Err(wrong(file, format!("a [[sync]] needs {name} or {name}_file")))
+            Err(invalid(file, format!("a [[sync]] needs {name} or {name}_file")))
         }
         None => Ok(text),
     };
-    let limit = written.limit_rate.as_deref().map(|text| {
+    let limit = raw.limit_rate.as_deref().map(|text| {
         let size = units::size(text.strip_suffix("/s").unwrap_or(text));
         size.ok_or_else(|| {
-            wrong(file, format!("limit_rate = {text:?}: write a size a second, such as 1MiB/s"))
+            invalid(file, format!("limit_rate = {text:?}: write a size a second, such as 1MiB/s"))
         })
     });
-    let max_delete = written.max_delete.as_deref().map(str::parse::<MaxDelete>).transpose();
-    let selected = Selected {
-        tables: written.tables,
-        exclude: written.exclude,
-        filters: written.r#where,
-        columns: written.columns,
+    let max_delete = raw.max_delete.as_deref().map(str::parse::<MaxDelete>).transpose();
+    let selected = SelectionArgs {
+        tables: raw.tables,
+        exclude: raw.exclude,
+        filters: raw.r#where,
+        columns: raw.columns,
     };
-    Ok(Meant {
-        a: address("a", written.a, written.a_file)?,
-        b: address("b", written.b, written.b_file)?,
-        every: time("every", written.every.as_ref(), Duration::from_secs(30))?,
+    Ok(ResolvedSync {
+        a: address("a", raw.a, raw.a_file)?,
+        b: address("b", raw.b, raw.b_file)?,
+        every: time("every", raw.every.as_ref(), Duration::from_secs(30))?,
         options: SyncOptions {
-            selection: selected.selection(&written.version_column)?,
-            create: written.create,
-            overlap: time("overlap", written.overlap.as_ref(), defaults.overlap)?,
-            walk_within: time("walk", written.walk.as_ref(), defaults.walk_within)?,
-            max_delete: max_delete.map_err(|e| wrong(file, e))?.unwrap_or(defaults.max_delete),
-            yes: written.yes,
+            selection: selected.selection(&raw.version_column)?,
+            create: raw.create,
+            overlap: time("overlap", raw.overlap.as_ref(), defaults.overlap)?,
+            walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
+            max_delete: max_delete.map_err(|e| invalid(file, e))?.unwrap_or(defaults.max_delete),
+            yes: raw.yes,
             limit_rate: limit.transpose()?,
-            state_file: written.state,
+            state_file: raw.state,
             ..defaults
         },
     })
 }
 
-/// The first line of a file, which need not be readable by whoever may read the configuration.
+/// Reads a secret from the first line of a file, which can have stricter permissions than the configuration.
 fn secret(file: &Path, path: &str) -> Result<String> {
-    let text = std::fs::read_to_string(path).map_err(|e| wrong(file, format!("{path}: {e}")))?;
+    let text = std::fs::read_to_string(path).map_err(|e| invalid(file, format!("{path}: {e}")))?;
     Ok(text.lines().next().unwrap_or_default().trim().to_owned())
 }
 
-/// How many there are, if the file is right.
+/// Validates the file and returns its number of syncs.
 pub fn count(file: &Path) -> Result<usize> {
     Ok(read(file)?.len())
 }
 
-/// Follows all of them until it is stopped.
+/// Runs all syncs of the file until `stop` is set.
 pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
     let syncs = read(file)?;
     std::thread::scope(|scope| {
@@ -131,7 +130,7 @@ pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
             .into_iter()
             .map(|sync| {
                 scope.spawn(move || {
-                    let job = Job { a: &sync.a, b: &sync.b, options: sync.options, json };
+                    let job = SyncCommand { a: &sync.a, b: &sync.b, options: sync.options, json };
                     job.serve(sync.every, stop)
                 })
             })
@@ -149,7 +148,7 @@ pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
 mod tests {
     use super::*;
 
-    fn read_text(text: &str) -> Result<Vec<Meant>> {
+    fn read_text(text: &str) -> Result<Vec<ResolvedSync>> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("sync.toml");
         std::fs::write(&file, text).unwrap();

@@ -1,13 +1,13 @@
-//! Views and triggers that need a table which is left out: on the node, each write that fires such a trigger would fail.
-//! SQLite itself says which, in a database of the same schema without rows.
+//! Finds views and triggers that depend on an excluded table, since every write that fired such a trigger would fail.
+//! SQLite checks them in an empty database with the same schema.
 
 use rusqlite::Connection;
 
-use super::file::Entry;
+use super::file::SourceObject;
 use crate::change::quoted;
 
 /// The names of those that use a table which is not among `entries`.
-pub fn needing_others(entries: &[Entry]) -> Vec<String> {
+pub fn broken_dependents(entries: &[SourceObject]) -> Vec<String> {
     // A schema that needs its application's own functions cannot be made here: then nothing is known.
     let Ok(schema) = schema(entries) else { return Vec::new() };
     let of_kind = |kind| entries.iter().filter(move |entry| entry.kind == kind);
@@ -17,7 +17,7 @@ pub fn needing_others(entries: &[Entry]) -> Vec<String> {
     views.chain(triggers).map(|entry| entry.name.clone()).collect()
 }
 
-fn schema(entries: &[Entry]) -> rusqlite::Result<Connection> {
+fn schema(entries: &[SourceObject]) -> rusqlite::Result<Connection> {
     let schema = Connection::open_in_memory()?;
     for kind in ["table", "view"] {
         for entry in entries.iter().filter(|entry| entry.kind == kind) {
@@ -32,7 +32,7 @@ fn lacks(schema: &Connection, sql: &str) -> bool {
 }
 
 /// Whether writes to the trigger's table fail with it.
-fn breaks(schema: &Connection, trigger: &Entry) -> bool {
+fn breaks(schema: &Connection, trigger: &SourceObject) -> bool {
     if schema.execute_batch(&trigger.sql).is_err() {
         return true;
     }
@@ -43,7 +43,7 @@ fn breaks(schema: &Connection, trigger: &Entry) -> bool {
     });
     let writes = [format!("INSERT INTO {table} DEFAULT VALUES"), format!("DELETE FROM {table}")];
     let broken = writes.into_iter().chain(updates.ok()).any(|sql| lacks(schema, &sql));
-    // The next one is looked at by itself.
+    // Test each trigger in isolation.
     let _ = schema.execute_batch(&format!("DROP TRIGGER {}", quoted(&trigger.name)));
     broken
 }

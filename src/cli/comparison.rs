@@ -1,4 +1,4 @@
-//! Arguments that `diff` and `sync` share, and how long work is shown while it goes on.
+//! Arguments, formatting and progress output that `diff` and `sync` share.
 
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::exit::{Exit, Failure};
-use super::output::{note, printable, say_line};
+use super::output::{note, print_line, printable};
 use crate::config::units;
 use crate::endpoint::open::{none_yet, open};
 use crate::endpoint::sqlite::Access;
@@ -17,7 +17,7 @@ use crate::sync::{Event, NotCompared, Selection};
 
 /// Which tables, and what of them.
 #[derive(Debug, Args, Default)]
-pub struct Selected {
+pub struct SelectionArgs {
     /// Only these tables, separated by commas.
     #[arg(long, value_name = "A,B", value_delimiter = ',')]
     pub tables: Vec<String>,
@@ -32,8 +32,8 @@ pub struct Selected {
     pub columns: Vec<String>,
 }
 
-impl Selected {
-    /// As the library has it; `versions` as `table=column`.
+impl SelectionArgs {
+    /// Converts to the library's type. `versions` holds `table=column` pairs.
     pub fn selection(&self, versions: &[String]) -> Result<Selection> {
         let split = |list: &[String], by: char, what: &str| {
             let pairs = list.iter().map(|entry| {
@@ -52,7 +52,7 @@ impl Selected {
         })
     }
 
-    /// What a verdict is limited to; empty: to nothing.
+    /// The qualifier that `--where` and `--columns` add to a verdict.
     pub fn limits(&self) -> &'static str {
         match (self.filters.is_empty(), self.columns.is_empty()) {
             (true, true) => "",
@@ -91,13 +91,12 @@ fn not_a_pair(entry: &str, by: char, what: &str) -> Error {
         .hint(format!("write {what}"))
 }
 
-/// Two endpoints, opened.
-pub type Opened = (Box<dyn Endpoint>, Box<dyn Endpoint>);
+pub type EndpointPair = (Box<dyn Endpoint>, Box<dyn Endpoint>);
 
-/// Opens both sides; B to be written, or not.
+/// Opens A for reading and B with `b_access`.
 ///
-/// `is_new`: a B that is a file may have to be made, and is not made yet.
-pub fn open_both(a: &str, b: &str, b_access: Access, is_new: bool) -> Result<Opened> {
+/// With `is_new`, a missing file B is treated as empty and is not created.
+pub fn open_both(a: &str, b: &str, b_access: Access, is_new: bool) -> Result<EndpointPair> {
     let of = |side: &str, error: Error| {
         Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
             .hint(error.hint_text().to_owned())
@@ -115,12 +114,12 @@ pub fn open_both(a: &str, b: &str, b_access: Access, is_new: bool) -> Result<Ope
     }
 }
 
-/// Why it came to no answer, for people and, where that was asked for, as a JSON line. No is an answer: whoever is
-/// locked out has none.
+/// Converts an error to a failure, and prints it as a JSON line if asked. Exit code 1 means "different", so an error
+/// must not use it.
 pub fn refused(error: Error, json: bool) -> Failure {
     if json {
-        // What stands on standard error is the same.
-        drop(say_line(
+        // Standard error carries the same message.
+        drop(print_line(
             json!({"type": "error", "code": error.code(), "message": error.message(), "hint": error.hint_text()}),
         ));
     }
@@ -134,12 +133,12 @@ pub fn refused(error: Error, json: bool) -> Failure {
 }
 
 /// What both sides sent and received.
-pub fn traffic(opened: &Opened) -> Traffic {
+pub fn traffic(opened: &EndpointPair) -> Traffic {
     let (a, b) = (opened.0.traffic(), opened.1.traffic());
     Traffic { bytes: a.bytes + b.bytes, round_trips: a.round_trips + b.round_trips }
 }
 
-/// `12.3 s`, and what went over the line.
+/// Formats the elapsed time and the network traffic.
 pub fn cost(began: Instant, traffic: Traffic) -> String {
     let time = format!("{:.1} s", began.elapsed().as_secs_f64());
     match traffic.round_trips {
@@ -164,35 +163,33 @@ pub fn number(n: u64) -> String {
     out
 }
 
-/// Shows on standard error how it is going: one line that changes on a terminal, a line now and then elsewhere.
+/// Reports progress on standard error: one updating line on a terminal, else periodic lines.
 pub struct Progress {
     quiet: bool,
     terminal: bool,
     began: Instant,
     shown: Instant,
-    /// When the table that is written was begun, and how many rows ago.
+    /// The table being written, and when it was started.
     table: Option<(String, Instant)>,
     wrote: bool,
 }
 
-/// How often lines are written where nobody looks at them while they change.
+/// The progress interval when standard error is not a terminal.
 const SELDOM: Duration = Duration::from_secs(5);
 const OFTEN: Duration = Duration::from_millis(100);
 
 impl Progress {
-    /// `quiet`: only what must be known.
+    /// `quiet` suppresses all but essential messages.
     pub fn new(quiet: bool) -> Progress {
         let now = Instant::now();
         let terminal = std::io::stderr().is_terminal();
         Progress { quiet, terminal, began: now, shown: now, table: None, wrote: false }
     }
 
-    /// Since when.
     pub fn began(&self) -> Instant {
         self.began
     }
 
-    /// Shows an event.
     pub fn show(&mut self, event: &Event<'_>) {
         match event {
             Event::Estimate { tables, rows, bytes } if !self.quiet => {
@@ -250,7 +247,7 @@ impl Progress {
         note(text);
     }
 
-    /// Takes the changing line away.
+    /// Erases the progress line.
     pub fn clear(&mut self) {
         if std::mem::take(&mut self.wrote) {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
@@ -258,7 +255,7 @@ impl Progress {
     }
 }
 
-/// A time, as the command line has it.
+/// Parses a duration argument.
 pub fn duration(text: &str) -> std::result::Result<Duration, String> {
     units::duration(text).ok_or_else(|| "write a number and a unit, such as 30s or 5m".into())
 }

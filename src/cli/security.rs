@@ -1,4 +1,4 @@
-//! What stands at a server's door, and what is read again when somebody asks for it (SIGHUP).
+//! A server's authentication, TLS and audit log, and the signals that reload or stop it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,27 +9,25 @@ use crate::api::{Audit, Jwt, Logins, Server, Tls, Tokens};
 use crate::config::{self, Auth, Config};
 use crate::error::Result;
 
-/// How long the last lines of the audit log may take.
-const LAST_LINES: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the audit log.
+const AUDIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Who comes in, by which certificate, and where that is written down.
 #[derive(Clone)]
-pub struct Doorway {
+pub struct ServerSecurity {
     logins: Logins,
     tls: Option<Tls>,
     audit: Audit,
 }
 
-impl Doorway {
-    /// As it is configured.
-    pub fn of(config: &Config) -> Result<Doorway> {
+impl ServerSecurity {
+    pub fn of(config: &Config) -> Result<ServerSecurity> {
         let audit = config.node.audit_log.as_deref().map(Audit::to_file).transpose()?;
         let tls = tls(&config.tls)?;
-        Ok(Doorway { logins: logins(&config.auth)?, tls, audit: audit.unwrap_or_default() })
+        Ok(ServerSecurity { logins: logins(&config.auth)?, tls, audit: audit.unwrap_or_default() })
     }
 
-    /// Puts it in front of a server.
-    pub fn guard(&self, server: Server, config: &Config) -> Server {
+    /// Configures `server` with these settings.
+    pub fn apply_to(&self, server: Server, config: &Config) -> Server {
         server
             .hosts(config.node.hosts.clone())
             .origins(config.node.origins.clone())
@@ -39,16 +37,16 @@ impl Doorway {
             .peers(config.peers.clone())
     }
 
-    /// Waits until the audit log has what happened, but for no disk that hangs.
+    /// Flushes the audit log, with a timeout in case the disk hangs.
     pub async fn close(&self) {
-        if tokio::time::timeout(LAST_LINES, self.audit.flush()).await.is_err() {
+        if tokio::time::timeout(AUDIT_FLUSH_TIMEOUT, self.audit.flush()).await.is_err() {
             tracing::error!(
                 "the audit log's file takes nothing: its last lines are in this log alone"
             );
         }
     }
 
-    /// Reads everything again; what cannot be used leaves what was before, and says so.
+    /// Reloads all files. An unusable file is logged, and its previous contents stay in effect.
     fn reload(&self) {
         tracing::info!("SIGHUP: reading tokens and certificates again");
         let _ = self.logins.reload();
@@ -75,27 +73,26 @@ fn logins(auth: &Auth) -> Result<Logins> {
     })
 }
 
-/// `https` where this process ends TLS.
+/// `https` if this process terminates TLS.
 pub fn scheme(config: &Config) -> &'static str {
     if matches!(config.tls, config::Tls::Files { .. }) { "https" } else { "http" }
 }
 
-/// What may end this process, or ask something of it.
+/// SIGTERM and SIGINT stop the server; SIGHUP reloads its [`ServerSecurity`].
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hang_up: Signal,
-    door: Doorway,
+    security: ServerSecurity,
 }
 
 impl Signals {
-    /// Listens for them, in front of `door`.
-    pub fn listen(door: Doorway) -> std::io::Result<Signals> {
+    pub fn listen(security: ServerSecurity) -> std::io::Result<Signals> {
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             hang_up: signal(SignalKind::hangup())?,
-            door,
+            security,
         })
     }
 
@@ -105,10 +102,10 @@ impl Signals {
             tokio::select! {
                 _ = self.terminate.recv() => return "SIGTERM",
                 _ = self.interrupt.recv() => return "SIGINT",
-                // Not here: a file system that hangs must not keep the process from ending.
+                // On another thread, so that a hung file system cannot block shutdown.
                 _ = self.hang_up.recv() => {
-                    let door = self.door.clone();
-                    tokio::task::spawn_blocking(move || door.reload());
+                    let security = self.security.clone();
+                    tokio::task::spawn_blocking(move || security.reload());
                 }
             }
         }

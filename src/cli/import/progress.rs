@@ -1,47 +1,44 @@
-//! What an import says while it runs, and at its end.
+//! The progress and summary output of an import.
 
 use std::sync::Arc;
 
 use serde_json::json;
 
-use super::super::compared::{Progress, number};
+use super::super::comparison::{Progress, number};
 use super::super::exit::Failure;
-use super::super::output::{note, say_line};
-use super::items::{About, Packed, Place};
+use super::super::output::{note, print_line};
+use super::items::{ImportCheckpoint, Packed, StatementOrigin};
 
-/// Tells which part of a source has gone by, where that is known.
-pub type Part = Box<dyn Fn() -> Option<f64>>;
+/// Returns the fraction of the source that was read, if known.
+pub type FractionRead = Box<dyn Fn() -> Option<f64>>;
 
-/// The part that has gone by, and how long the rest takes. Below one of a hundred nobody can tell.
+/// Formats the percentage and the remaining time. Below 1% there is no useful estimate.
 fn left(part: f64, seconds: f64) -> Option<String> {
     let left = seconds * (1.0 - part) / part;
     (part >= 0.01).then(|| format!(", {:.0} %, {left:.0} s left", part * 100.0))
 }
 
-/// Shows how far an import is.
-pub struct Show {
+pub struct ImportProgress {
     json: bool,
     progress: Progress,
-    /// The part of the source that has gone by, where that is known.
-    part: Part,
-    resume: Place,
+    part: FractionRead,
+    resume: ImportCheckpoint,
     rows: u64,
     table: Option<Arc<str>>,
 }
 
-impl Show {
-    /// For an import that goes on at `resume`.
-    pub fn new(json: bool, part: Part, resume: Place) -> Show {
+impl ImportProgress {
+    pub fn new(json: bool, part: FractionRead, resume: ImportCheckpoint) -> ImportProgress {
         if resume.rows > 0 && !json {
             note(format_args!("{} rows are in already; going on behind them", number(resume.rows)));
         }
-        Show { json, progress: Progress::new(json), part, resume, rows: 0, table: None }
+        ImportProgress { json, progress: Progress::new(json), part, resume, rows: 0, table: None }
     }
 
-    /// A transaction is in.
-    pub fn brought(&mut self, packed: &Packed) {
+    /// Records a committed transaction.
+    pub fn committed(&mut self, packed: &Packed) {
         self.rows += packed.to.rows - packed.from.rows;
-        if let Some(About::Rows(goal, ..)) = packed.about.last() {
+        if let Some(StatementOrigin::Rows(goal, ..)) = packed.about.last() {
             self.table = Some(goal.table.clone());
         }
         self.progress.status(&self.line());
@@ -60,20 +57,20 @@ impl Show {
         )
     }
 
-    /// Takes the changing line away.
+    /// Erases the progress line.
     pub fn clear(&mut self) {
         self.progress.clear();
     }
 
-    /// All is in.
-    pub fn done(&self, end: Place, notes: &[String]) -> Result<(), Failure> {
+    /// Prints the summary.
+    pub fn done(&self, end: ImportCheckpoint, notes: &[String]) -> Result<(), Failure> {
         let seconds = self.progress.began().elapsed().as_secs_f64();
         let rate = (self.rows as f64 / seconds.max(0.001)) as u64;
         if self.json {
             for note in notes {
-                say_line(json!({"type": "note", "note": note}))?;
+                print_line(json!({"type": "note", "note": note}))?;
             }
-            say_line(json!({
+            print_line(json!({
                 "type": "summary", "rows": end.rows, "rows_before": self.resume.rows,
                 "seconds": seconds, "rows_per_second": rate,
             }))?;
@@ -81,7 +78,7 @@ impl Show {
         }
         notes.iter().for_each(|text| note(format_args!("note: {text}")));
         let (rows, rate) = (number(end.rows), number(rate));
-        Ok(say_line(format_args!("{rows} rows are in, {seconds:.1} s, {rate} rows/s"))?)
+        Ok(print_line(format_args!("{rows} rows are in, {seconds:.1} s, {rate} rows/s"))?)
     }
 }
 
@@ -91,13 +88,13 @@ mod tests {
 
     #[test]
     fn little_that_is_done_tells_nothing_of_the_rest() {
-        for (part, told) in [
+        for (part, describe_refusal) in [
             (0.0, None),
             (0.0099, None),
             (0.01, Some(", 1 %, 198 s left")),
             (1.0, Some(", 100 %, 0 s left")),
         ] {
-            assert_eq!(left(part, 2.0).as_deref(), told, "{part}");
+            assert_eq!(left(part, 2.0).as_deref(), describe_refusal, "{part}");
         }
     }
 }

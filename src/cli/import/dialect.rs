@@ -1,20 +1,19 @@
-//! What the beginning of a CSV file tells: whether it is one, what stands above the names, the delimiter, and what else
-//! stands around fields.
+//! Detects a CSV file's dialect from a sample: delimiter, padding and title lines.
 //!
-//! Spreadsheets are written for people: a title, a date and an empty line may stand above the table. Such a file
-//! reads well as one column of whole lines, which nobody means. So it is refused, and `--skip` passes over them.
+//! Spreadsheet exports may have a title above the header. Such a file would parse as a single column, so it is refused
+//! with a hint to use `--skip`.
 
 use super::super::exit::{Exit, Failure};
 use super::encodings;
-use super::records::{Layout, Record, Records};
+use super::records::{CsvLayout, CsvParser, CsvRecord};
 
 const DELIMITERS: [u8; 4] = [b'|', b'\t', b';', b','];
-/// How many records are cut for a try.
+/// How many records are parsed for each candidate dialect.
 const TRIED: usize = 100;
-/// More lines than these stand above no table.
+/// The most title lines to look for.
 const TITLES: usize = 10;
 
-/// How files begin that people take for CSV: what they are, and the next step.
+/// File types mistaken for CSV: magic bytes, name and hint.
 const OTHERS: [(&[u8], &str, &str); 5] = [
     (b"PK\x03\x04", "a workbook, or another archive", SAVE),
     (b"\xd0\xcf\x11\xe0", "a workbook", SAVE),
@@ -26,9 +25,8 @@ const SAVE: &str = "save it as CSV in the program that made it";
 const CONVERT: &str = "bring it to UTF-8 first, such as with iconv -f UTF-16 -t UTF-8";
 const CONVERT_UNMARKED: &str = "bring it to UTF-8 first, such as with iconv -f UTF-16LE -t UTF-8";
 
-/// Refuses what is no CSV text.
 pub fn check_text(sample: &[u8]) -> Result<(), Failure> {
-    // Without its mark, it is told by the zero behind each letter.
+    // UTF-16 without a byte order mark has a zero beside each ASCII letter.
     let unmarked = matches!(sample, [a, 0, b, 0, ..] if *a != 0 && *b != 0);
     let (what, hint) = match OTHERS.iter().find(|(start, ..)| sample.starts_with(start)) {
         Some((_, what, hint)) => (*what, *hint),
@@ -38,7 +36,7 @@ pub fn check_text(sample: &[u8]) -> Result<(), Failure> {
     Err(Failure::new(Exit::Usage, "IMPORT_MALFORMED", &format!("the file is {what}"), hint))
 }
 
-/// Refuses a text that is no UTF-8. `above`: lines that were passed over.
+/// Refuses invalid UTF-8. `above` is the number of skipped lines.
 pub fn check_encoding(sample: &[u8], above: usize) -> Result<(), Failure> {
     match std::str::from_utf8(sample) {
         // The sample may end within a character.
@@ -52,7 +50,7 @@ pub fn check_encoding(sample: &[u8], above: usize) -> Result<(), Failure> {
     }
 }
 
-/// The delimiter that the first line names, as in `sep=;`: Excel acts on it, and no column is meant.
+/// Reads Excel's `sep=;` directive from the first line.
 pub fn named_delimiter(sample: &[u8]) -> Option<u8> {
     let line = sample.split(|byte| *byte == b'\n').next()?;
     match line.strip_suffix(b"\r").unwrap_or(line) {
@@ -61,8 +59,7 @@ pub fn named_delimiter(sample: &[u8]) -> Option<u8> {
     }
 }
 
-/// Takes lines away that stand above the names.
-pub fn pass_over(sample: &mut Vec<u8>, lines: usize) {
+pub fn skip_lines(sample: &mut Vec<u8>, lines: usize) {
     let end = sample.len() - below(sample, lines).len();
     sample.drain(..end);
 }
@@ -74,11 +71,11 @@ fn below(text: &[u8], lines: usize) -> &[u8] {
     &text[start.unwrap_or(text.len())..]
 }
 
-/// The one that gives the first records the same number of fields, and the most. Where none does, something is
-/// malformed, or there is one column: the header decides. `above`: lines that were passed over.
+/// Picks the delimiter that gives the first records the largest consistent number of fields. If none does (malformed
+/// input, or one column), the header decides. `above` is the number of skipped lines.
 pub fn delimiter_of(sample: &[u8], above: usize) -> Result<u8, Failure> {
-    let score = |delimiter: u8, layout: Layout| {
-        let mut records = Records::new(sample, delimiter).laid_out(layout);
+    let score = |delimiter: u8, layout: CsvLayout| {
+        let mut records = CsvParser::new(sample, delimiter).with_layout(layout);
         let fields = match records.next() {
             Ok(Some(record)) => record.len(),
             _ => 0,
@@ -87,8 +84,8 @@ pub fn delimiter_of(sample: &[u8], above: usize) -> Result<u8, Failure> {
         let even = (0..TRIED).all(|_| records.next().is_ok());
         (even && fields > 1, fields, even)
     };
-    let loose = Layout { blanks: true, closing: true };
-    let best = |delimiter| score(delimiter, Layout::default()).max(score(delimiter, loose));
+    let loose = CsvLayout { blanks: true, closing: true };
+    let best = |delimiter| score(delimiter, CsvLayout::default()).max(score(delimiter, loose));
     let scored = DELIMITERS.map(|delimiter| (best(delimiter), delimiter));
     let best = scored.into_iter().max_by_key(|(score, _)| *score);
     let (best, delimiter) = best.unwrap_or_default();
@@ -98,16 +95,17 @@ pub fn delimiter_of(sample: &[u8], above: usize) -> Result<u8, Failure> {
     }
 }
 
-/// What stands around the fields. `cut`: the sample may end within a record.
-pub fn layout_of(sample: &[u8], delimiter: u8, cut: bool) -> Layout {
+/// Detects padding and trailing delimiters. `cut`: the sample may end within a record.
+pub fn layout_of(sample: &[u8], delimiter: u8, cut: bool) -> CsvLayout {
     let blanks = delimiter != b' ' && has_blanks(sample, delimiter, cut);
-    Layout { blanks, closing: has_closing(sample, delimiter, blanks) }
+    CsvLayout { blanks, closing: has_closing(sample, delimiter, blanks) }
 }
 
-/// Whether blanks stand before quotes, which would belong to the values else, or behind each delimiter.
+/// Whether blanks precede quotes or follow every delimiter.
 fn has_blanks(sample: &[u8], delimiter: u8, cut: bool) -> bool {
-    let read = |blanks| Records::new(sample, delimiter).laid_out(Layout { blanks, closing: true });
-    let has_quote = |record: &Record| {
+    let read =
+        |blanks| CsvParser::new(sample, delimiter).with_layout(CsvLayout { blanks, closing: true });
+    let has_quote = |record: &CsvRecord| {
         record.fields().any(|(text, quoted)| !quoted && text.trim_start().starts_with('"'))
     };
     let before_quotes = sample
@@ -119,7 +117,7 @@ fn has_blanks(sample: &[u8], delimiter: u8, cut: bool) -> bool {
 }
 
 /// Whether each field without quotes begins with a blank, the first of each line aside.
-fn has_blanks_everywhere(mut records: Records<&[u8]>) -> bool {
+fn has_blanks_everywhere(mut records: CsvParser<&[u8]>) -> bool {
     let mut any = false;
     for _ in 0..TRIED {
         let Ok(record) = records.next() else { return false };
@@ -136,8 +134,8 @@ fn has_blanks_everywhere(mut records: Records<&[u8]>) -> bool {
     any
 }
 
-/// Whether all records can be read, and are so.
-fn all(mut records: Records<&[u8]>, cut: bool, is_so: impl Fn(&Record) -> bool) -> bool {
+/// Whether all records parse and satisfy the predicate.
+fn all(mut records: CsvParser<&[u8]>, cut: bool, is_so: impl Fn(&CsvRecord) -> bool) -> bool {
     loop {
         match records.next() {
             Ok(Some(record)) if is_so(record) => {}
@@ -150,7 +148,8 @@ fn all(mut records: Records<&[u8]>, cut: bool, is_so: impl Fn(&Record) -> bool) 
 
 /// Whether each line ends with a delimiter; the names may lack it.
 fn has_closing(sample: &[u8], delimiter: u8, blanks: bool) -> bool {
-    let mut records = Records::new(sample, delimiter).laid_out(Layout { blanks, closing: true });
+    let mut records =
+        CsvParser::new(sample, delimiter).with_layout(CsvLayout { blanks, closing: true });
     let Ok(Some(names)) = records.next() else { return false };
     let mut closing = names.trimmed;
     for _ in 0..TRIED {
@@ -164,7 +163,7 @@ fn has_closing(sample: &[u8], delimiter: u8, blanks: bool) -> bool {
     closing
 }
 
-/// How many lines stand above records that agree on several fields, and on how many.
+/// Returns the number of title lines, and the number of fields in the records below them.
 fn titles(sample: &[u8]) -> Option<(usize, usize)> {
     (1..=TITLES).find_map(|lines| {
         let rest = below(sample, lines);
@@ -175,7 +174,7 @@ fn titles(sample: &[u8]) -> Option<(usize, usize)> {
 
 /// The number of fields that the first records have; none if too many differ, or if there are fewer than `least`.
 fn agreed(text: &[u8], delimiter: u8, least: usize) -> usize {
-    let mut records = Records::new(text, delimiter);
+    let mut records = CsvParser::new(text, delimiter);
     let (mut fields, mut even, mut odd) = (0, 0, 0);
     for _ in 0..TRIED {
         match records.next() {
@@ -239,7 +238,7 @@ mod tests {
             ("a,b,\n1,2,3\n", false, false),
             ("a, b,\n1, 2,\n", true, true),
         ] {
-            let expected = Layout { blanks, closing };
+            let expected = CsvLayout { blanks, closing };
             assert_eq!(layout_of(text.as_bytes(), b',', false), expected, "{text:?}");
         }
     }
@@ -269,7 +268,7 @@ mod tests {
             let failure = delimiter_of(text.as_bytes(), 3).unwrap_err();
             assert!(failure.text.contains(&format!("--skip {} ", lines + 3)), "{}", failure.text);
             let mut sample = text.as_bytes().to_vec();
-            pass_over(&mut sample, lines);
+            skip_lines(&mut sample, lines);
             assert!(delimiter_of(&sample, lines).is_ok(), "{text:?}");
         }
     }
@@ -278,7 +277,7 @@ mod tests {
     fn lines_are_passed_over_to_the_end_at_most() {
         for (lines, rest) in [(0, "a\nb\nc"), (1, "b\nc"), (2, "c"), (3, ""), (9, "")] {
             let mut sample = b"a\nb\nc".to_vec();
-            pass_over(&mut sample, lines);
+            skip_lines(&mut sample, lines);
             assert_eq!(sample, rest.as_bytes(), "{lines}");
         }
     }
