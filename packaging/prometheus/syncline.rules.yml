@@ -46,8 +46,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The rows of {{ $labels.database }} are not those of its digest, says {{ $labels.instance }}"
-          description: "Somebody wrote past Syncline, or the storage rots. `syncline verify` at the writer says which rows; adopt or repair them."
-          runbook: docs/operating.md#somebody-wrote-to-the-file
+          description: "Another program wrote to the database, or the storage is corrupt. `syncline verify` at the writer says which rows; adopt or repair them."
+          runbook: docs/operating.md#external-writes
       - alert: SynclineNotProvedEqual
         expr: |
           (time() - (syncline_verified_timestamp_seconds > 0
@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach the backing database of {{ $labels.database }}"
           description: "A reader serves what it has, a writer refuses writes; both go on by themselves. See why it is away."
-          runbook: docs/operating.md#the-backing-database-is-away
+          runbook: docs/operating.md#the-backing-database-is-unreachable
       - alert: SynclineDiskFull
         expr: syncline_state{state="disk-full"} == 1
         labels: {severity: critical}
