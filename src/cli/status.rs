@@ -130,7 +130,9 @@ fn next_step(state: &str) -> Option<&'static str> {
         "source-damaged" => {
             "`syncline verify` at the writer says which rows; with `--adopt` they count, `--repair` puts the old ones back"
         }
-        "fenced" => "set role = \"reader\" in its configuration, and start it again",
+        "fenced" => {
+            "start it again as a reader; if its configuration has the role writer, set role = \"reader\" first"
+        }
         _ => return None,
     })
 }
@@ -215,6 +217,12 @@ mod tests {
     fn what_waits_for_a_person_names_the_next_step() {
         assert!(render(&parsed("restored")).contains("`syncline resolve --keep node`"));
         assert!(!render(&parsed("stale")).contains("hint:"));
+    }
+
+    /// A promoted reader reports the role `writer`, but is already configured as a reader.
+    #[test]
+    fn a_fenced_node_may_need_no_new_role() {
+        assert!(render(&parsed("fenced")).contains("start it again as a reader; if "));
     }
 
     #[test]
