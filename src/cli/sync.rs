@@ -18,6 +18,7 @@ use super::runtime::stop_on_signals;
 use super::shell::table;
 use super::sync_file;
 use crate::config::units;
+use crate::dial::discreet;
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind};
@@ -294,11 +295,12 @@ fn words(difference: &str) -> &str {
     }
 }
 
-/// An address without what stands between `//` and `@`.
+/// Removes the credentials from a URL, including those among its parameters.
 fn without_secrets(address: &str) -> String {
+    let address = if address.contains("://") { discreet(address) } else { address.to_owned() };
     match (address.split_once("://"), address.rsplit_once('@')) {
         (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
-        _ => address.to_owned(),
+        _ => address,
     }
 }
 
@@ -479,4 +481,17 @@ fn leftovers(report: &SyncReport) -> String {
     let tables = report.tables.iter();
     let computed: Vec<_> = tables.map(|t| (&*t.table, &*t.columns_computed)).collect();
     out + &not_compared(&report.not_synced, &computed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `--follow` prints both addresses with every change and every failure.
+    #[test]
+    fn a_password_among_the_parameters_is_not_printed() {
+        assert_eq!(without_secrets("postgres://u@h/d?password=s@cret"), "postgres://h/d?(hidden)");
+        assert_eq!(without_secrets("mysql://u:secret@h/d"), "mysql://h/d");
+        assert_eq!(without_secrets("a@b?.db"), "a@b?.db");
+    }
 }
