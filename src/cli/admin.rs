@@ -50,21 +50,16 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         for finding in &answer.findings {
             print_line(finding)?;
         }
-        match answer.equal {
-            true => {
-                print_line(format_args!("{database}: every row agrees at {}", answer.position))?
-            }
-            false => print_line(format_args!(
-                "{database}: rows do not give the digest at {}",
-                answer.position
-            ))?,
+        let position = &answer.position;
+        if answer.equal {
+            print_line(format_args!("{database}: every row agrees at {position}"))?;
+            return Ok(Exit::Yes);
         }
-        if !answer.equal {
-            note(
-                "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back",
-            );
-        }
-        Ok(if answer.equal { Exit::Yes } else { Exit::No })
+        print_line(format_args!("{database}: rows do not give the digest at {position}"))?;
+        note(
+            "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back",
+        );
+        Ok(Exit::No)
     })
 }
 

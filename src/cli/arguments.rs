@@ -10,7 +10,6 @@ use super::exit::Failure;
 use crate::client::{Client, Endpoint};
 use crate::endpoint::http::Login;
 
-/// Arguments of `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
     /// The writer's port; the readers take the next two, administration ten more.
@@ -24,7 +23,6 @@ pub struct DemoArgs {
     pub no_traffic: bool,
 }
 
-/// Arguments of `serve`.
 #[derive(Debug, Args, Default)]
 pub struct ServeArgs {
     /// The configuration; without it: one database `main`, a writer on `sqlite:main.db`.
@@ -79,10 +77,8 @@ impl NodeArgs {
     }
 }
 
-/// Arguments of `shell`.
 #[derive(Debug, Args)]
 pub struct ShellArgs {
-    /// The node.
     #[command(flatten)]
     pub node: NodeArgs,
     /// Runs this SQL and exits; without it, statements are read from standard input.
@@ -106,10 +102,8 @@ pub enum Format {
     Line,
 }
 
-/// Arguments of `status`.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// The node's admin address.
     #[command(flatten)]
     pub node: NodeArgs,
     /// Shows it again every second.
@@ -120,10 +114,8 @@ pub struct StatusArgs {
     pub json: bool,
 }
 
-/// Arguments of `health`.
 #[derive(Debug, Args)]
 pub struct HealthArgs {
-    /// The node.
     #[command(flatten)]
     pub node: NodeArgs,
     /// Also checks that its databases are ready in this role.
@@ -143,7 +135,6 @@ pub enum NodeRole {
     Reader,
 }
 
-/// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub struct ExplainArgs {
     /// The configuration; without it, what `serve` does without one.
@@ -156,10 +147,8 @@ pub struct ExplainArgs {
     pub json: bool,
 }
 
-/// Arguments of `config`.
 #[derive(Debug, Args)]
 pub struct ConfigArgs {
-    /// What to do with it.
     #[command(subcommand)]
     pub action: ConfigAction,
 }
@@ -184,7 +173,6 @@ pub enum ConfigAction {
 /// Which database of a node.
 #[derive(Debug, Args)]
 pub struct DatabaseArgs {
-    /// The node's admin address.
     #[command(flatten)]
     pub node: NodeArgs,
     /// The database; may be left out where the node has one, or the URL names it.
@@ -192,10 +180,8 @@ pub struct DatabaseArgs {
     pub database: Option<String>,
 }
 
-/// Arguments of `verify`.
 #[derive(Debug, Args)]
 pub struct VerifyArgs {
-    /// Which copy.
     #[command(flatten)]
     pub target: DatabaseArgs,
     /// Commits rows that were changed outside Syncline.
@@ -206,10 +192,8 @@ pub struct VerifyArgs {
     pub repair: bool,
 }
 
-/// Arguments of `held`.
 #[derive(Debug, Args)]
 pub struct HeldArgs {
-    /// What to do.
     #[command(subcommand)]
     pub action: HeldAction,
 }
@@ -219,7 +203,6 @@ pub struct HeldArgs {
 pub enum HeldAction {
     /// Lists the held entries.
     List {
-        /// Which copy.
         #[command(flatten)]
         target: DatabaseArgs,
         /// One JSON object a line.
@@ -237,17 +220,14 @@ pub enum HeldAction {
 /// One held thing.
 #[derive(Debug, Args)]
 pub struct HeldOne {
-    /// Which copy.
     #[command(flatten)]
     pub target: DatabaseArgs,
     /// Its id, as `held list` shows it.
     pub id: i64,
 }
 
-/// Arguments of `promote`.
 #[derive(Debug, Args)]
 pub struct PromoteArgs {
-    /// Which reader.
     #[command(flatten)]
     pub target: DatabaseArgs,
     /// The node that shall become the writer; must be the one asked.
@@ -258,10 +238,8 @@ pub struct PromoteArgs {
     pub accept_loss: bool,
 }
 
-/// Arguments of `resolve`.
 #[derive(Debug, Args)]
 pub struct ResolveArgs {
-    /// The writer's admin address.
     #[command(flatten)]
     pub target: DatabaseArgs,
     /// Which side to keep.
@@ -278,7 +256,6 @@ pub enum RestoreSide {
     Backing,
 }
 
-/// Arguments of `adopt`.
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
     /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.
@@ -295,7 +272,6 @@ pub struct AdoptArgs {
     pub json: bool,
 }
 
-/// Arguments of `release`.
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
     /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.

@@ -15,7 +15,6 @@ use crate::endpoint::chunk::Difference;
 use crate::endpoint::sqlite::Access;
 use crate::sync::{DiffOptions, DiffReport, NotCompared, RowDifference, TableDiff, diff};
 
-/// Arguments of `diff`.
 #[derive(Debug, Args)]
 pub struct DiffArgs {
     /// One database: sqlite:PATH, a path, postgres://…, mysql://…, or http(s)://… of a gateway or a node.
@@ -24,7 +23,6 @@ pub struct DiffArgs {
     /// The other one.
     #[arg(value_name = "B", env = "SYNCLINE_B", hide_env_values = true)]
     pub b: String,
-    /// Which tables, and what of them.
     #[command(flatten)]
     pub selected: SelectionArgs,
     /// How many differing rows of a table are printed; 0: all.

@@ -19,7 +19,6 @@ use crate::endpoint::sqlite::Access;
 /// The largest request, unless `limits.request` says otherwise: a batch of rows, or one large row.
 const REQUEST: usize = 64 << 20;
 
-/// Arguments of `gateway`.
 #[derive(Debug, Args)]
 pub struct GatewayArgs {
     /// The database: sqlite:PATH, a path, postgres://…, or mysql://…

@@ -1,25 +1,40 @@
 //! `held`: manages the changes that a copy could not apply or had to undo.
 
 use super::admin::connect;
-use super::arguments::{HeldAction, HeldArgs, HeldOne};
+use super::arguments::{HeldAction, HeldArgs};
 use super::exit::{Exit, Outcome};
-use super::output::{print, print_line};
+use super::output::print;
 use super::runtime::block_on;
 use super::shell::table;
 use crate::client::HeldItem;
 
 pub fn run(arguments: &HeldArgs) -> Outcome {
-    match &arguments.action {
-        HeldAction::List { target, json } => block_on(async {
-            let (client, database, _) = connect(target).await?;
-            let items = client.held(&database).await?;
-            print(&if *json { lines(&database, &items) } else { list(&items) })?;
-            Ok(Exit::Yes)
-        }),
-        HeldAction::Show(one) => show(one),
-        HeldAction::Replay(one) => replay(one),
-        HeldAction::Discard(one) => discard(one),
-    }
+    let target = match &arguments.action {
+        HeldAction::List { target, .. } => target,
+        HeldAction::Show(one) | HeldAction::Replay(one) | HeldAction::Discard(one) => &one.target,
+    };
+    block_on(async {
+        let (client, database, _) = connect(target).await?;
+        print(&match &arguments.action {
+            HeldAction::List { json: true, .. } => lines(&database, &client.held(&database).await?),
+            HeldAction::List { .. } => list(&client.held(&database).await?),
+            HeldAction::Show(one) => show(&client.held_show(&database, one.id).await?),
+            HeldAction::Replay(one) => {
+                let position = client.held_replay(&database, one.id).await?;
+                format!("{} was applied again, at {position}\n", one.id)
+            }
+            HeldAction::Discard(one) => {
+                client.held_discard(&database, one.id).await?;
+                format!("{} was discarded\n", one.id)
+            }
+        })?;
+        Ok(Exit::Yes)
+    })
+}
+
+fn show(HeldItem { id, reason, position, changes, detail, .. }: &HeldItem) -> String {
+    let detail: String = detail.iter().map(|line| format!("  {line}\n")).collect();
+    format!("{id} {reason} at {position} ({changes} changes)\n{detail}")
 }
 
 fn lines(database: &str, items: &[HeldItem]) -> String {
@@ -43,33 +58,4 @@ fn list(items: &[HeldItem]) -> String {
     };
     let rows: Vec<Vec<String>> = items.iter().map(row).collect();
     table::align(&["ID", "AT", "REASON", "POSITION", "CHANGES"], &rows)
-}
-
-fn show(one: &HeldOne) -> Outcome {
-    block_on(async {
-        let (client, database, _) = connect(&one.target).await?;
-        let item = client.held_show(&database, one.id).await?;
-        let HeldItem { id, reason, position, changes, .. } = &item;
-        let detail: String = item.detail.iter().map(|line| format!("  {line}\n")).collect();
-        print(&format!("{id} {reason} at {position} ({changes} changes)\n{detail}"))?;
-        Ok(Exit::Yes)
-    })
-}
-
-fn replay(one: &HeldOne) -> Outcome {
-    block_on(async {
-        let (client, database, _) = connect(&one.target).await?;
-        let position = client.held_replay(&database, one.id).await?;
-        print_line(format_args!("{} was applied again, at {position}", one.id))?;
-        Ok(Exit::Yes)
-    })
-}
-
-fn discard(one: &HeldOne) -> Outcome {
-    block_on(async {
-        let (client, database, _) = connect(&one.target).await?;
-        client.held_discard(&database, one.id).await?;
-        print_line(format_args!("{} was discarded", one.id))?;
-        Ok(Exit::Yes)
-    })
 }

@@ -36,7 +36,7 @@ fn section(out: &mut String, command: &mut clap::Command, parent: &str) {
 
 const HEAD: &str = "# Command line
 
-*Generated from the code (`src/cli/arguments.rs`); a test keeps it current.*
+*Generated from the code (`src/cli/command.rs`); a test keeps it current.*
 
 A URL is `http://HOST:PORT`, or `http://HOST:PORT/DATABASE`. `shell` and `health` take the address
 that clients use (`listen`), the others the one for operators (`admin_listen`). The environment

@@ -46,7 +46,6 @@ const CONFLICTS_WITH_CONFIG: [&str; 18] = [
     "force_retry",
 ];
 
-/// Arguments of `sync`.
 #[derive(Debug, Args)]
 pub struct SyncArgs {
     /// The source, which is only read: sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
@@ -68,7 +67,6 @@ pub struct SyncArgs {
     /// A file with [[sync]] tables, all of which are followed.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_CONFIG)]
     pub config: Option<PathBuf>,
-    /// Which tables, and what of them.
     #[command(flatten)]
     pub selected: SelectionArgs,
     /// Repeats until it is stopped.

@@ -15,10 +15,8 @@ use crate::api::{Entry, Grants, TokenFile, check_name, hash_of};
 use crate::change::{Clock, SystemClock, Timestamp, hex};
 use crate::config::{Auth, units};
 
-/// Arguments of `token`.
 #[derive(Debug, Args)]
 pub struct TokenArgs {
-    /// What to do.
     #[command(subcommand)]
     pub action: TokenAction,
 }
@@ -37,13 +35,11 @@ pub enum TokenAction {
         /// When it expires: a time from now, such as 30d, or a date, such as 2027-01-31.
         #[arg(long, value_name = "WHEN", value_parser = expiry)]
         expires: Option<Timestamp>,
-        /// The file of tokens.
         #[command(flatten)]
         place: TokenFileArgs,
     },
     /// Lists tokens with their scopes and expiry.
     List {
-        /// The file of tokens.
         #[command(flatten)]
         place: TokenFileArgs,
         /// One JSON object a line.
@@ -54,7 +50,6 @@ pub enum TokenAction {
     Revoke {
         /// The token's name.
         name: String,
-        /// The file of tokens.
         #[command(flatten)]
         place: TokenFileArgs,
     },

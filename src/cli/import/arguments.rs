@@ -8,12 +8,10 @@ use super::super::arguments::NodeArgs;
 use super::kinds::Decimal;
 use crate::config::units;
 
-/// Arguments of `import`.
 #[derive(Debug, Args)]
 #[group(skip)]
 #[command(group = ArgGroup::new("source").required(true).args(["csv", "sqlite"]))]
 pub struct ImportArgs {
-    /// The node.
     #[command(flatten)]
     pub node: NodeArgs,
     /// The rows of this CSV file, `-` for standard input; gzip is recognised.
@@ -25,7 +23,6 @@ pub struct ImportArgs {
     /// The table for the rows of the CSV file; created if missing.
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
-    /// How the CSV file is to be read.
     #[command(flatten)]
     pub reading: CsvArgs,
     /// Leaves this table of the SQLite file out; may be given several times, or with commas.

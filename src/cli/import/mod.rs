@@ -43,8 +43,7 @@ pub use arguments::ImportArgs;
 
 use super::exit::{Exit, Failure, Outcome};
 use super::output::note;
-use super::runtime::block_on;
-use super::runtime::stop_on_signals;
+use super::runtime::{block_on, stop_on_signals};
 use crate::client::Client;
 use items::{ImportCheckpoint, Packer, changed};
 use progress::ImportProgress;
