@@ -68,13 +68,15 @@
 //! order  acknowledge  ship  heal      the five questions (merge comes with several writers)
 //!            sync                     are two databases equal, and make them so: needs no node
 //!       store   endpoint              rows, log and position; what diff and sync need of any database
+//!            peer                     the HTTP client that reaches another node
 //!      change      dial               values, commits, positions, digests: pure; reaching a server
-//!         buffers   background           memory that all large things share; threads
+//!     buffers   background            memory that all large things share; threads
 //!            error                    sorted by what the caller does next
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`sync`], [`store`], [`endpoint`], [`change`],
-//! [`dial`], [`buffers`], [`background`], [`error`]. Begin with [`change`], whose nouns all others use, then [`engine`].
+//! [`peer`], [`dial`], [`buffers`], [`background`], [`error`].
+//! Begin with [`change`], whose nouns all others use, then [`engine`].
 
 // The pages are read in the source as often as in the browser, and there private names are no riddle.
 #![allow(rustdoc::private_intra_doc_links)]
@@ -93,6 +95,7 @@ pub mod engine;
 pub mod error;
 pub mod heal;
 pub mod order;
+mod peer;
 pub mod ship;
 pub mod store;
 pub mod sync;

@@ -12,7 +12,8 @@
 //!            manager
 //! order  acknowledge  ship  merge  heal  sync   (strangers to each other)
 //!             raft
-//!    store   endpoint   peer                 (strangers)
+//!       store   endpoint                   (strangers)
+//!             peer
 //!       change    dial                     (strangers)
 //!            buffers
 //!             error
@@ -34,7 +35,8 @@ const LAYERS: &[&[&str]] = &[
     &["error", "planted"],
     &["buffers", "background"],
     &["change", "dial"],
-    &["store", "endpoint", "peer"],
+    &["peer"],
+    &["store", "endpoint"],
     &["raft"],
     &["order", "acknowledge", "ship", "merge", "heal", "sync"],
     &["manager"],

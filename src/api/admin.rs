@@ -10,8 +10,8 @@
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
 //! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing"}` |
 
-use hyper::StatusCode;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -160,7 +160,8 @@ async fn replay(
     let url = format!("{}/v1/databases/{}/replay", writer(database)?, database.options().name);
     let mut headers = headers.clone();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let answered = node.forwarder.post(&url, (who, &headers), body.into(), None).await?;
+    let answered =
+        node.forwarder.send(Method::POST, &url, (who, &headers), body.into(), None).await?;
     let answer: Value = serde_json::from_slice(&answered.body).unwrap_or_default();
     let position = answer["position"].as_str().filter(|_| answered.status.is_success());
     let position = position.map_or_else(|| Err(refused(answered.status, &answer)), str::parse)?;

@@ -8,8 +8,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyper::StatusCode;
+use bytes::Bytes;
 use hyper::header::HeaderMap;
+use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 use super::admin::of_table;
@@ -74,7 +75,8 @@ async fn theirs(
     asks: (&Principal, &HeaderMap),
 ) -> Result<Side> {
     let url = format!("{url}/v1/databases/{}/position", database.options().name);
-    let answered = node.forwarder.get(&url, asks, PATIENCE * 5).await.map_err(|error| {
+    let sent = node.forwarder.send(Method::GET, &url, asks, Bytes::new(), Some(PATIENCE * 5));
+    let answered = sent.await.map_err(|error| {
         Error::unavailable("WRITER_UNAVAILABLE", "the writer does not say where it stands")
             .hint("see whether its process runs, and can be reached from this node")
             .source(error)

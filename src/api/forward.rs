@@ -5,18 +5,11 @@
 //! `OUTCOME_UNKNOWN`, ask with the idempotency key. A forwarded request says so in a header, and a node
 //! that is not the writer refuses it: a request goes one step, never in a circle.
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::{Builder, Client};
-use hyper_util::rt::TokioExecutor;
+use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
@@ -27,6 +20,7 @@ use crate::buffers::{Buffers, Share};
 use crate::dial::Peers;
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
+use crate::peer::{self, Lost, PeerClient, PeerResponse, Timeout};
 
 /// Bytes of an answer that we are willing to pass on.
 const LARGEST: usize = 64 << 20;
@@ -47,15 +41,9 @@ const PASSED_ON: [HeaderName; 8] = [
     TRACESTATE,
 ];
 
-/// Connections over TLS.
-type Secured = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
 /// Speaks to the writer, over connections that are kept.
 pub(super) struct Forwarder {
-    plain: Client<HttpConnector, Full<Bytes>>,
-    /// Made when it is first needed.
-    secured: OnceLock<Result<Secured, String>>,
-    peers: Peers,
+    client: PeerClient,
     node: HeaderValue,
     buffers: Buffers,
 }
@@ -73,106 +61,21 @@ pub(super) struct Answered {
 }
 
 impl Forwarder {
-    /// Forwards in the name of `node`; large answers count against its `buffers`.
+    /// Forwards in the name of `node`; large responses count against its `buffers`.
     pub fn new(node: HeaderValue, peers: Peers, buffers: Buffers) -> Self {
-        Forwarder {
-            plain: pool().build(connector()),
-            secured: OnceLock::new(),
-            peers,
-            node,
-            buffers,
-        }
+        Forwarder { client: PeerClient::new(peers), node, buffers }
     }
 
-    /// Sends a request, over TLS where its address says so.
-    async fn send(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
-        let url = request.uri().to_string();
-        let answer = match request.uri().scheme_str() {
-            Some("https") => self.secured(&url)?.request(request).await,
-            _ => self.plain.request(request).await,
-        };
-        answer.map_err(|e| if e.is_connect() { unreachable(&url, e) } else { cut(&url, e) })
-    }
-
-    fn secured(&self, url: &str) -> Result<&Secured> {
-        let make = || {
-            let mut http = connector();
-            http.enforce_http(false);
-            Ok(pool().build(HttpsConnector::from((http, self.peers.tls()?))))
-        };
-        self.secured.get_or_init(make).as_ref().map_err(|why| unreachable(url, why.clone()))
-    }
-
-    /// Posts `body` to `url` for `who`, with those of `headers` that go with a request.
-    pub async fn post(
-        &self,
-        url: &str,
-        (who, headers): (&Principal, &HeaderMap),
-        body: Bytes,
-        patience: Option<Duration>,
-    ) -> Result<Answered> {
-        let mut request = self.request(Method::POST, url, headers, body)?;
-        show(&mut request, who);
-        self.ask(request, url, patience.unwrap_or(PATIENCE)).await
-    }
-
-    /// Gets what is at `url`, for `who`.
-    pub async fn get(
-        &self,
-        url: &str,
-        (who, headers): (&Principal, &HeaderMap),
-        patience: Duration,
-    ) -> Result<Answered> {
-        let mut request = self.request(Method::GET, url, headers, Bytes::new())?;
-        show(&mut request, who);
-        self.ask(request, url, patience).await
-    }
-
-    async fn ask(
-        &self,
-        request: Request<Full<Bytes>>,
-        url: &str,
-        patience: Duration,
-    ) -> Result<Answered> {
-        let sent = async {
-            let (head, body) = self.send(request).await?.into_parts();
-            let (body, share) = self.take(url, &head.headers, body).await?;
-            Ok(Answered { status: head.status, headers: head.headers, body, _share: share })
-        };
-        let answered = tokio::time::timeout(patience, sent)
-            .await
-            .unwrap_or_else(|_| Err(cut(url, format!("no answer within {patience:?}"))));
-        metrics::forwarded(&answered);
-        answered
-    }
-
-    /// Reads an answer. Where there is no memory for a large one it is as good as lost, unless it says that
-    /// something was written: that is given in any case.
-    async fn take(&self, url: &str, headers: &HeaderMap, body: Incoming) -> Result<(Bytes, Share)> {
-        let (mut body, mut bytes) = (Limited::new(body, LARGEST), BytesMut::new());
-        let mut share = self.buffers.share();
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| cut(url, error))?;
-            bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-            if let Err(error) = share.cover(bytes.len())
-                && !headers.contains_key(RECEIPT)
-            {
-                return Err(cut(url, error));
-            }
-        }
-        Ok((bytes.freeze(), share))
-    }
-
-    fn request(
+    /// Sends a request on behalf of a client, with its token and those of its headers that are passed on.
+    pub async fn send(
         &self,
         method: Method,
         url: &str,
-        headers: &HeaderMap,
+        (principal, headers): (&Principal, &HeaderMap),
         body: Bytes,
-    ) -> Result<Request<Full<Bytes>>> {
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = method;
-        *request.uri_mut() = url.parse().map_err(|error: hyper::http::uri::InvalidUri| {
+        timeout: Option<Duration>,
+    ) -> Result<Answered> {
+        let mut request = peer::request(method, url, None, body).map_err(|error| {
             Error::unavailable("WRITER_UNAVAILABLE", format!("{url:?} is no address of a writer"))
                 .hint("check `writer` in the configuration, or the writer's `advertise`")
                 .source(error)
@@ -183,8 +86,37 @@ impl Forwarder {
                 to.insert(name, value.clone());
             }
         }
+        if let Some(authorization) = principal.authorization() {
+            to.insert(AUTHORIZATION, authorization.clone());
+        }
         to.insert(FORWARDED, self.node.clone());
-        Ok(request)
+        let timeout = Timeout::Total(timeout.unwrap_or(PATIENCE));
+        let answered = match self.client.send(request, timeout).await {
+            Ok(response) => self.buffer(url, response).await,
+            Err(lost @ Lost::Broken(_)) => Err(cut(url, lost)),
+            Err(lost) => Err(unreachable(url, lost)),
+        };
+        metrics::forwarded(&answered);
+        answered
+    }
+
+    /// Reads a response. One that does not fit into the node's buffers counts as lost, unless it has a receipt: the
+    /// client must learn that its write happened.
+    async fn buffer(&self, url: &str, mut response: PeerResponse) -> Result<Answered> {
+        let (mut bytes, mut share) = (BytesMut::new(), self.buffers.share());
+        while let Some(chunk) = response.chunk().await.map_err(|lost| cut(url, lost))? {
+            if bytes.len() + chunk.len() > LARGEST {
+                return Err(cut(url, "length limit exceeded"));
+            }
+            bytes.extend_from_slice(&chunk);
+            if let Err(error) = share.cover(bytes.len())
+                && !response.headers.contains_key(RECEIPT)
+            {
+                return Err(cut(url, error));
+            }
+        }
+        let PeerResponse { status, headers, .. } = response;
+        Ok(Answered { status, headers, body: bytes.freeze(), _share: share })
     }
 }
 
@@ -217,27 +149,6 @@ pub(super) fn has_not_begun(answered: &Result<Answered>) -> bool {
     }
 }
 
-/// Says who asks.
-fn show(request: &mut Request<Full<Bytes>>, who: &Principal) {
-    if let Some(shown) = who.authorization() {
-        request.headers_mut().insert(AUTHORIZATION, shown.clone());
-    }
-}
-
-fn connector() -> HttpConnector {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(Duration::from_secs(2)));
-    connector
-}
-
-/// Connections that are kept.
-fn pool() -> Builder {
-    let mut pool = Client::builder(TokioExecutor::new());
-    pool.pool_idle_timeout(Duration::from_secs(20));
-    pool
-}
-
 /// Where the writer of `database` is.
 pub(super) fn writer(database: &Database) -> Result<String> {
     let url = database.writer_url().ok_or_else(|| {
@@ -259,7 +170,7 @@ pub(super) fn once_only(headers: &HeaderMap, database: &Database) -> Result<()> 
     .hint("the other node will learn of the new writer; try again"))
 }
 
-fn unreachable(url: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+fn unreachable(url: &str, error: Lost) -> Error {
     Error::unavailable("WRITER_UNAVAILABLE", format!("the writer at {url} cannot be reached"))
         .hint("nothing was written; try again, or `syncline promote` a reader")
         .source(error)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use reqwest::Method;
+use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -167,7 +167,7 @@ impl Client {
     /// Forgets a held thing.
     pub async fn held_discard(&self, database: &str, id: i64) -> Result<()> {
         let url = format!("{}{}", self.endpoint().base, below(database, &format!("held/{id}")));
-        self.send::<serde_json::Value>(Method::DELETE, &url, None).await.map(|_| ())
+        self.send::<serde_json::Value>(Method::DELETE, &url, String::new()).await.map(|_| ())
     }
 
     /// Recounts every row; `mode` is `report`, `adopt` or `repair`.

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-use reqwest::Method;
+use hyper::Method;
 use serde::Deserialize;
+
+use crate::peer::Lost;
 
 /// What a node answered in place of what was asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -56,12 +58,12 @@ pub enum Failure {
 }
 
 impl Failure {
-    pub(super) fn unreachable(method: &Method, url: &str, error: &reqwest::Error) -> Failure {
-        let why = match error.is_timeout() {
-            true => "no answer in time".into(),
-            false => root_cause(error),
+    pub(super) fn unreachable(method: &Method, url: &str, lost: Lost) -> Failure {
+        let why = match lost.to_string() {
+            why if why.contains("invalid HTTP version") => NO_HTTP.to_owned(),
+            why => why,
         };
-        let perhaps_done = method != Method::GET && !error.is_connect();
+        let perhaps_done = method != Method::GET && matches!(lost, Lost::Broken(_));
         Failure::Unreachable { url: url.into(), why, perhaps_done }
     }
 
@@ -108,18 +110,6 @@ fn of_transport(why: &str) -> &'static str {
             "it may speak no TLS there: try http://"
         }
         () => "is the node running, and is this its address? `syncline serve` prints it",
-    }
-}
-
-/// The innermost reason: the outer ones only say that a request failed.
-fn root_cause(error: &reqwest::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    match cause.to_string() {
-        why if why.contains("invalid HTTP version") => NO_HTTP.to_owned(),
-        why => why,
     }
 }
 

@@ -16,7 +16,6 @@
 
 mod admin;
 mod failure;
-mod lines;
 mod sql;
 mod transaction;
 
@@ -24,16 +23,16 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::{Method, StatusCode};
+use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use crate::dial::{self, Peers, discreet};
+use crate::dial::{Peers, discreet};
+use crate::peer::{self, Lost, PeerClient, PeerResponse, Timeout};
 
 pub use admin::{DatabaseStatus, HeldItem, NodeStatus, ReaderEntry, TableStatus, VerifyAnswer};
 pub use failure::{Failure, Refusal};
-use lines::Lines;
 pub use sql::{Part, Rows, SqlError, Stream};
 pub use transaction::{Arguments, StepError, Transaction};
 
@@ -87,9 +86,6 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// A connection that was not used for so long is not used again: a node closes one after a minute, and a request
-/// that is written just then may or may not have been carried out.
-const IDLE: Duration = Duration::from_secs(30);
 /// An answer without end may take so long.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -97,22 +93,26 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Clone)]
 pub struct Client {
     endpoint: Endpoint,
-    http: reqwest::Client,
+    http: PeerClient,
+    timeout: Duration,
     token: Option<String>,
 }
 
 impl Client {
     /// A client of `endpoint` that waits at most `timeout` for an answer.
     pub fn new(endpoint: Endpoint, timeout: Duration) -> Result<Client> {
-        Client::idling(endpoint, timeout, IDLE)
+        Client::idling(endpoint, timeout, peer::POOL_IDLE)
     }
 
     fn idling(endpoint: Endpoint, timeout: Duration, idle: Duration) -> Result<Client> {
-        let tls = tls(&endpoint)?;
-        let http = reqwest::Client::builder().no_proxy().timeout(timeout).pool_idle_timeout(idle);
-        let http = http.tls_backend_preconfigured(tls).build();
-        let http = http.map_err(|e| Failure::unreachable(&Method::GET, &endpoint.base, &e))?;
-        Ok(Client { endpoint, http, token: None })
+        let peers = Peers::default();
+        if endpoint.base.starts_with("https:")
+            && let Err(why) = peers.tls()
+        {
+            return Err(Failure::Unreachable { url: endpoint.base, why, perhaps_done: false });
+        }
+        let http = PeerClient::with_timeouts(peers, None, idle);
+        Ok(Client { endpoint, http, timeout, token: None })
     }
 
     /// Sends `token` with each request.
@@ -144,7 +144,7 @@ impl Client {
     /// Why its databases may not be used as asked; nothing, if they may.
     pub async fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
         let url = format!("{}/ready?{}", self.endpoint.base, asked.query());
-        let (status, bytes) = self.ask(&Method::GET, &url, None).await?;
+        let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
         #[derive(Deserialize)]
         struct Body {
             reasons: Vec<String>,
@@ -162,95 +162,68 @@ impl Client {
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let url = format!("{}{path}", self.endpoint.base);
-        self.send(Method::GET, &url, None).await
+        self.send(Method::GET, &url, String::new()).await
     }
 
     async fn post<T: DeserializeOwned>(&self, path: &str, body: Json) -> Result<T> {
         let url = format!("{}{path}", self.endpoint.base);
-        self.send(Method::POST, &url, Some(body)).await
+        self.send(Method::POST, &url, body.to_string()).await
     }
 
-    /// One request and its answer, read as JSON.
+    /// Sends a request and parses its response as JSON.
     async fn send<T: DeserializeOwned>(
         &self,
         method: Method,
         url: &str,
-        body: Option<Json>,
+        body: String,
     ) -> Result<T> {
-        let (status, bytes) = self.ask(&method, url, body).await?;
+        let (status, bytes) = self.fetch(&method, url, body).await?;
         read(url, status, &bytes)
     }
 
-    /// A POST whose answer comes line by line, for as long as it takes.
-    async fn lines(&self, url: &str, body: &Json) -> Result<Lines> {
-        let request = self.http.post(url).json(body).timeout(DAY);
-        let response = self.begin(&Method::POST, url, request).await?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(Lines::new(url, response));
+    /// Sends a POST whose response is streamed, for as long as it takes.
+    async fn post_streaming(&self, url: &str, body: &Json) -> Result<PeerResponse> {
+        let lost = |lost| Failure::unreachable(&Method::POST, url, lost);
+        let response = self.start(&Method::POST, url, body.to_string(), DAY).await.map_err(lost)?;
+        if response.status.is_success() {
+            return Ok(response);
         }
-        let lost = |e: reqwest::Error| Failure::unreachable(&Method::POST, url, &e);
-        Err(refusal(url, status, &response.bytes().await.map_err(lost)?))
+        Err(refusal(url, response.status, &response.bytes().await.map_err(lost)?))
     }
 
-    /// A POST whose body is written already.
-    async fn send_text<T: DeserializeOwned>(&self, url: &str, body: String) -> Result<T> {
-        let request = self.http.post(url).header("content-type", "application/json").body(body);
-        let (status, bytes) = self.answer(&Method::POST, url, request).await?;
-        read(url, status, &bytes)
+    async fn fetch(&self, method: &Method, url: &str, body: String) -> Result<(StatusCode, Bytes)> {
+        let lost = |lost| Failure::unreachable(method, url, lost);
+        let response = self.start(method, url, body, self.timeout).await.map_err(lost)?;
+        Ok((response.status, response.bytes().await.map_err(lost)?))
     }
 
-    /// One request and its answer, as it came.
-    async fn ask(
+    async fn start(
         &self,
         method: &Method,
         url: &str,
-        body: Option<Json>,
-    ) -> Result<(StatusCode, Bytes)> {
-        let mut request = self.http.request(method.clone(), url);
-        if let Some(body) = body {
-            request = request.json(&body);
-        }
-        self.answer(method, url, request).await
-    }
-
-    async fn answer(
-        &self,
-        method: &Method,
-        url: &str,
-        request: reqwest::RequestBuilder,
-    ) -> Result<(StatusCode, Bytes)> {
-        let response = self.begin(method, url, request).await?;
-        let status = response.status();
-        let lost = |e: reqwest::Error| Failure::unreachable(method, url, &e);
-        Ok((status, response.bytes().await.map_err(lost)?))
-    }
-
-    /// Sends a request; the head of its answer.
-    async fn begin(
-        &self,
-        method: &Method,
-        url: &str,
-        mut request: reqwest::RequestBuilder,
-    ) -> Result<reqwest::Response> {
-        if let Some(token) = &self.token {
-            request = request.bearer_auth(token);
-        }
-        request.send().await.map_err(|e| Failure::unreachable(method, url, &e))
+        body: String,
+        timeout: Duration,
+    ) -> std::result::Result<PeerResponse, Lost> {
+        let request = peer::request(method.clone(), &escape(url), self.token(), body.into())?;
+        self.http.send(request, Timeout::Total(timeout)).await
     }
 }
 
-fn tls(endpoint: &Endpoint) -> Result<rustls::ClientConfig> {
-    if !endpoint.base.starts_with("https:") {
-        return Ok(dial::nobody());
-    }
-    let url = endpoint.base.clone();
-    let tls = Peers::default().tls();
-    tls.map(|tls| (*tls).clone()).map_err(|why| Failure::Unreachable {
-        url,
-        why,
-        perhaps_done: false,
-    })
+/// Percent-encodes what cannot stand in a URL, so that the node can answer a mistyped database name.
+fn escape(url: &str) -> String {
+    let escape = |byte: u8| match byte.is_ascii_graphic() && !b"<>`".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    url.bytes().map(escape).collect()
+}
+
+/// The next line of a streamed response, as JSON; `None` after the last.
+async fn json_line(url: &str, response: &mut PeerResponse) -> Result<Option<Json>> {
+    let lost = |lost| Failure::unreachable(&Method::GET, url, lost);
+    let Some(line) = response.line(usize::MAX).await.map_err(lost)? else { return Ok(None) };
+    let json = line.strip_suffix(b"\n").and_then(|line| serde_json::from_slice(line).ok());
+    json.map(Some).ok_or_else(|| strange(url, StatusCode::OK, line.trim_ascii_end()))
 }
 
 /// What a node's databases are to be used for.

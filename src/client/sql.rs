@@ -1,10 +1,10 @@
 //! SQL over HTTP: one stream, whose transaction lives from pipeline to pipeline.
 
-use reqwest::Method;
+use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::{Client, Failure, Result};
+use super::{Client, Failure, Result, json_line};
 use crate::change::Value;
 
 /// What a statement gave.
@@ -158,9 +158,9 @@ impl Stream {
         let steps = json!([{"stmt": {"sql": sql, "args": args, "want_rows": true}}]);
         let body = json!({"baton": self.baton.take(), "batch": {"steps": steps}});
         let url = format!("{}/v3/cursor", self.base);
-        let mut lines = self.client.lines(&url, &body).await?;
+        let mut response = self.client.post_streaming(&url, &body).await?;
         let mut failed = None;
-        while let Some(line) = lines.next().await? {
+        while let Some(line) = json_line(&url, &mut response).await? {
             let part = match line["type"].as_str() {
                 None => {
                     self.baton = line["baton"].as_str().map(str::to_owned);
@@ -210,7 +210,7 @@ impl Stream {
     async fn send(&mut self, requests: &[Json]) -> Result<Vec<Answer>> {
         let body = json!({"baton": self.baton, "requests": requests});
         let url = format!("{}/v2/pipeline", self.base);
-        let answer: Pipeline = self.client.send(Method::POST, &url, Some(body)).await?;
+        let answer: Pipeline = self.client.send(Method::POST, &url, body.to_string()).await?;
         self.baton = answer.baton;
         if let Some(base) = answer.base_url {
             self.base = base;

@@ -231,7 +231,7 @@ impl Client {
     ) -> Result<std::result::Result<(), StepError>> {
         let url = format!("{}/v2/pipeline", self.endpoint().sql());
         let body = transaction.body(first, arguments);
-        let answer: Answer = self.send_text(&url, body).await?;
+        let answer: Answer = self.send(hyper::Method::POST, &url, body).await?;
         match answer.results.into_iter().next() {
             Some(Outcome::Ok { response }) => {
                 let errors = response.result.step_errors.into_iter().enumerate();

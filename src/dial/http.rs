@@ -14,23 +14,27 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, Response, Uri};
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tower_service::Service;
 
-use super::trust;
+use super::peers::Peers;
 use super::url;
 use super::wait::{spawn, wait};
 
-/// How long opening a connection may take.
-const OPEN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// TCP probes detect a server that vanished during a long response.
+const KEEPALIVE: Duration = Duration::from_secs(15);
+pub(crate) const TIMED_OUT: &str = "no answer in time";
 
 /// Where a server is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +87,11 @@ impl Target {
         }
     }
 
+    /// `http(s)://HOST:PORT`
+    pub(crate) fn origin(&self) -> String {
+        format!("{}://{}", if self.is_secure { "https" } else { "http" }, self.authority())
+    }
+
     /// Whether what is sent stays on this machine.
     pub fn is_loopback(&self) -> bool {
         url::is_here(&self.host)
@@ -100,22 +109,30 @@ pub enum Lost {
     Broken(String),
 }
 
+impl std::fmt::Display for Lost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (Lost::Unreachable(why) | Lost::Untrusted(why) | Lost::Broken(why)) = self;
+        f.write_str(why)
+    }
+}
+
+impl std::error::Error for Lost {}
+
 /// A connection that is there when it is needed.
 pub struct Line {
     target: Target,
-    tls: Option<Arc<ClientConfig>>,
+    connector: Connector,
     open: Option<SendRequest<Full<Bytes>>>,
-    bytes: Arc<AtomicU64>,
 }
 
 impl Line {
     /// To this server; nobody is asked yet.
     pub fn new(target: Target) -> Result<Line, Lost> {
-        let tls = match target.is_secure {
-            true => Some(Arc::new(trust::client(target.ca.as_deref()).map_err(Lost::Untrusted)?)),
-            false => None,
-        };
-        Ok(Line { target, tls, open: None, bytes: Arc::default() })
+        let peers = Peers::new(None, target.ca.clone());
+        if target.is_secure {
+            peers.tls().map_err(Lost::Untrusted)?;
+        }
+        Ok(Line { target, connector: Connector::new(peers, None), open: None })
     }
 
     /// Whom it speaks to.
@@ -125,7 +142,7 @@ impl Line {
 
     /// Bytes that went either way since the beginning.
     pub fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+        self.connector.bytes.load(Ordering::Relaxed)
     }
 
     /// Sends a request, and gives the head of its answer.
@@ -157,7 +174,7 @@ impl Line {
                 }
                 None => {
                     self.open = None;
-                    return Err(Lost::Broken("no answer in time".into()));
+                    return Err(Lost::Broken(TIMED_OUT.into()));
                 }
             }
         }
@@ -165,34 +182,88 @@ impl Line {
 
     fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Lost> {
         let opening = async {
-            let place = (self.target.host.as_str(), self.target.port);
-            let unreachable = |e: io::Error| Lost::Unreachable(e.to_string());
-            let stream = TcpStream::connect(place).await.map_err(unreachable)?;
-            let _ = stream.set_nodelay(true);
-            let stream = Counted { stream, bytes: self.bytes.clone() };
-            match &self.tls {
-                None => begun(stream).await,
-                Some(config) => {
-                    let name = ServerName::try_from(self.target.host.clone());
-                    let name = name.map_err(|e| Lost::Untrusted(e.to_string()))?;
-                    let secured = TlsConnector::from(config.clone()).connect(name, stream).await;
-                    begun(secured.map_err(|e| Lost::Untrusted(e.to_string()))?).await
-                }
-            }
+            let uri = self.target.origin().parse::<Uri>().map_err(|e| unreachable(&e))?;
+            let socket = self.connector.clone().connect(uri).await?;
+            let (sender, connection) = handshake(socket).await.map_err(|e| unreachable(&e))?;
+            // The request in flight reports a connection's error.
+            spawn(async { drop(connection.await) });
+            Ok(sender)
         };
-        wait(OPEN, opening).unwrap_or_else(|| Err(Lost::Unreachable("no answer in time".into())))
+        wait(CONNECT_TIMEOUT, opening).unwrap_or_else(|| Err(Lost::Unreachable(TIMED_OUT.into())))
     }
 }
 
-async fn begun<S>(stream: S) -> Result<SendRequest<Full<Bytes>>, Lost>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let (sender, connection) =
-        handshake(TokioIo::new(stream)).await.map_err(|e| Lost::Unreachable(root_cause(&e)))?;
-    // How it ends is told to whoever waits for an answer.
-    spawn(async { drop(connection.await) });
-    Ok(sender)
+/// The next bytes of a body, without trailers; `None` at its end.
+pub(crate) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>, Lost> {
+    while let Some(frame) = body.frame().await {
+        if let Ok(bytes) = frame.map_err(|e| Lost::Broken(root_cause(&e)))?.into_data() {
+            return Ok(Some(bytes));
+        }
+    }
+    Ok(None)
+}
+
+fn unreachable(error: &dyn std::error::Error) -> Lost {
+    Lost::Unreachable(root_cause(error))
+}
+
+/// Opens every outgoing HTTP connection: TCP, then TLS if the URL says `https`.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    tcp: HttpConnector,
+    peers: Peers,
+    bytes: Arc<AtomicU64>,
+}
+
+impl Connector {
+    /// `timeout` limits the TCP connect, not the TLS handshake.
+    pub fn new(peers: Peers, timeout: Option<Duration>) -> Connector {
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_keepalive(Some(KEEPALIVE));
+        tcp.set_keepalive_interval(Some(KEEPALIVE));
+        tcp.set_connect_timeout(timeout);
+        Connector { tcp, peers, bytes: Arc::default() }
+    }
+
+    async fn connect(mut self, uri: Uri) -> Result<TokioIo<Box<dyn HttpSocket>>, Lost> {
+        let stream = self.tcp.call(uri.clone()).await.map_err(|e| unreachable(&e))?.into_inner();
+        let stream = CountingSocket { stream, bytes: self.bytes };
+        if uri.scheme_str() != Some("https") {
+            return Ok(TokioIo::new(Box::new(stream)));
+        }
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let name = ServerName::try_from(host).map_err(|e| Lost::Untrusted(e.to_string()))?;
+        let tls = TlsConnector::from(self.peers.tls().map_err(Lost::Untrusted)?);
+        let stream = tls.connect(name, stream).await.map_err(|e| Lost::Untrusted(e.to_string()))?;
+        Ok(TokioIo::new(Box::new(stream)))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = TokioIo<Box<dyn HttpSocket>>;
+    type Error = Lost;
+    type Future = BoxFuture<'static, Result<Self::Response, Lost>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Lost>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        Box::pin(self.clone().connect(uri))
+    }
+}
+
+/// A connection with or without TLS.
+pub(crate) trait HttpSocket: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> HttpSocket for S {}
+
+impl Connection for Box<dyn HttpSocket> {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
 }
 
 /// The next bytes of an answer; none at its end.
@@ -212,21 +283,20 @@ pub fn piece(body: &mut Incoming, limit: Duration) -> Result<Option<Bytes>, Lost
 }
 
 /// The innermost reason: the outer ones only say that a request failed.
-fn root_cause(error: &hyper::Error) -> String {
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
+pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
+    while let Some(inner) = error.source() {
+        error = inner;
     }
-    cause.to_string()
+    error.to_string()
 }
 
 /// A socket that counts.
-struct Counted {
+struct CountingSocket {
     stream: TcpStream,
     bytes: Arc<AtomicU64>,
 }
 
-impl AsyncRead for Counted {
+impl AsyncRead for CountingSocket {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -240,7 +310,7 @@ impl AsyncRead for Counted {
     }
 }
 
-impl AsyncWrite for Counted {
+impl AsyncWrite for CountingSocket {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -10,10 +10,10 @@ use super::trust;
 
 /// A node's own token, and who may have signed the certificates of others; clones share it.
 #[derive(Clone, Default)]
-pub struct Peers(Arc<Inner>);
+pub struct Peers(Arc<PeersState>);
 
 #[derive(Default)]
-struct Inner {
+struct PeersState {
     token: Option<String>,
     ca: Option<PathBuf>,
     /// Made when it is first needed: reading the system's certificates takes its time.
@@ -29,7 +29,7 @@ impl fmt::Debug for Peers {
 impl Peers {
     /// Shows `token`, and believes whom the PEM file `ca` names; without it, whom the system does.
     pub fn new(token: Option<String>, ca: Option<PathBuf>) -> Peers {
-        Peers(Arc::new(Inner { token, ca, tls: OnceLock::new() }))
+        Peers(Arc::new(PeersState { token, ca, tls: OnceLock::new() }))
     }
 
     /// The node's own token.

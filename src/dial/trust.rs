@@ -28,15 +28,15 @@ pub(crate) fn roots(file: Option<&Path>) -> Result<RootCertStore, String> {
 
 /// How a client speaks TLS that believes those.
 pub(crate) fn client(ca: Option<&Path>) -> Result<ClientConfig, String> {
-    believing(roots(ca)?)
+    trusting(roots(ca)?)
 }
 
 /// How a client speaks TLS that believes nobody: for one that will not speak it.
 pub fn nobody() -> ClientConfig {
-    believing(RootCertStore::empty()).expect("ring speaks the default versions")
+    trusting(RootCertStore::empty()).expect("ring speaks the default versions")
 }
 
-fn believing(roots: RootCertStore) -> Result<ClientConfig, String> {
+fn trusting(roots: RootCertStore) -> Result<ClientConfig, String> {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions();
     let builder = builder.map_err(|e| e.to_string())?;

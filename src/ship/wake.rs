@@ -10,34 +10,34 @@
 //! lines until the connection closes, and nothing needs to be unwrapped on the way. They show this node's own
 //! token, where it has one, and go over TLS where the writer's address says so.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
-use std::thread;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, StreamOwned};
+use bytes::Bytes;
+use hyper::Method;
 use serde::Deserialize;
 
 use crate::change::{Position, hex};
 use crate::dial::Peers;
 use crate::dial::http::Target;
+use crate::peer::{self, PeerClient, PeerResponse, PeerThread, Timeout};
 
 /// The first wait after the stream broke; it doubles from there.
-const SHORTEST: Duration = Duration::from_millis(50);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
 /// The longest wait.
-const LONGEST: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// A stream that says nothing for this long (many heartbeats) is broken.
-const SILENCE: Duration = Duration::from_secs(15);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often the copy's position is reported.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How long connecting, sending and a report's answer may take.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often at most the log says that the token is refused.
-const SAY_EVERY: Duration = Duration::from_secs(60);
+const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Longer lines are no positions.
-const LONGEST_LINE: u64 = 4096;
+const MAX_LINE: usize = 4096;
 
 /// Whom to listen to, and in whose name.
 #[derive(Clone)]
@@ -73,13 +73,7 @@ pub type Signature = [u8; 32];
 /// Keeps a stream to the writer; dropping it ends both of its threads.
 #[derive(Debug)]
 pub struct WakeStream {
-    ends: [Arc<End>; 2],
-}
-
-impl Drop for WakeStream {
-    fn drop(&mut self) {
-        self.ends.iter().for_each(|end| end.set());
-    }
+    _threads: [PeerThread; 2],
 }
 
 /// Calls `wake` with each position the writer tells of, and tells the writer `report` once a
@@ -93,111 +87,58 @@ pub fn wake_stream(
     wake: impl Fn(Option<Position>) + Send + 'static,
     report: impl Fn() -> Report + Send + 'static,
 ) -> io::Result<WakeStream> {
-    let ends = [Arc::new(End::default()), Arc::new(End::default())];
-    let stream = WakeStream { ends: ends.clone() };
-    let [listening, reporting] = ends;
-    let listener = waker.clone();
-    thread::Builder::new().name("wake".into()).spawn(move || listener.listen(&listening, &wake))?;
-    thread::Builder::new()
-        .name("report".into())
-        .spawn(move || waker.report(&reporting, &report))?;
-    Ok(stream)
-}
-
-/// Says when a thread must end, and reaches it while it waits for the network.
-#[derive(Debug, Default)]
-struct End {
-    state: Mutex<(bool, Option<TcpStream>)>,
-    changed: Condvar,
-}
-
-impl End {
-    fn state(&self) -> MutexGuard<'_, (bool, Option<TcpStream>)> {
-        self.state.lock().expect("no panic while held")
-    }
-
-    fn set(&self) {
-        let mut state = self.state();
-        state.0 = true;
-        if let Some(socket) = state.1.take() {
-            let _ = socket.shutdown(Shutdown::Both);
-        }
-        self.changed.notify_all();
-    }
-
-    fn is_set(&self) -> bool {
-        self.state().0
-    }
-
-    /// Waits for `time`, or until the end.
-    fn wait(&self, time: Duration) {
-        let state = self.state();
-        let _ = self.changed.wait_timeout_while(state, time, |(ended, _)| !*ended);
-    }
-
-    /// Lets the end reach a thread that waits on `socket`.
-    fn holds(&self, socket: &TcpStream) -> io::Result<()> {
-        let mut state = self.state();
-        if state.0 {
-            return Err(io::ErrorKind::Interrupted.into());
-        }
-        state.1 = Some(socket.try_clone()?);
-        Ok(())
-    }
+    let listening = PeerThread::spawn("wake", waker.clone().listen(wake))?;
+    let reporting = PeerThread::spawn("report", waker.report(report))?;
+    Ok(WakeStream { _threads: [listening, reporting] })
 }
 
 #[derive(Deserialize)]
-struct Line<'a> {
+struct WakeLine<'a> {
     position: &'a str,
 }
 
 impl Waker {
-    fn listen(&self, end: &End, wake: &impl Fn(Option<Position>)) {
-        let (mut pause, mut said) = (SHORTEST, None);
-        while !end.is_set() {
-            let broke = self.listen_once(end, wake, &mut pause);
-            if end.is_set() {
-                return;
-            }
-            let error = broke.err();
-            if error.as_ref().is_some_and(|error| is_to_be_said(error, &mut said, Instant::now())) {
+    async fn listen(self, mut wake: impl FnMut(Option<Position>)) {
+        let client = PeerClient::new(self.peers.clone());
+        let (mut backoff, mut warned) = (MIN_BACKOFF, None);
+        loop {
+            let Err(error) = self.listen_once(&client, &mut wake, &mut backoff).await;
+            if should_warn(&error, &mut warned, Instant::now()) {
                 tracing::warn!(
                     database = self.database,
-                    error = ?error,
-                    "the writer refuses this node's token: it is woken no more, and looks every check_every; \
+                    ?error,
+                    "the writer refuses this node's token: the node gets no wake-ups and polls every check_every; \
                      see auth.node_token"
                 );
             }
             tracing::debug!(node = self.node, ?error, "the wake-up stream broke");
             wake(None);
-            end.wait(pause);
-            pause = (pause * 2).min(LONGEST);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// One stream, until it breaks; a position that arrives makes the next pause short again.
-    fn listen_once(
+    /// Reads one stream until it breaks. Each position resets the backoff.
+    async fn listen_once(
         &self,
-        end: &End,
-        wake: &impl Fn(Option<Position>),
-        pause: &mut Duration,
-    ) -> io::Result<()> {
-        let head = format!("GET /v1/databases/{}/wake?node={} HTTP/1.0", self.database, self.node);
-        let mut lines = self.ask(end, &head, "", SILENCE)?;
-        let mut line = String::new();
-        loop {
-            line.clear();
-            if (&mut lines).take(LONGEST_LINE).read_line(&mut line)? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            let parsed: Line<'_> = serde_json::from_str(&line)?;
+        client: &PeerClient,
+        wake: &mut impl FnMut(Option<Position>),
+        backoff: &mut Duration,
+    ) -> io::Result<Infallible> {
+        let path = format!("wake?node={}", self.node);
+        let mut response =
+            self.send(client, Method::GET, &path, Bytes::new(), IDLE_TIMEOUT).await?;
+        while let Some(line) = response.line(MAX_LINE).await.map_err(io::Error::other)? {
+            let parsed: WakeLine<'_> = serde_json::from_slice(&line)?;
             wake(Some(parsed.position.parse().map_err(io::Error::other)?));
-            *pause = SHORTEST;
+            *backoff = MIN_BACKOFF;
         }
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 
-    fn report(&self, end: &End, report: &impl Fn() -> Report) {
-        while !end.is_set() {
+    async fn report(self, report: impl Fn() -> Report) {
+        let client = PeerClient::new(self.peers.clone());
+        loop {
             let Report { position, undone, signature, on_disk } = report();
             let mut body =
                 serde_json::json!({ "node": self.node, "position": position.to_string() });
@@ -210,113 +151,61 @@ impl Waker {
             if let Some(signature) = signature {
                 body["signature"] = hex::text(&signature).into();
             }
-            let head = format!("POST /v1/databases/{}/readers HTTP/1.0", self.database);
-            if let Err(error) = self.ask(end, &head, &body.to_string(), PATIENCE) {
+            let body = body.to_string().into();
+            if let Err(error) =
+                self.send(&client, Method::POST, "readers", body, REPORT_TIMEOUT).await
+            {
                 tracing::debug!(node = self.node, %error, "the position was not reported");
             }
-            end.wait(REPORT_EVERY);
+            tokio::time::sleep(REPORT_EVERY).await;
         }
     }
 
-    /// Sends a request and reads the head of its answer; what is left is the answer's body.
-    fn ask(
+    /// Sends a request to the current writer. Any status but success is an error.
+    async fn send(
         &self,
-        end: &End,
-        head: &str,
-        body: &str,
-        silence: Duration,
-    ) -> io::Result<BufReader<Box<dyn Wire>>> {
-        let writer = (self.writer)()
-            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "no writer is known"))?;
-        let target = Target::read(&writer).map_err(|why| {
-            io::Error::new(io::ErrorKind::InvalidInput, format!("{writer}: {why}"))
-        })?;
-        let socket = connect(&target)?;
-        end.holds(&socket)?;
-        socket.set_nodelay(true)?;
-        socket.set_write_timeout(Some(PATIENCE))?;
-        socket.set_read_timeout(Some(silence))?;
-        let mut line: Box<dyn Wire> = if target.is_secure {
-            Box::new(self.secured(&target, socket)?)
-        } else {
-            Box::new(socket)
+        client: &PeerClient,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        idle: Duration,
+    ) -> io::Result<PeerResponse> {
+        let writer = (self.writer)().ok_or_else(|| io::Error::other("no writer is known"))?;
+        let target =
+            Target::read(&writer).map_err(|why| io::Error::other(format!("{writer}: {why}")))?;
+        let url = format!("{}/v1/databases/{}/{path}", target.origin(), self.database);
+        let mut request =
+            peer::request(method, &url, self.peers.token(), body).map_err(io::Error::other)?;
+        *request.version_mut() = hyper::Version::HTTP_10;
+        let response = client.send(request, Timeout::Idle(idle)).await.map_err(io::Error::other)?;
+        let kind = match response.status.as_u16() {
+            200..300 => return Ok(response),
+            // Repeated wrong tokens are answered with 429.
+            401 | 403 | 429 => io::ErrorKind::PermissionDenied,
+            _ => io::ErrorKind::Other,
         };
-        let token = self.peers.token().map(|token| format!("authorization: Bearer {token}\r\n"));
-        let request = format!(
-            "{head}\r\nhost: {}\r\n{}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
-            target.authority(),
-            token.unwrap_or_default(),
-            body.len()
-        );
-        line.write_all(request.as_bytes())?;
-        let mut answer = BufReader::new(line);
-        read_head(&mut answer)?;
-        Ok(answer)
-    }
-
-    fn secured(&self, target: &Target, socket: TcpStream) -> io::Result<impl Wire + use<>> {
-        let name = ServerName::try_from(target.host.clone()).map_err(io::Error::other)?;
-        let config = self.peers.tls().map_err(io::Error::other)?;
-        let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-        Ok(StreamOwned::new(session, socket))
+        Err(io::Error::new(kind, format!("the writer answered {}", response.status)))
     }
 }
 
 /// Whether the token was refused, and that was not said within the last minute.
-fn is_to_be_said(error: &io::Error, said: &mut Option<Instant>, now: Instant) -> bool {
-    let is_recent = said.is_some_and(|said| now.duration_since(said) < SAY_EVERY);
-    let says = error.kind() == io::ErrorKind::PermissionDenied && !is_recent;
-    if says {
-        *said = Some(now);
+fn should_warn(error: &io::Error, warned: &mut Option<Instant>, now: Instant) -> bool {
+    let is_recent = warned.is_some_and(|warned| now.duration_since(warned) < WARN_EVERY);
+    let warns = error.kind() == io::ErrorKind::PermissionDenied && !is_recent;
+    if warns {
+        *warned = Some(now);
     }
-    says
-}
-
-/// A connection, secured or not.
-trait Wire: Read + Write + Send {}
-
-impl<T: Read + Write + Send> Wire for T {}
-
-fn connect(target: &Target) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the writer's name has no address");
-    for address in (target.host.as_str(), target.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, PATIENCE) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-/// Reads up to the empty line; anything but success is an error.
-fn read_head(answer: &mut impl BufRead) -> io::Result<()> {
-    let mut head = answer.take(16 << 10);
-    let mut line = String::new();
-    head.read_line(&mut line)?;
-    let status = line.split(' ').nth(1).unwrap_or_default();
-    if !status.starts_with('2') {
-        // Who shows a wrong token often is told to wait.
-        let kind = match status {
-            "401" | "403" | "429" => io::ErrorKind::PermissionDenied,
-            _ => io::ErrorKind::Other,
-        };
-        return Err(io::Error::new(kind, format!("the writer answered {:?}", line.trim_end())));
-    }
-    while line.trim_end() != "" {
-        line.clear();
-        if head.read_line(&mut line)? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(())
+    warns
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::change::{Chain, Epoch, Version};
+    use std::io::{Read, Write};
     use std::net::TcpListener;
     use std::sync::mpsc;
+    use std::thread;
 
     fn at(version: u64) -> Position {
         let (epoch, version) = (Epoch(7), Version(version));
@@ -412,33 +301,41 @@ mod tests {
         let guard = wake_stream(waker, move |p| woken.send(p).unwrap_or(()), || stands(0)).unwrap();
         let _open = listener.accept().unwrap();
         drop(guard);
-        let ended = positions.recv_timeout(SILENCE / 2);
+        let ended = positions.recv_timeout(IDLE_TIMEOUT / 2);
         assert_eq!(ended, Err(mpsc::RecvTimeoutError::Disconnected));
+    }
+
+    /// The outcome of a request that the writer answers with `text`.
+    fn read(text: &str) -> io::Result<()> {
+        let text = text.to_owned();
+        let (waker, _requests) = writer(move |_, _| text.clone());
+        let client = PeerClient::new(Peers::default());
+        let sent = waker.send(&client, Method::GET, "wake", Bytes::new(), SOON);
+        crate::dial::wait(SOON, sent).unwrap().map(drop)
     }
 
     #[test]
     fn what_is_no_head_is_refused() {
-        let read = |text: &str| read_head(&mut text.as_bytes());
         assert!(read("HTTP/1.0 200 OK\r\na: b\r\n\r\nrest").is_ok());
         for wrong in
             ["", "HTTP/1.0 200 OK\r\na: b", "HTTP/1.0 503 x\r\n\r\n", "220 mail ready\r\n\r\n"]
         {
             assert!(read(wrong).is_err(), "{wrong}");
         }
-        assert!(read(&format!("HTTP/1.0 200 OK\r\na: {}\r\n\r\n", "x".repeat(20_000))).is_err());
+        assert!(read(&format!("HTTP/1.0 200 OK\r\na: {}\r\n\r\n", "x".repeat(2 << 20))).is_err());
     }
 
     #[test]
     fn a_token_that_is_refused_is_said_once_a_minute() {
-        let (mut said, start) = (None, Instant::now());
-        let mut says = |status: &str, seconds: u64| {
+        let (mut warned, start) = (None, Instant::now());
+        let mut warns = |status: &str, seconds: u64| {
             let head = format!("HTTP/1.0 {status}\r\n\r\n");
-            let error = read_head(&mut head.as_bytes()).unwrap_err();
-            is_to_be_said(&error, &mut said, start + Duration::from_secs(seconds))
+            let error = read(&head).unwrap_err();
+            should_warn(&error, &mut warned, start + Duration::from_secs(seconds))
         };
-        assert!(!says("503 Service Unavailable", 0) && !says("421 Misdirected Request", 0));
-        assert!(says("401 Unauthorized", 1));
-        assert!(!says("401 Unauthorized", 2) && !says("429 Too Many Requests", 60));
-        assert!(says("429 Too Many Requests", 61) && !says("403 Forbidden", 62));
+        assert!(!warns("503 Service Unavailable", 0) && !warns("421 Misdirected Request", 0));
+        assert!(warns("401 Unauthorized", 1));
+        assert!(!warns("401 Unauthorized", 2) && !warns("429 Too Many Requests", 60));
+        assert!(warns("429 Too Many Requests", 61) && !warns("403 Forbidden", 62));
     }
 }

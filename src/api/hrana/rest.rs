@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -107,7 +108,7 @@ impl Rest<'_> {
     async fn post(&self, url: &str, stream: &Stream, body: Bytes) -> Result<Answered> {
         let path = format!("{url}/{}/v2/pipeline", self.database.options().name);
         let asks = (stream.principal(), self.headers);
-        self.node.forwarder.post(&path, asks, body, self.timeout).await
+        self.node.forwarder.send(Method::POST, &path, asks, body, self.timeout).await
     }
 
     /// The pipeline for the writer.

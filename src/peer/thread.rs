@@ -1,0 +1,30 @@
+//! A thread for a long-lived exchange with another node.
+
+use std::io;
+use std::panic::AssertUnwindSafe;
+use std::sync::mpsc;
+
+use tokio::sync::oneshot;
+
+/// Runs a future on a thread with its own runtime. The thread reads its sockets itself, so no handover adds
+/// latency, and the future may block without delaying other connections.
+///
+/// Dropping this cancels the future at its next wait, and does not join the thread.
+#[derive(Debug)]
+pub(crate) struct PeerThread {
+    _stop: AssertUnwindSafe<oneshot::Sender<()>>,
+}
+
+impl PeerThread {
+    pub fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
+        let (stop, stopped) = oneshot::channel();
+        let (hand_over, runtime) = mpsc::channel::<tokio::runtime::Runtime>();
+        std::thread::Builder::new().name(name.into()).spawn(move || {
+            let Ok(runtime) = runtime.recv() else { return };
+            runtime.block_on(futures_util::future::select(stopped, std::pin::pin!(work)));
+        })?;
+        // Built last: if the thread could not start, dropping a runtime would panic in an async caller.
+        let _ = hand_over.send(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+        Ok(PeerThread { _stop: AssertUnwindSafe(stop) })
+    }
+}
