@@ -12,9 +12,9 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderVa
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
-use super::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
+use super::auth::principal::Principal;
+use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
 use super::metrics;
-use super::principal::Principal;
 use super::trace::{TRACEPARENT, TRACESTATE};
 use crate::buffers::{Buffers, Share};
 use crate::dial::Peers;

@@ -1,18 +1,15 @@
 //! Is it alive, may it be used, what is it, where does it stand.
 
-use std::borrow::Cow;
-
+use hyper::StatusCode;
 use hyper::http::request::Parts;
-use hyper::{StatusCode, Uri};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::admin::of_table;
-use super::feed::blocking;
-use super::grants::Scopes;
+use super::auth::grants::Scopes;
+use super::auth::principal::Principal;
+use super::http::handler::{Call, blocking, on_database};
+use super::http::params::query;
+use super::http::reply::{self, Answer};
 use super::node::Node;
-use super::principal::Principal;
-use super::reply::{self, Answer};
-use super::route::Call;
 use crate::acknowledge::Level;
 use crate::change::Position;
 use crate::engine::{Database, ReceiptState, Status, duration};
@@ -99,8 +96,7 @@ fn unready(
 
 /// `/v1/databases/{db}/position`.
 pub(super) async fn position(database: &Database) -> Answer {
-    let of = database.clone();
-    let (position, tables) = blocking(move || of.digests()).await?;
+    let (position, tables) = on_database(database, Database::digests).await?;
     let tables: serde_json::Map<_, _> = tables.iter().map(of_table).collect();
     Ok(reply::json(
         StatusCode::OK,
@@ -121,53 +117,23 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> Answer {
         Error::invalid("RECEIPT_INVALID", format!("{receipt:?} is no receipt"))
             .hint("a write's answer has it in the header Syncline-Receipt; show it as it came")
     })?;
-    let of = database.clone();
-    let (state, durable_on, survives) = match blocking(move || of.receipt_state(receipt)).await? {
-        ReceiptState::Pending => ("pending", vec![], Level::Memory.survives()),
-        ReceiptState::Durable(on) => ("durable", on, Level::Disk.survives()),
-        ReceiptState::Undone => ("undone", vec![], "nothing: it was undone; see what is held"),
-    };
+    let (state, durable_on, survives) =
+        match on_database(database, move |db| db.receipt_state(receipt)).await? {
+            ReceiptState::Pending => ("pending", vec![], Level::Memory.survives()),
+            ReceiptState::Durable(on) => ("durable", on, Level::Disk.survives()),
+            ReceiptState::Undone => ("undone", vec![], "nothing: it was undone; see what is held"),
+        };
     Ok(reply::json(
         StatusCode::OK,
         &json!({"state": state, "durable_on": durable_on, "survives": survives}),
     ))
 }
 
-/// The value of `key` in the query, decoded; the first if there are several.
-pub(super) fn query<'a>(uri: &'a Uri, key: &str) -> Option<Cow<'a, str>> {
-    let pairs = uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.into_iter().find(|(name, _)| *name == key).map(|(_, value)| decode(value))
-}
-
-/// Undoes percent-encoding; what is no encoding stays as it is.
-fn decode(text: &str) -> Cow<'_, str> {
-    if !text.contains(['%', '+']) {
-        return Cow::Borrowed(text);
-    }
-    let (bytes, mut out, mut i) = (text.as_bytes(), Vec::with_capacity(text.len()), 0);
-    while i < bytes.len() {
-        let code = text.get(i + 1..i + 3).and_then(|hex| u8::from_str_radix(hex, 16).ok());
-        match (bytes[i], code) {
-            (b'%', Some(byte)) => {
-                out.push(byte);
-                i += 2;
-            }
-            (b'+', _) => out.push(b' '),
-            (byte, _) => out.push(byte),
-        }
-        i += 1;
-    }
-    Cow::Owned(String::from_utf8_lossy(&out).into_owned())
-}
-
-/// Whether `key` is given as a yes.
-pub(super) fn flag(uri: &Uri, key: &str) -> Result<bool> {
-    match query(uri, key).as_deref() {
-        None | Some("false" | "0" | "no") => Ok(false),
-        Some("" | "true" | "1" | "yes") => Ok(true),
-        Some(other) => Err(Error::invalid("QUERY_INVALID", format!("{key} is not {other:?}"))
-            .hint(format!("write {key}=true or {key}=false"))),
-    }
+/// A table's rows and digest, under its name.
+pub(super) fn of_table(
+    (name, rows, digest): &(String, u64, crate::change::Digest),
+) -> (String, Value) {
+    (name.clone(), json!({"rows": rows.to_string(), "digest": digest.to_string()}))
 }
 
 #[cfg(test)]
@@ -176,18 +142,6 @@ mod tests {
     use crate::change::Version;
     use crate::engine::{Role, State};
     use std::time::Duration;
-
-    #[test]
-    fn a_query_is_decoded() {
-        let uri: Uri = "/x?a=1&tables=a%2Cb%20c+d&bad=%zz%4&a=2&flag".parse().unwrap();
-        assert_eq!(query(&uri, "tables").unwrap(), "a,b c d");
-        assert_eq!(query(&uri, "a").unwrap(), "1");
-        assert_eq!(query(&uri, "bad").unwrap(), "%zz%4");
-        assert_eq!(query(&uri, "none"), None);
-        assert!(flag(&uri, "flag").unwrap() && flag(&uri, "a").unwrap());
-        assert!(!flag(&uri, "none").unwrap());
-        assert_eq!(flag(&uri, "bad").unwrap_err().code(), "QUERY_INVALID");
-    }
 
     fn status(role: Role, is_usable: bool) -> Status {
         Status {

@@ -7,33 +7,20 @@ use std::time::Duration;
 use hyper::header::HeaderValue;
 use tokio::sync::{Semaphore, watch};
 
-use super::audit::Audit;
-use super::connection::Connections;
+use super::admin::history::{self, Histories};
+use super::auth::audit::Audit;
+use super::auth::grants::Scopes;
+use super::auth::guard::Guard;
+use super::auth::principal::Principal;
 use super::feed::Turns;
-use super::files::connections_that_fit;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
-use super::grants::Scopes;
-use super::guard::Guard;
-use super::history::{self, Histories};
 use super::hrana::Streams;
-use super::principal::Principal;
-use super::server::{HttpLimits, Server, Stage};
-use super::tls::Tls;
+use super::http::connection::{Connections, Stage};
+use super::http::limits::HttpLimits;
+use super::http::tls::Tls;
 use crate::engine::Database;
 use crate::error::{Error, Result};
-
-/// Which listener a request came in on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Door {
-    /// `listen`.
-    Clients,
-    /// `admin_listen`.
-    Operators,
-}
-
-/// Snapshots that are sent at a time: each holds a read transaction.
-const SNAPSHOTS: usize = 4;
 
 /// A node as its handlers see it.
 pub(super) struct Node {
@@ -50,7 +37,7 @@ pub(super) struct Node {
     /// Limits on HTTP.
     pub limits: HttpLimits,
     /// Who is let in.
-    pub guard: Guard,
+    pub guard: Arc<Guard>,
     /// Open connections.
     pub connections: Connections,
     /// Streams that outlive their request.
@@ -76,46 +63,6 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// The node that `server` describes.
-    pub fn new(server: Server, stage: watch::Receiver<Stage>) -> Result<Node> {
-        let name = HeaderValue::from_str(&server.node).map_err(|_| {
-            Error::invalid(
-                "NODE_NAME_INVALID",
-                format!("a node cannot be called {:?}", server.node),
-            )
-            .hint("use letters, digits, `_`, `-` and `.`")
-        })?;
-        let default = match &server.default {
-            Some(default) => {
-                Some(server.databases.get(default).ok_or_else(|| nowhere(default))?.clone())
-            }
-            None => None,
-        };
-        let fit = connections_that_fit(server.databases.len());
-        let as_endpoint = |(name, database): (&String, _)| (name.clone(), Gateway::of(database));
-        Ok(Node {
-            endpoints: server.databases.iter().map(as_endpoint).collect(),
-            histories: Histories::of(&server.databases),
-            guard: Guard::new(&server.advertise, &server.hosts, &server.origins)
-                .logins(server.logins, server.audit.clone()),
-            advertise: server.advertise.trim_end_matches('/').to_owned(),
-            databases: server.databases,
-            default,
-            opening: server.opening,
-            connections: Connections::new(server.limits.connections.min(fit)),
-            streams: Arc::new(Streams::new(server.limits.streams, server.limits.stream_idle)),
-            snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
-            feeds: Turns::default(),
-            forwarder: Forwarder::new(name.clone(), server.peers, server.limits.buffers.clone()),
-            gateway: server.gateway,
-            audit: server.audit,
-            tls: server.tls,
-            name,
-            limits: server.limits,
-            stage,
-        })
-    }
-
     /// The database called `name`, or the one at the root. Nobody is told of more databases than they may use.
     pub fn named(&self, name: Option<&str>, asks: &Principal) -> Result<&Database> {
         match name {
@@ -205,10 +152,6 @@ impl Node {
             }
         }
     }
-}
-
-fn nowhere(name: &str) -> Error {
-    Error::invalid("DATABASE_UNKNOWN", format!("the default database {name:?} is not served"))
 }
 
 fn of_a_gateway(name: &str) -> Error {

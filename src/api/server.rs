@@ -10,94 +10,49 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
+use hyper::header::HeaderValue;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::audit::Audit;
-use super::connection::accept;
+use super::accept::accept;
+use super::admin::history::Histories;
+use super::auth::audit::Audit;
+use super::auth::guard::{Guard, Logins};
+use super::feed::Turns;
+use super::forward::Forwarder;
 use super::gateway::Gateway;
-use super::guard::Logins;
+use super::hrana::Streams;
+use super::http::connection::{Connections, Stage};
+use super::http::limits::HttpLimits;
+use super::http::open_files::connections_that_fit;
+use super::http::routes::Door;
+use super::http::tls::Tls;
 use super::metrics;
-use super::node::{Door, Node};
-use super::tls::Tls;
-use crate::buffers::Buffers;
+use super::names::check_name;
+use super::node::Node;
 use crate::dial::Peers;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 
-/// Names that are paths of the API itself.
-pub const RESERVED: [&str; 6] = ["v1", "v2", "v3", "health", "ready", "version"];
-
-/// Limits on what HTTP clients may use.
-#[derive(Debug, Clone)]
-pub struct HttpLimits {
-    /// Bytes of a request's body.
-    pub body: usize,
-    /// Memory for all large bodies, results and answers.
-    pub buffers: Buffers,
-    /// Open connections.
-    pub connections: usize,
-    /// Open streams (HTTP clients that hold a baton).
-    pub streams: usize,
-    /// How long a stream may idle.
-    pub stream_idle: Duration,
-    /// How long the head of a request may take, idle time before it included.
-    pub head_timeout: Duration,
-    /// How long a body may take.
-    pub body_timeout: Duration,
-    /// How long a client may take nothing of an answer.
-    pub stall_timeout: Duration,
-    /// After a forwarded write: how long the own copy may take to show it.
-    pub forward_wait: Duration,
-    /// At shutdown: how long accepted requests may take.
-    pub drain: Duration,
-}
-
-impl Default for HttpLimits {
-    fn default() -> Self {
-        HttpLimits {
-            body: 8 << 20,
-            buffers: Buffers::new(256 << 20),
-            connections: 4096,
-            streams: 4096,
-            stream_idle: Duration::from_secs(10),
-            head_timeout: Duration::from_secs(60),
-            body_timeout: Duration::from_secs(60),
-            stall_timeout: Duration::from_secs(30),
-            forward_wait: Duration::from_secs(2),
-            drain: Duration::from_secs(10),
-        }
-    }
-}
-
-/// How far a server's life has got.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
-    /// Accepting.
-    Serving,
-    /// Answering what was accepted.
-    Draining,
-    /// Dropping what is left.
-    Ended,
-}
+/// Snapshots that are sent at a time: each holds a read transaction.
+const SNAPSHOTS: usize = 4;
 
 /// Everything a node serves over HTTP.
 pub struct Server {
-    pub(super) node: String,
-    pub(super) advertise: String,
-    pub(super) databases: HashMap<String, Database>,
-    pub(super) default: Option<String>,
-    pub(super) limits: HttpLimits,
-    pub(super) hosts: Vec<String>,
-    pub(super) origins: Vec<String>,
-    pub(super) opening: bool,
-    pub(super) gateway: Option<Gateway>,
-    pub(super) tls: Option<Tls>,
-    pub(super) logins: Logins,
-    pub(super) peers: Peers,
-    pub(super) audit: Audit,
+    node: String,
+    advertise: String,
+    databases: HashMap<String, Database>,
+    default: Option<String>,
+    limits: HttpLimits,
+    hosts: Vec<String>,
+    origins: Vec<String>,
+    opening: bool,
+    gateway: Option<Gateway>,
+    tls: Option<Tls>,
+    logins: Logins,
+    peers: Peers,
+    audit: Audit,
 }
 
 impl Server {
@@ -198,6 +153,42 @@ impl Server {
         self
     }
 
+    fn into_node(self, stage: watch::Receiver<Stage>) -> Result<Node> {
+        let name = HeaderValue::from_str(&self.node).map_err(|_| {
+            Error::invalid("NODE_NAME_INVALID", format!("a node cannot be called {:?}", self.node))
+                .hint("use letters, digits, `_`, `-` and `.`")
+        })?;
+        let default = match &self.default {
+            Some(default) => {
+                Some(self.databases.get(default).ok_or_else(|| nowhere(default))?.clone())
+            }
+            None => None,
+        };
+        let fit = connections_that_fit(self.databases.len());
+        let as_endpoint = |(name, database): (&String, _)| (name.clone(), Gateway::of(database));
+        let guard = Guard::new(&self.advertise, &self.hosts, &self.origins);
+        Ok(Node {
+            endpoints: self.databases.iter().map(as_endpoint).collect(),
+            histories: Histories::of(&self.databases),
+            guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
+            advertise: self.advertise.trim_end_matches('/').to_owned(),
+            databases: self.databases,
+            default,
+            opening: self.opening,
+            connections: Connections::new(self.limits.connections.min(fit)),
+            streams: Arc::new(Streams::new(self.limits.streams, self.limits.stream_idle)),
+            snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
+            feeds: Turns::default(),
+            forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
+            gateway: self.gateway,
+            audit: self.audit,
+            tls: self.tls,
+            name,
+            limits: self.limits,
+            stage,
+        })
+    }
+
     /// Serves clients on `listen` and operators on `admin` until `shutdown` resolves and what was
     /// accepted is answered. The databases stay open: closing them is the caller's.
     pub async fn serve(
@@ -211,7 +202,7 @@ impl Server {
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
         let drain = self.limits.drain;
-        let node = Arc::new(Node::new(self, watched)?);
+        let node = Arc::new(self.into_node(watched)?);
         let doors = [(Some(listen), Door::Clients), (admin, Door::Operators)];
         for (listener, door) in doors {
             let Some(listener) = listener else { continue };
@@ -239,37 +230,6 @@ impl Server {
     }
 }
 
-/// Refuses names that cannot stand in a path, or that the API needs itself.
-pub fn check_name(name: &str) -> Result<()> {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.');
-    if RESERVED.contains(&name) {
-        return Err(Error::invalid(
-            "DATABASE_NAME_INVALID",
-            format!("a database cannot be called {name:?}: that is a path of the API"),
-        )
-        .hint(format!("reserved are {}", RESERVED.join(", "))));
-    }
-    if name.is_empty() || name.len() > 100 || name.starts_with('.') || !name.bytes().all(plain) {
-        return Err(Error::invalid(
-            "DATABASE_NAME_INVALID",
-            format!("a database cannot be called {name:?}"),
-        )
-        .hint("use letters, digits, `_`, `-` and `.`, at most 100"));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_of_the_api_are_no_database_names() {
-        for name in RESERVED.into_iter().chain(["", ".", "..", "a/b", "a b", "é", "%41"]) {
-            assert_eq!(check_name(name).unwrap_err().code(), "DATABASE_NAME_INVALID", "{name}");
-        }
-        for name in ["main", "orders-2", "a.b_c", "V2"] {
-            check_name(name).unwrap();
-        }
-    }
+fn nowhere(name: &str) -> Error {
+    Error::invalid("DATABASE_UNKNOWN", format!("the default database {name:?} is not served"))
 }

@@ -7,20 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use hyper::StatusCode;
 use serde::Deserialize;
 use tokio::sync::watch;
 
-use super::body::read;
+use super::auth::principal::Principal;
+use super::auth::reauthorize::Standing;
 use super::forward::writer;
+use super::http::body::read;
+use super::http::connection::Stage;
+use super::http::handler::Call;
+use super::http::reply::{self, Answer};
 use super::node::Node;
-use super::principal::Principal;
-use super::reply::{self, Answer};
-use super::route::Call;
-use super::server::Stage;
-use super::standing::Standing;
 use crate::change::{Position, hex};
 use crate::engine::{Database, Role};
 use crate::error::{Error, Result};
@@ -35,7 +34,7 @@ pub(super) fn wake(node: &Arc<Node>, database: &Database, asks: &Principal) -> A
     is_writer(database)?;
     let mut positions = database.watch();
     positions.mark_changed();
-    let state = (positions, node.stage.clone(), Standing::new(node, asks, database));
+    let state = (positions, node.stage.clone(), Standing::new(&node.guard, asks, database));
     let lines = stream::unfold(state, |(mut positions, mut stage, mut standing)| async move {
         let position = next(&mut positions, &mut stage).await?;
         standing.check().ok()?;
@@ -85,7 +84,7 @@ impl Report {
 /// `POST /v1/databases/{db}/readers`.
 pub(super) async fn register(node: &Node, database: &Database, call: Call) -> Answer {
     is_writer(database)?;
-    let body = read(node, &call.head.headers, call.body, 64 << 10).await?;
+    let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
     let report: Report = serde_json::from_slice(&body.bytes).map_err(|error| {
         Error::invalid("JSON_INVALID", format!("the body is no report: {error}"))
             .hint("send {\"node\": \"NAME\", \"position\": \"EPOCH.VERSION.CHAIN\"}")

@@ -30,7 +30,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::reply::{self, Answer, Response};
+use super::http::reply::{self, Answer, Response};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";

@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::encode::{Changes, begin_commit};
-use super::shapes::Shapes;
+use super::schema::Shapes;
 use super::{PIECE, Tables, body};
-use crate::api::health::{flag, query};
+use crate::api::auth::reauthorize::Standing;
+use crate::api::http::handler::Call;
+use crate::api::http::params::{flag, query};
+use crate::api::http::reply::{self, Answer};
 use crate::api::node::Node;
-use crate::api::reply::{self, Answer};
-use crate::api::route::Call;
-use crate::api::standing::Standing;
 use crate::change::{Chain, Commit, Decoder, Position, Version};
 use crate::engine::Database;
 use crate::error::{Error, Result};
@@ -51,7 +51,7 @@ pub(in crate::api) async fn changes(node: &Arc<Node>, database: &Database, call:
         begun: None,
         until,
         moved,
-        standing: Standing::new(node, &call.principal, database),
+        standing: Standing::new(&node.guard, &call.principal, database),
     };
     // An error before the first piece can still be a status.
     let (feed, first) = feed.turn().await?;

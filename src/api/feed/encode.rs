@@ -4,7 +4,7 @@ use std::io::Write;
 
 use base64::write::EncoderWriter;
 
-use super::shapes::{Columns, Shapes};
+use super::schema::{Columns, Shapes};
 use super::{PIECE, Tables};
 use crate::api::hrana::BASE64;
 use crate::change::{

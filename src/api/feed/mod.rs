@@ -44,7 +44,7 @@
 
 mod changes;
 mod encode;
-mod shapes;
+mod schema;
 mod snapshot;
 
 use std::collections::HashSet;
@@ -54,11 +54,12 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use hyper::Uri;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, watch};
 
-use super::health::query;
-use super::server::Stage;
-use crate::error::{Error, Kind, Result};
+use super::http::connection::Stage;
+use super::http::handler::blocking;
+use super::http::params::query;
+use crate::error::Result;
 
 pub(super) use changes::changes;
 pub(super) use encode::value as put_value;
@@ -66,8 +67,6 @@ pub(super) use snapshot::snapshot;
 
 /// Pieces of an answer are about this large.
 const PIECE: usize = 64 << 10;
-/// So many of a snapshot wait for the client.
-const PIECES: usize = 4;
 /// Change feeds that read at a time.
 const TURNS: usize = 4;
 
@@ -109,40 +108,6 @@ impl Tables {
     }
 }
 
-/// Sends pieces from a thread that may block; a client that is slow slows it down.
-struct Sender {
-    pieces: mpsc::Sender<Bytes>,
-    buffer: Vec<u8>,
-}
-
-impl Sender {
-    fn new(pieces: mpsc::Sender<Bytes>) -> Self {
-        Sender { pieces, buffer: Vec::new() }
-    }
-
-    /// Sends what is buffered.
-    fn flush(&mut self) -> Result<()> {
-        if self.buffer.is_empty() {
-            return Ok(());
-        }
-        let piece = std::mem::take(&mut self.buffer).into();
-        self.pieces.blocking_send(piece).map_err(|_| client_gone())
-    }
-}
-
-/// Sends what is in `buffer`, if it is enough for a piece.
-fn pour(pieces: &mpsc::Sender<Bytes>, buffer: &mut Vec<u8>) -> Result<()> {
-    if buffer.len() < PIECE {
-        return Ok(());
-    }
-    pieces.blocking_send(std::mem::take(buffer).into()).map_err(|_| client_gone())
-}
-
-/// Nobody reads this error: it ends the work for a client that went away.
-fn client_gone() -> Error {
-    Error::new(Kind::Invalid, "CLIENT_GONE", "the client closed the stream")
-}
-
 /// The pieces as a body, until they end or the server does.
 fn body(
     pieces: impl Stream<Item = Bytes> + Send + 'static,
@@ -150,15 +115,4 @@ fn body(
 ) -> BoxStream<'static, Bytes> {
     let drains = async move { drop(stage.wait_for(|stage| *stage != Stage::Serving).await) };
     pieces.take_until(drains).boxed()
-}
-
-/// Runs `work` where it may block, in the span of its request; a panic in it is an error.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    let span = tracing::Span::current();
-    tokio::task::spawn_blocking(move || span.in_scope(work)).await.unwrap_or_else(|error| {
-        Err(Error::new(Kind::Unknown, "INTERNAL", "this request met a bug in Syncline")
-            .source(error))
-    })
 }

@@ -12,33 +12,36 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::encode::row;
-use super::shapes::Shapes;
-use super::{PIECES, Sender, Tables, blocking, body, client_gone, pour};
+use super::schema::Shapes;
+use super::{PIECE, Tables, body};
+use crate::api::auth::reauthorize::Standing;
+use crate::api::http::handler::{Call, blocking, client_gone};
+use crate::api::http::reply::{self, Answer};
 use crate::api::node::Node;
-use crate::api::reply::{self, Answer};
-use crate::api::route::Call;
-use crate::api::standing::Standing;
 use crate::change::SchemaStep;
 use crate::engine::{Database, SnapshotItem};
 use crate::error::{Error, Result};
 
-/// Answers with a snapshot.
+/// Chunks that may wait for the client; then a slow client slows the snapshot down.
+const PIECES: usize = 4;
+
 pub(in crate::api) async fn snapshot(node: &Arc<Node>, database: &Database, call: &Call) -> Answer {
     let turn = node.snapshots.clone().try_acquire_owned().map_err(|_| {
         Error::retry("SNAPSHOTS_FULL", "this node sends several snapshots already")
             .hint("try again when one of them is done")
     })?;
     let (sender, mut pieces) = mpsc::channel(PIECES);
-    let mut standing = Standing::new(node, &call.principal, database);
+    let mut standing = Standing::new(&node.guard, &call.principal, database);
     let (database, tables) = (database.clone(), Tables::of(&call.head.uri));
     let sent = tokio::spawn(blocking(move || {
         let _turn = turn;
-        send(&database, &tables, &mut standing, Sender::new(sender))
+        send(&database, &tables, &mut standing, &sender)
     }));
     // An error before the first piece can still be a status.
     let Some(first) = pieces.recv().await else {
@@ -56,17 +59,19 @@ fn send(
     database: &Database,
     tables: &Tables,
     standing: &mut Standing,
-    mut sender: Sender,
+    sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
     let mut shapes = Shapes::new(&[]);
+    let mut buffer = Vec::new();
+    let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());
     let position = database.snapshot(&mut |item| {
-        write(item, &mut shapes, tables, &mut sender.buffer);
+        write(item, &mut shapes, tables, &mut buffer);
         standing.check()?;
-        pour(&sender.pieces, &mut sender.buffer)
+        if buffer.len() < PIECE { Ok(()) } else { flush(std::mem::take(&mut buffer)) }
     })?;
     let last = json!({"type": "position", "position": position.to_string()});
-    sender.buffer.extend_from_slice(format!("{last}\n").as_bytes());
-    sender.flush()
+    buffer.extend_from_slice(format!("{last}\n").as_bytes());
+    flush(buffer)
 }
 
 fn write(item: SnapshotItem<'_>, shapes: &mut Shapes, tables: &Tables, out: &mut Vec<u8>) {

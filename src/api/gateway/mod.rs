@@ -18,10 +18,10 @@
 //! Left out: fairness between sessions, and limits on what a call costs: whoever may ask for rows may ask for all
 //! of them, under any condition that SQL can say.
 
+mod execute;
 mod sessions;
 #[cfg(test)]
 mod tests;
-mod work;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,14 +29,16 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{self, StreamExt};
 use hyper::StatusCode;
 
-use super::body;
-use super::node::Node;
-use super::reply::{self, Answer};
-use super::route::Call as Request;
+use super::auth::audit::Audit;
+use super::http::body;
+use super::http::handler::Call;
+use super::http::limits::HttpLimits;
+use super::http::reply::{self, Answer};
+use crate::endpoint::Endpoint;
+use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
     Frame, FrameReader, FrameWriter, Hello, Kind as Piece, PROTOCOL, Welcome,
 };
-use crate::endpoint::{Endpoint, sqlite::Access};
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 use sessions::{Owner, Sessions};
@@ -90,20 +92,20 @@ impl Gateway {
     }
 
     /// Whoever asks, and the copy that is here while they do.
-    fn owner(&self, request: &Request) -> Owner {
+    fn owner(&self, request: &Call) -> Owner {
         Owner { principal: request.principal.clone(), generation: (self.generation)() }
     }
 
     /// Ends a session.
-    pub(super) fn end(&self, session: &str, request: &Request) -> Answer {
+    pub(super) fn end(&self, session: &str, request: &Call) -> Answer {
         self.sessions.end(session, &self.owner(request));
         Ok(reply::full(StatusCode::NO_CONTENT, BYTES, ""))
     }
 
     /// Begins a session.
-    pub(super) async fn begin(&self, node: &Node, request: Request) -> Answer {
+    pub(super) async fn begin(&self, limits: &HttpLimits, audit: &Audit, request: Call) -> Answer {
         let owner = self.owner(&request);
-        let body = body::read(node, &request.head.headers, request.body, 4 << 10).await?;
+        let body = body::read(limits, &request.head.headers, request.body, 4 << 10).await?;
         let frames = frames(&body.bytes)?;
         let hello: Hello = frames.first().and_then(parsed).ok_or_else(strange)?;
         if hello.protocol != PROTOCOL {
@@ -114,7 +116,7 @@ impl Gateway {
             return Err(Error::new(
                 Kind::Forbidden,
                 "ENDPOINT_FORBIDDEN",
-                "this gateway lets nobody write",
+                "this gateway is read-only",
             )
             .hint("it was started with --read-only"));
         }
@@ -123,7 +125,7 @@ impl Gateway {
         let begun = self.sessions.begin(self.open.clone(), access, owner).await;
         if hello.write {
             let outcome = begun.as_ref().map_or_else(Error::code, |_| "ok");
-            node.audit.by(&request.principal, "gateway_write", None, outcome);
+            audit.by(&request.principal, "gateway_write", None, outcome);
         }
         let (session, engine) = begun?;
         let welcome = Welcome { protocol: PROTOCOL, session, engine };
@@ -134,12 +136,18 @@ impl Gateway {
     }
 
     /// Answers a call within a session.
-    pub(super) async fn call(&self, node: &Node, session: &str, request: Request) -> Answer {
-        let (most, owner) = (node.limits.body, self.owner(&request));
-        let body = body::read(node, &request.head.headers, request.body, most).await?;
+    pub(super) async fn call(
+        &self,
+        limits: &HttpLimits,
+        audit: &Audit,
+        session: &str,
+        request: Call,
+    ) -> Answer {
+        let (most, owner) = (limits.body, self.owner(&request));
+        let body = body::read(limits, &request.head.headers, request.body, most).await?;
         let frames = frames(&body.bytes)?;
         drop(body);
-        let (audit, who) = (node.audit.clone(), request.principal.clone());
+        let (audit, who) = (audit.clone(), request.principal.clone());
         let told = Box::new(move |outcome: &str| audit.by(&who, "schema", None, outcome));
         let answer = self.sessions.call(session, &owner, frames, told)?;
         let pieces = stream::unfold(answer, |mut answer| async {

@@ -2,20 +2,20 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc as answers, oneshot};
 
 use super::Opener;
-use super::work::{self, Reply, Told};
-use crate::api::grants::Scopes;
-use crate::api::principal::Principal;
+use super::execute::{self, Reply, Told};
+use crate::api::auth::grants::Scopes;
+use crate::api::auth::principal::Principal;
 use crate::change::hex;
+use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::Frame;
-use crate::endpoint::{Endpoint, Engine, Interrupt, sqlite::Access};
+use crate::endpoint::{Endpoint, Engine, Interrupt};
 use crate::error::{Error, Result};
 
 /// Pieces of an answer that may wait for the line.
@@ -200,7 +200,7 @@ fn serve(
     open: &AtomicUsize,
 ) {
     while let Ok(Waiting { frames, reply, told }) = queue.recv() {
-        work::answer(&mut *endpoint, access, &frames, reply, &*told);
+        execute::answer(&mut *endpoint, access, &frames, reply, &*told);
         open.fetch_sub(1, Ordering::Relaxed);
     }
 }

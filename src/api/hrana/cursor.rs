@@ -35,17 +35,17 @@ use tokio::sync::mpsc;
 
 use super::json::Json;
 use super::lines::Lines;
-use super::piped::{Begun, Running, begin};
 use super::pipeline::{self, Open, base_url, belongs_to_writer, describe};
 use super::program::batch;
-use super::relayed::{self, not_ours, or_null};
+use super::relayed::{self, or_null};
 use super::request::{self, Text, from_json};
 use super::stream::Holder;
-use crate::api::body::read;
-use crate::api::headers;
+use super::streamed_batch::{Begun, Running, begin};
+use crate::api::http::body::read;
+use crate::api::http::handler::Call;
+use crate::api::http::headers;
+use crate::api::http::reply::{self, Answer, Response};
 use crate::api::node::Node;
-use crate::api::reply::{self, Answer, Body, Response};
-use crate::api::route::Call;
 use crate::engine::{Database, Outcome};
 use crate::error::{Error, Result};
 
@@ -72,7 +72,7 @@ struct RawCursor<'a> {
 /// Answers `POST …/cursor`.
 pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
     let Call { head, body, principal, .. } = call;
-    let body = read(node, &head.headers, body, node.limits.body).await?;
+    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let options = headers::options(&head.headers)?;
     let cursor: Cursor<'_> = from_json(&body.bytes)?;
     let mut open = match Open::of(node, database, &principal, cursor.baton.as_ref(), false) {
@@ -98,9 +98,6 @@ pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call)
     }
     let response =
         pipeline::run(node, database, &head, &as_pipeline(&body.bytes)?, &principal).await?;
-    if response.status() != StatusCode::OK {
-        return Ok(response);
-    }
     as_lines(node, response)
 }
 
@@ -174,13 +171,9 @@ fn as_pipeline(body: &[u8]) -> Result<Vec<u8>> {
     Ok(json.bytes)
 }
 
-/// The pipeline's answer with another body; its headers stay.
 fn as_lines(node: &Node, response: Response) -> Answer {
-    let (mut head, body) = response.into_parts();
-    let Body::Full(Some(bytes)) = body else { return Err(not_ours("it is empty")) };
-    let lines = relayed::lines(&bytes, &node.limits.buffers)?;
-    drop(bytes);
-    let lines = lines.finish(head.headers.contains_key(headers::RECEIPT))?;
-    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
-    Ok(Response::from_parts(head, Body::Full(Some(lines))))
+    relayed::rewrite(response, |bytes, head| {
+        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
+        relayed::lines(bytes, &node.limits.buffers)
+    })
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::program::BASE64;
-use crate::api::reply::with_hint;
+use crate::api::http::reply::with_hint;
 use crate::buffers::{Buffers, Share};
 use crate::change::{Value, ValueRef};
 use crate::engine::{Description, ResultColumn, StatementResult, StepOutcome};
@@ -222,6 +222,15 @@ impl Json {
         }
         self.raw("}")
     }
+}
+
+/// The error of an answer that grew beyond the limit.
+pub(super) fn too_large(limit: usize) -> Error {
+    Error::invalid(
+        "RESPONSE_TOO_LARGE",
+        format!("the answer is larger than {limit} bytes; what it ran has taken effect"),
+    )
+    .hint("ask for fewer rows at a time, with LIMIT and a key to go on from")
 }
 
 #[cfg(test)]

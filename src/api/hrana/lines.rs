@@ -14,11 +14,11 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::json::Json;
-use super::pipeline::too_large;
+use super::json::{Json, too_large};
+use crate::api::http::handler::client_gone;
 use crate::buffers::Buffers;
 use crate::engine::{Outcome, ResultColumn, Row, Sink, StatementResult, StepOutcome};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 
 /// Pieces that may be on their way to a client.
 const PIECES: usize = 2;
@@ -202,11 +202,6 @@ impl Sink for Pipe {
     fn taken(&self) -> u64 {
         self.taken
     }
-}
-
-/// Nobody reads this one.
-fn client_gone() -> Error {
-    Error::new(Kind::Invalid, "CLIENT_GONE", "the client closed the stream")
 }
 
 #[cfg(test)]

@@ -26,20 +26,20 @@
 //! `base_url` is sent only to a client that came by another name than the advertised one (through a
 //! load balancer, say), which might reach another node next time.
 
-mod ask;
 mod cursor;
+mod forward_remaining;
 mod json;
 mod lines;
-mod piped;
+mod operation;
 mod pipeline;
 mod program;
 mod relayed;
 mod request;
-mod rest;
 mod socket;
 mod stateless;
 mod statements;
 mod stream;
+mod streamed_batch;
 
 pub(super) use cursor::answer as answer_cursor;
 pub(super) use pipeline::answer;

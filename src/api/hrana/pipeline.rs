@@ -4,18 +4,18 @@ use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap};
 use hyper::http::request::Parts;
 
-use super::ask::Ask;
-use super::json::Json;
+use super::forward_remaining::{Ran, Rest};
+use super::json::{Json, too_large};
+use super::operation::Ask;
 use super::request::{Pipeline, RawPipeline, Request, Text, Verb, from_json, parse};
-use super::rest::{Ran, Rest};
 use super::stream::{Holder, Place, Stream, Taken, expired};
-use crate::api::body::read;
-use crate::api::guard::addressed_to_loopback;
-use crate::api::headers::{self, FORWARDED, POSITION, RECEIPT, set_position, set_stale};
+use crate::api::auth::guard::addressed_to_loopback;
+use crate::api::auth::principal::Principal;
+use crate::api::http::body::read;
+use crate::api::http::handler::Call;
+use crate::api::http::headers::{self, FORWARDED, POSITION, RECEIPT, set_position, set_stale};
+use crate::api::http::reply::{self, Answer, Response};
 use crate::api::node::Node;
-use crate::api::principal::Principal;
-use crate::api::reply::{self, Answer, Response};
-use crate::api::route::Call;
 use crate::change::Position;
 use crate::engine::{Database, Remembered, RequestOptions, Role, Session};
 use crate::error::{Error, Kind, Result};
@@ -23,7 +23,7 @@ use crate::error::{Error, Kind, Result};
 /// Answers `POST …/pipeline`.
 pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
     let Call { head, body, principal, .. } = call;
-    let body = read(node, &head.headers, body, node.limits.body).await?;
+    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     run(node, database, &head, &body.bytes, &principal).await
 }
 
@@ -320,15 +320,6 @@ pub(super) fn belongs_to_writer(
 /// Whether this copy has the stream's last write. Until then it reads where it wrote.
 fn shows_its_write(database: &Database, session: &Session) -> bool {
     session.receipt().is_none_or(|receipt| database.has(receipt))
-}
-
-/// The error of an answer that grew beyond the limit.
-pub(super) fn too_large(limit: usize) -> Error {
-    Error::invalid(
-        "RESPONSE_TOO_LARGE",
-        format!("the answer is larger than {limit} bytes; what it ran has taken effect"),
-    )
-    .hint("ask for fewer rows at a time, with LIMIT and a key to go on from")
 }
 
 /// Says in an answer's headers what it was read from, and what was written.

@@ -1,21 +1,25 @@
 //! A batch that the writer ran for us: its result, as the lines of a cursor.
 
+use hyper::StatusCode;
+use hyper::http::response::Parts;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::json::Json;
+use crate::api::http::headers::RECEIPT;
+use crate::api::http::reply::{Answer, Body, Response};
 use crate::buffers::Buffers;
 use crate::error::{Error, Kind, Result};
 
 /// What the pipeline answers.
 #[derive(Deserialize)]
-struct Answered<'a> {
+pub(super) struct Answered<'a> {
     #[serde(borrow)]
     baton: Option<&'a RawValue>,
     #[serde(borrow)]
     base_url: Option<&'a RawValue>,
     #[serde(borrow)]
-    results: [Relayed<'a>; 1],
+    results: Vec<Relayed<'a>>,
 }
 
 /// One result of a pipeline.
@@ -29,10 +33,10 @@ pub(super) struct Relayed<'a> {
     pub error: Option<&'a RawValue>,
 }
 
+/// The response to `execute` or `batch`.
 #[derive(Deserialize)]
-struct Ran<'a> {
-    #[serde(borrow)]
-    result: Steps<'a>,
+pub(super) struct WithResult<T> {
+    pub result: T,
 }
 
 #[derive(Deserialize)]
@@ -66,19 +70,47 @@ pub(super) fn lines(answer: &[u8], buffers: &Buffers) -> Result<Json> {
     let mut out = Json::counted(buffers);
     out.raw(r#"{"baton":"#).raw(or_null(answered.baton));
     out.raw(r#","base_url":"#).raw(or_null(answered.base_url)).raw("}\n");
-    answered.results[0].lines(&mut out)?;
+    answered.first()?.lines(&mut out)?;
     out.raw("{\"type\":\"replication_index\",\"replication_index\":null}\n");
     Ok(out)
 }
 
-impl Relayed<'_> {
+/// Replaces the body of a pipeline's successful response with what `write` makes of it; the headers stay.
+pub(super) fn rewrite(
+    response: Response,
+    write: impl FnOnce(&[u8], &mut Parts) -> Result<Json>,
+) -> Answer {
+    if response.status() != StatusCode::OK {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let Body::Full(Some(bytes)) = body else { return Err(not_ours("it is empty")) };
+    let json = write(&bytes, &mut head)?;
+    drop(bytes);
+    let bytes = json.finish(head.headers.contains_key(RECEIPT))?;
+    Ok(Response::from_parts(head, Body::Full(Some(bytes))))
+}
+
+impl<'a> Answered<'a> {
+    pub fn first(&self) -> Result<&Relayed<'a>> {
+        self.results.first().ok_or_else(|| not_ours("it has no result"))
+    }
+}
+
+impl<'a> Relayed<'a> {
+    /// The response, or else the error, as JSON text.
+    pub fn outcome(&self) -> Result<Result<&'a str, &'a str>> {
+        let outcome = self.response.map(|r| Ok(r.get())).or(self.error.map(|e| Err(e.get())));
+        outcome.ok_or_else(|| not_ours("it says nothing"))
+    }
+
     /// Writes the lines of a batch's result.
     pub fn lines(&self, out: &mut Json) -> Result<()> {
         if let Some(error) = self.error {
             out.raw(r#"{"type":"error","error":"#).raw(error.get()).raw("}\n");
         }
         let Some(response) = self.response else { return Ok(()) };
-        let Ran { result } = parse(response.get().as_bytes())?;
+        let WithResult::<Steps<'_>> { result } = parse(response.get().as_bytes())?;
         for (i, (result, error)) in result.step_results.iter().zip(&result.step_errors).enumerate()
         {
             step(out, i, result.as_ref(), *error);
@@ -87,7 +119,7 @@ impl Relayed<'_> {
     }
 }
 
-fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T> {
+pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| not_ours(&error.to_string()))
 }
 

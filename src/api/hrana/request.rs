@@ -21,7 +21,6 @@ pub(super) struct Pipeline<'a> {
     #[serde(borrow, default)]
     pub baton: Option<Text<'a>>,
     /// What the stream remembers that another node sends on.
-    #[serde(default)]
     pub remembered: Option<Remembered>,
     /// What to run.
     #[serde(borrow)]
@@ -84,16 +83,12 @@ pub(super) struct Request<'a> {
     #[serde(borrow, default)]
     pub sql: Option<Text<'a>>,
     /// In place of `sql`; what `store_sql` and `close_sql` name.
-    #[serde(default)]
     pub sql_id: Option<i32>,
     /// Over WebSocket: the stream that it is for.
-    #[serde(default)]
     pub stream_id: Option<i32>,
     /// Of those that have to do with a cursor.
-    #[serde(default)]
     pub cursor_id: Option<i32>,
     /// Of `fetch_cursor`.
-    #[serde(default)]
     pub max_count: Option<u32>,
 }
 
@@ -104,7 +99,6 @@ pub(super) struct Stmt<'a> {
     #[serde(borrow, default)]
     pub sql: Option<Text<'a>>,
     /// … or the id of a stored one.
-    #[serde(default)]
     pub sql_id: Option<i32>,
     /// Arguments by place.
     #[serde(borrow, default)]
@@ -113,7 +107,6 @@ pub(super) struct Stmt<'a> {
     #[serde(borrow, default)]
     pub named_args: Option<Vec<Named<'a>>>,
     /// Whether the rows are wanted (yes, if it does not say).
-    #[serde(default)]
     pub want_rows: Option<bool>,
 }
 
@@ -140,7 +133,6 @@ pub(super) struct Batch<'a> {
 #[derive(Debug, Deserialize)]
 pub(super) struct BatchStep<'a> {
     /// When it runs.
-    #[serde(default)]
     pub condition: Option<Condition>,
     /// What runs.
     #[serde(borrow)]
@@ -154,13 +146,10 @@ pub(super) struct Condition {
     #[serde(rename = "type")]
     pub kind: Test,
     /// Of `ok` and `error`.
-    #[serde(default)]
     pub step: Option<usize>,
     /// Of `not`.
-    #[serde(default)]
     pub cond: Option<Box<Condition>>,
     /// Of `and` and `or`.
-    #[serde(default)]
     pub conds: Option<Vec<Condition>>,
 }
 

@@ -15,13 +15,12 @@ use serde_json::value::RawValue;
 
 use super::json::Json;
 use super::pipeline;
-use super::relayed::{Relayed, not_ours};
+use super::relayed::{Answered, WithResult, parse, rewrite};
 use super::request::from_json;
-use crate::api::body::read;
-use crate::api::headers::RECEIPT;
+use crate::api::http::body::read;
+use crate::api::http::handler::Call;
+use crate::api::http::reply::{self, Answer, status, with_hint};
 use crate::api::node::Node;
-use crate::api::reply::{self, Answer, Body, Response, status, with_hint};
-use crate::api::route::Call;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 
@@ -32,18 +31,6 @@ struct Asked<'a> {
     stmt: Option<&'a RawValue>,
     #[serde(borrow, default)]
     batch: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-struct Answered<'a> {
-    #[serde(borrow)]
-    results: Vec<Relayed<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Ran<'a> {
-    #[serde(borrow)]
-    result: &'a RawValue,
 }
 
 /// Answers `POST …/v1/execute` and `…/v1/batch`.
@@ -59,10 +46,23 @@ pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call)
 
 async fn run(node: &Node, database: &Database, call: Call) -> Answer {
     let Call { head, body, principal, .. } = call;
-    let body = read(node, &head.headers, body, node.limits.body).await?;
+    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let pipeline = as_pipeline(from_json(&body.bytes)?)?;
     let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
-    if answered.status() == StatusCode::OK { as_result(node, answered) } else { Ok(answered) }
+    rewrite(answered, |bytes, head| {
+        let mut json = Json::counted(&node.limits.buffers);
+        match parse::<Answered<'_>>(bytes)?.first()?.outcome()? {
+            Ok(response) => {
+                let WithResult::<&RawValue> { result } = parse(response.as_bytes())?;
+                json.raw(r#"{"result":"#).raw(result.get()).raw("}");
+            }
+            Err(error) => {
+                head.status = StatusCode::BAD_REQUEST;
+                json.raw(error);
+            }
+        }
+        Ok(json)
+    })
 }
 
 fn as_pipeline(asked: Asked<'_>) -> Result<Vec<u8>> {
@@ -79,28 +79,4 @@ fn as_pipeline(asked: Asked<'_>) -> Result<Vec<u8>> {
     };
     json.raw(r#"},{"type":"close"}]}"#);
     Ok(json.bytes)
-}
-
-/// The pipeline's answer with another body; its headers stay.
-fn as_result(node: &Node, answered: Response) -> Answer {
-    let (mut head, body) = answered.into_parts();
-    let Body::Full(Some(bytes)) = body else { return Err(not_ours("it is empty")) };
-    let nonsense = |error: serde_json::Error| not_ours(&error.to_string());
-    let answer: Answered<'_> = serde_json::from_slice(&bytes).map_err(nonsense)?;
-    let result = answer.results.first().ok_or_else(|| not_ours("it has no result"))?;
-    let mut json = Json::counted(&node.limits.buffers);
-    match (result.response, result.error) {
-        (Some(response), _) => {
-            let ran: Ran<'_> = serde_json::from_str(response.get()).map_err(nonsense)?;
-            json.raw(r#"{"result":"#).raw(ran.result.get()).raw("}");
-        }
-        (None, Some(error)) => {
-            head.status = StatusCode::BAD_REQUEST;
-            json.raw(error.get());
-        }
-        (None, None) => return Err(not_ours("it says nothing")),
-    }
-    drop(bytes);
-    let json = json.finish(head.headers.contains_key(RECEIPT))?;
-    Ok(Response::from_parts(head, Body::Full(Some(json))))
 }

@@ -8,20 +8,18 @@
 //! Values are plain JSON, a blob is `{"base64": …}`. Several statements are one transaction: after an error nothing of
 //! them stays. It is a pipeline of one batch that closes its stream, and goes where that goes.
 
-use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value as Plain, json};
 
 use super::json::Json;
 use super::pipeline;
-use super::relayed::{Relayed, not_ours};
+use super::relayed::{Answered, WithResult, parse, rewrite};
 use super::request::{Scalar, Text, Value, from_json};
-use crate::api::body::read;
-use crate::api::headers::RECEIPT;
+use crate::api::http::body::read;
+use crate::api::http::handler::Call;
+use crate::api::http::reply::Answer;
 use crate::api::node::Node;
-use crate::api::reply::{Answer, Body, Response};
-use crate::api::route::Call;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 use crate::store::sqlite::text;
@@ -41,18 +39,6 @@ enum Query {
         #[serde(default)]
         params: Plain,
     },
-}
-
-#[derive(Deserialize)]
-struct Answered<'a> {
-    #[serde(borrow)]
-    results: Vec<Relayed<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Ran<'a> {
-    #[serde(borrow)]
-    result: Steps<'a>,
 }
 
 #[derive(Deserialize)]
@@ -90,16 +76,24 @@ struct Failed<'a> {
 /// Answers `POST /`.
 pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
     let Call { head, body, principal, .. } = call;
-    let body = read(node, &head.headers, body, node.limits.body).await?;
+    let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let asked: Asked = from_json(&body.bytes)?;
     let transaction = asked.statements.len() > 1;
     let pipeline = as_pipeline(asked.statements)?;
     let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
-    if answered.status() == StatusCode::OK {
-        as_results(node, answered, transaction)
-    } else {
-        Ok(answered)
-    }
+    rewrite(answered, |bytes, _| {
+        let mut out = Json::counted(&node.limits.buffers);
+        out.raw("[");
+        match parse::<Answered<'_>>(bytes)?.first()?.outcome()? {
+            Ok(response) => {
+                let WithResult { result } = parse(response.as_bytes())?;
+                results(&result, transaction, &mut out);
+            }
+            Err(error) => failed(&parse(error.as_bytes())?, &mut out),
+        }
+        out.raw("]").cover()?;
+        Ok(out)
+    })
 }
 
 fn as_pipeline(statements: Vec<Query>) -> Result<Vec<u8>> {
@@ -168,31 +162,6 @@ fn argument(value: Plain) -> Result<Plain> {
                 .hint("send null, a number, a string, or {\"base64\": \"…\"} for a blob"));
         }
     })
-}
-
-/// The pipeline's answer with another body; its headers stay.
-fn as_results(node: &Node, answered: Response, transaction: bool) -> Answer {
-    let (head, body) = answered.into_parts();
-    let Body::Full(Some(bytes)) = body else { return Err(not_ours("it is empty")) };
-    let nonsense = |error: serde_json::Error| not_ours(&error.to_string());
-    let answer: Answered<'_> = serde_json::from_slice(&bytes).map_err(nonsense)?;
-    let mut out = Json::counted(&node.limits.buffers);
-    out.raw("[");
-    match answer.results.first() {
-        Some(Relayed { response: Some(response), .. }) => {
-            let ran: Ran<'_> = serde_json::from_str(response.get()).map_err(nonsense)?;
-            results(&ran.result, transaction, &mut out);
-        }
-        Some(Relayed { error: Some(error), .. }) => {
-            let error: Failed<'_> = serde_json::from_str(error.get()).map_err(nonsense)?;
-            failed(&error, &mut out);
-        }
-        _ => return Err(not_ours("it says nothing")),
-    }
-    out.raw("]");
-    out.cover()?;
-    let out = out.finish(head.headers.contains_key(RECEIPT))?;
-    Ok(Response::from_parts(head, Body::Full(Some(out))))
 }
 
 /// What each statement gave, up to the first that failed; BEGIN and COMMIT count only if they did.

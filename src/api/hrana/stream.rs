@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 use super::program::Texts;
-use crate::api::principal::{Asking, Principal};
+use crate::api::auth::principal::{Asking, Principal};
 use crate::engine::{Database, Rights, Session};
 use crate::error::{Error, Kind, Result};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use metrics::{Counter, Histogram, counter, histogram};
 
-use crate::api::table::{TABLE, What};
+use crate::api::http::routes::{TABLE, What};
 use crate::error::{Error, Result};
 
 /// What is counted of requests of one kind, from the first of them on: most nodes never see most kinds.

@@ -31,9 +31,9 @@ use hyper::StatusCode;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
-use super::feed::blocking;
+use super::http::handler::blocking;
+use super::http::reply::{self, Answer};
 use super::node::Node;
-use super::reply::{self, Answer};
 use crate::change::Timestamp;
 use crate::engine::{Database, OpenTransactions, Role, State, Status, Vitals};
 use crate::error::{Error, Kind};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use super::super::sessions::{Owner, Sessions};
 use super::{Served, customers, open, over, plan_of, server};
-use crate::api::grants::Grants;
-use crate::api::principal::{Identity, Principal};
+use crate::api::auth::grants::Grants;
+use crate::api::auth::principal::{Identity, Principal};
 use crate::api::{Logins, Tls, Tokens};
 use crate::endpoint::http::{HttpEndpoint, Login};
 use crate::endpoint::sqlite::Access;

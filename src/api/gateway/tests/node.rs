@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::super::Gateway;
 use super::super::sessions::{Owner, Sessions};
 use super::{Served, open, plan_of};
-use crate::api::principal::Principal;
+use crate::api::auth::principal::Principal;
 use crate::api::{Logins, Server, Tokens};
 use crate::change::Value;
 use crate::endpoint::http::{HttpEndpoint, Login};

@@ -7,11 +7,11 @@
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::turn::Caller;
+use super::execute::Caller;
 use crate::api::hrana::json::Json;
 use crate::api::hrana::lines::Lines;
-use crate::api::hrana::piped::{self, Begun, Running};
 use crate::api::hrana::stream::{Place, Taken};
+use crate::api::hrana::streamed_batch::{self, Begun, Running};
 use crate::engine::{Outcome, Program};
 use crate::error::Result;
 
@@ -41,7 +41,7 @@ impl Cursor {
         let may_stop = program.steps.len() == 1 && is_autocommit(&taken);
         let mut cursor = Cursor { running: None, lines: Bytes::new(), may_stop, limit };
         let (node, database, options) = (&caller.node, &caller.database, caller.options.clone());
-        match piped::begin(node, database, taken, program, options).await {
+        match streamed_batch::begin(node, database, taken, program, options).await {
             Begun::Over(taken, early, ran) => {
                 cursor.finish(caller, early, ran);
                 (Some(cursor), Some(taken))

@@ -122,10 +122,7 @@ pub(super) fn response_error(id: i32, error: &Error) -> Bytes {
 
 /// The same with an error that another node wrote.
 pub(super) fn response_error_raw(id: i32, error: &str) -> Bytes {
-    let mut json = Json::default();
-    json.raw(r#"{"type":"response_error","request_id":"#).put(&id);
-    json.raw(r#","error":"#).raw(error).raw("}");
-    json.bytes.into()
+    format!(r#"{{"type":"response_error","request_id":{id},"error":{error}}}"#).into()
 }
 
 /// The answer to a `hello`.

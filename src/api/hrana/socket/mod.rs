@@ -28,12 +28,12 @@
 //! the headers of the upgrade go with all of them: it is refused there.
 
 mod cursor;
-mod lanes;
+mod event_loop;
+mod execute;
 mod message;
 mod meter;
-mod talk;
-mod turn;
-mod wire;
+mod queues;
+mod transport;
 
 use std::sync::Arc;
 
@@ -47,16 +47,15 @@ use hyper::http::request::Parts;
 use hyper::upgrade::OnUpgrade;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
-use message::Version;
-use talk::{State, Talk};
-use wire::Wire;
-
-use crate::api::guard::bearer;
-use crate::api::headers;
+use crate::api::auth::guard::bearer;
+use crate::api::http::handler::Call;
+use crate::api::http::headers;
+use crate::api::http::reply::{self, Answer, Body, Response};
 use crate::api::node::Node;
-use crate::api::reply::{self, Answer, Body, Response};
-use crate::api::route::Call;
 use crate::error::{Error, Result};
+use event_loop::{State, Talk};
+use message::Version;
+use transport::Wire;
 
 /// Whether a request wants to go on as a WebSocket.
 pub(in crate::api) fn is_wanted(head: &Parts) -> bool {

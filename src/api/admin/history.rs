@@ -1,0 +1,215 @@
+//! The last ten minutes of every database, a sample a second: for whoever comes after it happened.
+//!
+//! ```text
+//!   pulse ── once a second ──▶ difference to the last ──▶ ring of 600 ──▶ GET …/history?after=AT
+//! ```
+//!
+//! A sample tells how things stood (state, position, lag) and what was done in the second before it
+//! (commits, the groups they came in, how long they took, what HEAL did). A ring takes about 50 KiB, whatever
+//! the database does. Sampling reads counters and never waits for storage.
+//!
+//! # What is left out
+//!
+//! Longer times, and keeping them: `GET /metrics` is for that. A node that restarts begins anew.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use hyper::{StatusCode, Uri};
+use serde_json::{Value, json};
+
+use crate::api::http::params::query;
+use crate::api::http::reply::{self, Answer};
+use crate::engine::{Database, Pulse};
+use crate::error::Error;
+
+/// How often a sample is taken.
+pub(crate) const EVERY: Duration = Duration::from_secs(1);
+/// Samples that are kept of a database.
+const KEPT: usize = 600;
+
+/// What [`Sample::row`] gives, in order.
+const COLUMNS: [&str; 15] = [
+    "at",
+    "state",
+    "version",
+    "verified",
+    "behind",
+    "stale_ms",
+    "commits",
+    "groups",
+    "p50_us",
+    "p99_us",
+    "incremental",
+    "rewind",
+    "diff",
+    "full",
+    "mismatches",
+];
+
+/// One second.
+#[derive(Debug, Clone)]
+struct Sample {
+    /// Its end, in milliseconds since 1970.
+    at: u64,
+    state: &'static str,
+    version: u64,
+    verified: u64,
+    behind: u64,
+    stale_ms: u64,
+    commits: u64,
+    groups: u64,
+    /// Half of the commits, and 99 of 100, took at most so many microseconds.
+    took: [Option<u64>; 2],
+    healed: [u64; 4],
+    mismatches: u64,
+}
+
+impl Sample {
+    /// What lies between two pulses, and how things stood at the later one.
+    fn between(earlier: &Pulse, later: &Pulse) -> Sample {
+        let times = later.times.since(&earlier.times);
+        let percentile = |percent| times.percentile(percent).map(|took| took.as_micros() as u64);
+        let healed = |rung: usize| later.healed[rung].saturating_sub(earlier.healed[rung]);
+        Sample {
+            at: later.at.0 / 1000,
+            state: later.state.as_str(),
+            version: later.version.0,
+            verified: later.verified.0,
+            behind: later.behind,
+            stale_ms: later.stale.as_millis() as u64,
+            commits: times.count(),
+            groups: later.groups.saturating_sub(earlier.groups),
+            took: [50, 99].map(percentile),
+            healed: [0, 1, 2, 3].map(healed),
+            mismatches: later.mismatches.saturating_sub(earlier.mismatches),
+        }
+    }
+
+    fn row(&self) -> Value {
+        let [p50, p99] = self.took;
+        let [incremental, rewind, diff, full] = self.healed;
+        json!([
+            self.at,
+            self.state,
+            self.version,
+            self.verified,
+            self.behind,
+            self.stale_ms,
+            self.commits,
+            self.groups,
+            p50,
+            p99,
+            incremental,
+            rewind,
+            diff,
+            full,
+            self.mismatches,
+        ])
+    }
+}
+
+/// The samples of one database.
+#[derive(Default)]
+struct Ring {
+    last: Option<Pulse>,
+    samples: VecDeque<Sample>,
+}
+
+impl Ring {
+    fn take(&mut self, pulse: Pulse) {
+        if let Some(last) = &self.last {
+            self.samples.push_back(Sample::between(last, &pulse));
+        }
+        if self.samples.len() > KEPT {
+            self.samples.pop_front();
+        }
+        self.last = Some(pulse);
+    }
+
+    fn after(&self, at: u64) -> Vec<Value> {
+        self.samples.iter().filter(|sample| sample.at > at).map(Sample::row).collect()
+    }
+}
+
+/// The samples of a node's databases, by name.
+pub(crate) struct Histories(HashMap<String, Mutex<Ring>>);
+
+impl Histories {
+    /// Empty ones.
+    pub fn of(databases: &HashMap<String, Database>) -> Histories {
+        Histories(databases.keys().map(|name| (name.clone(), Mutex::default())).collect())
+    }
+
+    /// Takes a sample of each.
+    pub fn sample(&self, databases: &HashMap<String, Database>) {
+        for (name, ring) in &self.0 {
+            if let Some(database) = databases.get(name) {
+                ring.lock().unwrap_or_else(|e| e.into_inner()).take(database.pulse());
+            }
+        }
+    }
+
+    /// `GET /v1/databases/{db}/history?after=AT`: the samples taken after that millisecond.
+    pub fn answer(&self, database: &Database, uri: &Uri) -> Answer {
+        let after = query(uri, "after").map_or(Ok(0), |text| {
+            text.parse::<u64>().map_err(|_| {
+                Error::invalid("QUERY_INVALID", format!("after is not {text:?}"))
+                    .hint("give milliseconds since 1970, such as the `at` of the last sample")
+            })
+        })?;
+        let ring = self.0.get(&database.options().name);
+        let rows = ring.map(|ring| ring.lock().unwrap_or_else(|e| e.into_inner()).after(after));
+        let history = json!({
+            "every_ms": EVERY.as_millis() as u64,
+            "kept": KEPT,
+            "columns": COLUMNS,
+            "rows": rows.unwrap_or_default(),
+        });
+        Ok(reply::json(StatusCode::OK, &history))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change::{Timestamp, Version};
+    use crate::engine::{State, Times};
+
+    fn pulse(second: u64, healed: [u64; 4]) -> Pulse {
+        Pulse {
+            at: Timestamp(second * 1_000_000),
+            state: State::Ok,
+            version: Version(10 * second),
+            verified: Version(3),
+            behind: 2,
+            stale: Duration::from_millis(40),
+            groups: 5 * second,
+            times: Times::default(),
+            healed,
+            mismatches: 0,
+        }
+    }
+
+    #[test]
+    fn a_sample_says_what_its_second_brought() {
+        let mut ring = Ring::default();
+        ring.take(pulse(1, [7, 0, 0, 0]));
+        assert!(ring.samples.is_empty(), "nothing is known of the time before the first look");
+        ring.take(pulse(2, [9, 1, 0, 0]));
+        let expected = json!([2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0]);
+        assert_eq!(ring.after(0), [expected]);
+        assert_eq!(ring.samples[0].row().as_array().unwrap().len(), COLUMNS.len());
+    }
+
+    #[test]
+    fn no_more_is_kept_than_said_and_only_what_is_new_is_told() {
+        let mut ring = Ring::default();
+        (0..KEPT as u64 + 50).for_each(|second| ring.take(pulse(second, [0; 4])));
+        assert_eq!(ring.samples.len(), KEPT);
+        assert_eq!(ring.after(0)[0][0], 50_000, "the oldest ones have gone");
+        assert_eq!(ring.after(647_000).len(), 2);
+        assert!(ring.after(649_000).is_empty());
+    }
+}

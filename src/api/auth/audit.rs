@@ -1,0 +1,220 @@
+//! The audit log: who did what that matters, from where, and whether they were let.
+//!
+//! ```text
+//! {"at":"2026-11-22T08:15:30.000042Z","who":"ops","from":"10.0.0.7","what":"promote","database":"main","outcome":"ok"}
+//! ```
+//!
+//! | event | is |
+//! | --- | --- |
+//! | `login` | a token that did not come in; `who` is `nobody` |
+//! | `schema` | SQL that did what needs the scope `ddl`; also if it is rolled back later; tables that a gateway makes |
+//! | `restored` | a reader's report made the writer stop: the backing database was put back from a backup |
+//! | `verify`, `promote`, `resolve`, `held_replay`, `held_discard`, `replay` | what operators and nodes decided |
+//! | `gateway_write` | a session began that may write through a gateway, and make tables |
+//! | `denied` | a caller that is known, and lacked a scope, for a request or for a statement |
+//! | `tokens` | the file of tokens was another one; `who` is `node` |
+//! | `missing` | the file took nothing for a while: what belongs here is in the log alone |
+//!
+//! Each is an event for the log with the target `syncline::audit`, a warning unless its outcome is `ok`, and a line
+//! of `node.audit_log`, where there is one. That file is for its owner alone, and is begun anew when it has grown
+//! large; the last ones are kept as `FILE.1` to `FILE.4`. No event holds a token, SQL, or a value.
+//!
+//! An event is told where it happens, not when its answer has gone out: a caller that goes away in between leaves
+//! its line, too. What is denied is denied by [`Principal`], what SQL did is told by the engine, and what was decided goes
+//! on in a task of its own until it is written down.
+//!
+//! No caller can push the others' lines out: names are cut, and of what one caller is denied within a minute ten
+//! lines are written, and one more with the outcome `AND_MORE`.
+//!
+//! Left out: what was read, and rows that were written: the log of the database has those.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Instant;
+
+use serde_json::json;
+
+use super::audit_file::AuditFile;
+use super::failures::{Failures, Verdict};
+use super::principal::Principal;
+use crate::change::{Clock, SystemClock};
+use crate::error::{Error, Result};
+
+/// Characters of a name; longer ones are cut: a path may be one.
+const LONGEST_NAME: usize = 200;
+
+/// Something that is written down.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Event<'a> {
+    /// Whose token it was.
+    pub who: &'a str,
+    /// Where the request came from.
+    pub from: Option<IpAddr>,
+    /// What was asked for.
+    pub what: &'a str,
+    /// Of which database.
+    pub database: Option<&'a str>,
+    /// `ok`, or the code of the error.
+    pub outcome: &'a str,
+}
+
+/// Stands in the file where others should.
+const MISSING: Event<'_> =
+    Event { who: "node", from: None, what: "missing", database: None, outcome: "AUDIT_LOG" };
+
+impl<'a> Event<'a> {
+    /// With names of a length that fits into a line.
+    fn cut(&self) -> Event<'a> {
+        Event { who: cut(self.who), database: self.database.map(cut), ..*self }
+    }
+
+    /// As the file has it, at this moment.
+    fn line(&self) -> String {
+        let Event { who, from, what, database, outcome } = self;
+        let at = SystemClock.now().to_string();
+        let line = json!({"at": at, "who": who, "from": from, "what": what, "database": database, "outcome": outcome});
+        format!("{line}\n")
+    }
+}
+
+/// Where events go; clones share the file.
+#[derive(Clone, Debug, Default)]
+pub struct Audit {
+    file: Option<Arc<AuditFile>>,
+    /// What was denied to whom.
+    denials: Arc<Failures<String>>,
+}
+
+impl Audit {
+    /// Appends to a file, too.
+    pub fn to_file(path: &Path) -> Result<Audit> {
+        let file = AuditFile::open(path).map_err(|e| {
+            Error::invalid("AUDIT_LOG", format!("{} cannot be opened: {e}", path.display()))
+                .hint("node.audit_log names a file that this user can make and write")
+        })?;
+        Ok(Audit { file: Some(Arc::new(file)), ..Audit::default() })
+    }
+
+    /// Writes an event down.
+    pub(crate) fn record(&self, event: &Event<'_>) {
+        let Event { who, from, what, database, outcome } = event.cut();
+        let from = from.map(|from| from.to_string());
+        let said = in_words(what);
+        match outcome {
+            "ok" => {
+                tracing::info!(target: "syncline::audit", who, from, what, database, outcome, "audit: {said}");
+            }
+            _ => {
+                tracing::warn!(target: "syncline::audit", who, from, what, database, outcome, "audit: {said}");
+            }
+        }
+        if let Some(file) = &self.file {
+            file.append(event.cut().line(), || MISSING.line());
+        }
+    }
+
+    /// Writes down what a caller did.
+    pub(crate) fn by(&self, who: &Principal, what: &str, database: Option<&str>, outcome: &str) {
+        self.record(&Event { who: who.name(), from: who.from(), what, database, outcome });
+    }
+
+    /// Writes down what a caller was denied, unless it was often denied just now.
+    pub(crate) fn denied(&self, who: &Principal, database: Option<&str>, code: &str) {
+        let outcome = match self.denials.count(cut(who.name()).to_owned(), Instant::now()) {
+            Verdict::Counted => code,
+            Verdict::Limited => "AND_MORE",
+            Verdict::StillLimited => return,
+        };
+        self.by(who, "denied", database, outcome);
+    }
+
+    /// Opens the file again: another program may have moved it away.
+    pub fn reopen(&self) {
+        self.file.iter().for_each(|file| file.reopen());
+    }
+
+    /// Waits until the file has everything that was written down; for as long as its disk hangs.
+    pub async fn flush(&self) {
+        if let Some(file) = &self.file {
+            file.flush().await;
+        }
+    }
+}
+
+/// What happened, for whoever reads the log.
+fn in_words(what: &str) -> &str {
+    match what {
+        "login" => "a login failed",
+        "denied" => "a caller lacks a scope",
+        "schema" => "SQL changed the schema",
+        "gateway_write" => "a session may write through the gateway",
+        "tokens" => "the file of tokens is another one",
+        "verify" => "verify was asked for",
+        "promote" => "a promotion was asked for",
+        "resolve" => "a restore was resolved",
+        "held_replay" | "replay" => "a held commit was replayed",
+        "held_discard" => "a held commit was discarded",
+        other => other,
+    }
+}
+
+fn cut(name: &str) -> &str {
+    name.char_indices().nth(LONGEST_NAME).map_or(name, |(end, _)| &name[..end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::auth::grants::Grants;
+    use crate::api::auth::principal::Identity;
+
+    #[tokio::test]
+    async fn events_are_lines_for_the_owner_alone() {
+        use std::os::unix::fs::PermissionsExt;
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.jsonl");
+        let audit = Audit::to_file(&path).unwrap();
+        let event = Event {
+            who: "a\n\"b",
+            from: Some("10.0.0.7".parse().unwrap()),
+            what: "promote",
+            database: Some("main"),
+            outcome: "ok",
+        };
+        audit.record(&event);
+        audit.flush().await;
+        std::fs::rename(&path, directory.path().join("moved")).unwrap();
+        audit.reopen();
+        audit.record(&Event { who: "second", ..event });
+        audit.flush().await;
+        let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap();
+        let line: serde_json::Value = serde_json::from_str(&read("moved")).unwrap();
+        assert_eq!(
+            (line["who"].as_str(), line["from"].as_str()),
+            (Some("a\n\"b"), Some("10.0.0.7"))
+        );
+        assert!(read("audit.jsonl").contains("second"));
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[tokio::test]
+    async fn no_caller_fills_the_file_with_what_it_is_denied() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.jsonl");
+        let audit = Audit::to_file(&path).unwrap();
+        let long = "ä".repeat(30_000);
+        let caller = |name| Principal::new(name, Identity::Anyone, Grants::default());
+        for _ in 0..100 {
+            audit.denied(&caller("a"), Some(&long), "AUTH_SCOPE");
+        }
+        audit.denied(&caller("b"), Some("main"), "AUTH_SCOPE");
+        audit.flush().await;
+        let text = std::fs::read_to_string(&path).unwrap();
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 12);
+        assert!(lines[..10].iter().all(|line| line.contains("AUTH_SCOPE")), "{text}");
+        assert!(lines[10].contains("AND_MORE") && lines[11].contains("\"b\""), "{text}");
+        assert!(lines.iter().all(|line| line.len() < 1000), "{text}");
+    }
+}

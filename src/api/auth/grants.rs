@@ -1,0 +1,211 @@
+//! What a caller may do, and where.
+//!
+//! ```text
+//! ddl ──▶ write ──▶ read          admin ──▶ everything          replicate
+//! ```
+//!
+//! An arrow reads "includes". Scopes are given for a database by its name, or for all with `*`, in one
+//! spelling everywhere (the file of tokens, a signed token's claim, the command line):
+//! `main:read,write;orders:read`.
+//!
+//! | scope | is for |
+//! | --- | --- |
+//! | `read` | SQL that reads |
+//! | `write` | SQL that changes rows |
+//! | `ddl` | SQL that changes the schema |
+//! | `replicate` | other nodes, the change feed, snapshots, `diff` and `sync` |
+//! | `admin` | operators: everything |
+//!
+//! Left out: tables and columns. A view is no wall, for whoever reads may read its tables, too.
+
+use std::fmt;
+
+use crate::api::names::check_name;
+use crate::engine::Rights;
+
+/// A set of scopes; what one includes is in the set, too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Scopes(u8);
+
+/// Every scope: its name, and what it is with all it includes.
+const WORDS: [(&str, Scopes, Scopes); 5] = [
+    ("read", Scopes::READ, Scopes(0b00001)),
+    ("write", Scopes::WRITE, Scopes(0b00011)),
+    ("ddl", Scopes::DDL, Scopes(0b00111)),
+    ("replicate", Scopes::REPLICATE, Scopes(0b01000)),
+    ("admin", Scopes::ADMIN, Scopes(0b11111)),
+];
+
+impl Scopes {
+    /// SQL that reads.
+    pub const READ: Scopes = Scopes(0b00001);
+    /// SQL that changes rows.
+    pub const WRITE: Scopes = Scopes(0b00010);
+    /// SQL that changes the schema.
+    pub const DDL: Scopes = Scopes(0b00100);
+    /// Feeds, snapshots, and what nodes ask of each other.
+    pub const REPLICATE: Scopes = Scopes(0b01000);
+    /// What operators decide.
+    pub const ADMIN: Scopes = Scopes(0b10000);
+    /// All of them.
+    pub const ALL: Scopes = Scopes(0b11111);
+
+    /// Both sets.
+    pub const fn or(self, other: Scopes) -> Scopes {
+        Scopes(self.0 | other.0)
+    }
+
+    /// Whether one of `wanted` is among these.
+    pub fn has(self, wanted: Scopes) -> bool {
+        self.0 & wanted.0 != 0
+    }
+
+    fn named(word: &str) -> Option<Scopes> {
+        WORDS.iter().find(|(name, ..)| *name == word).map(|(.., all)| *all)
+    }
+
+    /// What its holder's SQL may do; none, if it may run none.
+    pub(crate) fn rights(self) -> Option<Rights> {
+        let levels = [(Scopes::DDL, Rights::Schema), (Scopes::WRITE, Rights::Write)];
+        let levels = levels.into_iter().chain([(Scopes::READ, Rights::Read)]);
+        levels.into_iter().find(|(scope, _)| self.has(*scope)).map(|(_, rights)| rights)
+    }
+}
+
+impl fmt::Display for Scopes {
+    /// Those that are not included in another of the set.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let has = |(_, scope, _): &&(&str, Scopes, Scopes)| self.has(*scope);
+        let covered = |(_, scope, _): &(&str, Scopes, Scopes)| {
+            let by = |(_, other, all): &&(&str, Scopes, Scopes)| {
+                other != scope && self.0 & all.0 == all.0 && all.has(*scope)
+            };
+            WORDS.iter().find(by).is_some()
+        };
+        let words = WORDS.iter().filter(has).filter(|word| !covered(word)).map(|(name, ..)| *name);
+        f.write_str(&words.collect::<Vec<_>>().join(","))
+    }
+}
+
+/// Scopes by database.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Grants {
+    everywhere: Scopes,
+    databases: Vec<(String, Scopes)>,
+}
+
+impl Grants {
+    /// Everything, everywhere.
+    pub const ALL: Grants = Grants { everywhere: Scopes::ALL, databases: Vec::new() };
+
+    /// Reads `main:read,write;orders:read` or `*:admin`; in words what is wrong. What stands there is not
+    /// repeated: it may be a token in the wrong place.
+    pub fn parse(text: &str) -> Result<Grants, &'static str> {
+        let mut grants = Grants::default();
+        for part in text.split(';') {
+            let (database, words) =
+                part.split_once(':').ok_or("it names no database: write DATABASE:SCOPE")?;
+            let named = words.split(',').map(|word| Scopes::named(word.trim()));
+            let scopes = named.collect::<Option<Vec<_>>>().ok_or(SCOPES)?;
+            let scopes = scopes.into_iter().fold(Scopes::default(), Scopes::or);
+            grants.add(database.trim(), scopes)?;
+        }
+        Ok(grants)
+    }
+
+    fn add(&mut self, database: &str, scopes: Scopes) -> Result<(), &'static str> {
+        if database == "*" {
+            self.everywhere = self.everywhere.or(scopes);
+            return Ok(());
+        }
+        check_name(database)
+            .map_err(|_| "what stands before the `:` is no database's name, nor `*`")?;
+        match self.databases.iter_mut().find(|(name, _)| name == database) {
+            Some((_, before)) => *before = before.or(scopes),
+            None => self.databases.push((database.to_owned(), scopes)),
+        }
+        Ok(())
+    }
+
+    /// Both.
+    pub fn and(mut self, other: &Grants) -> Grants {
+        self.everywhere = self.everywhere.or(other.everywhere);
+        for (name, scopes) in &other.databases {
+            self.add(name, *scopes).expect("its name was checked");
+        }
+        self
+    }
+
+    /// The scopes on every database.
+    pub fn everywhere(&self) -> Scopes {
+        self.everywhere
+    }
+
+    /// The scopes on `database`.
+    pub fn on(&self, database: &str) -> Scopes {
+        let listed = self.databases.iter().find(|(name, _)| name == database);
+        self.everywhere.or(listed.map(|(_, scopes)| *scopes).unwrap_or_default())
+    }
+}
+
+const SCOPES: &str = "the scopes are read, write, ddl, replicate and admin";
+
+impl fmt::Display for Grants {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let everywhere =
+            (self.everywhere != Scopes::default()).then(|| format!("*:{}", self.everywhere));
+        let databases = self.databases.iter().map(|(name, scopes)| format!("{name}:{scopes}"));
+        f.write_str(&everywhere.into_iter().chain(databases).collect::<Vec<_>>().join(";"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_includes_others_and_is_for_its_database() {
+        let grants = Grants::parse("main:ddl;orders:read , write;main:replicate").unwrap();
+        let main = grants.on("main");
+        for scope in [Scopes::READ, Scopes::WRITE, Scopes::DDL, Scopes::REPLICATE] {
+            assert!(main.has(scope));
+        }
+        assert!(!main.has(Scopes::ADMIN) && !grants.on("orders").has(Scopes::DDL));
+        assert_eq!(grants.on("other"), Scopes::default());
+        assert_eq!(grants.everywhere(), Scopes::default());
+        assert!(!Grants::parse("*:replicate").unwrap().on("main").has(Scopes::READ));
+        assert!(Grants::parse("*:admin").unwrap().on("main").has(Scopes::READ));
+    }
+
+    #[test]
+    fn they_are_written_as_they_are_read() {
+        for text in
+            ["*:admin", "main:write;orders:read", "*:read;main:ddl,replicate", "a:replicate"]
+        {
+            assert_eq!(Grants::parse(text).unwrap().to_string(), text);
+        }
+        let both =
+            Grants::parse("main:read").unwrap().and(&Grants::parse("*:read;main:write").unwrap());
+        assert_eq!(both.to_string(), "*:read;main:write");
+    }
+
+    #[test]
+    fn what_is_none_is_refused_and_not_repeated() {
+        for wrong in
+            ["", "read", "main:", "main:reed", ":read", "v1:read", "a b:read", "*:read;", "slt_x:y"]
+        {
+            let said = Grants::parse(wrong).unwrap_err();
+            assert!(!said.contains("slt_x"), "{said}");
+        }
+    }
+
+    #[test]
+    fn sql_has_the_rights_of_the_scopes() {
+        let rights = |text: &str| Grants::parse(text).unwrap().on("main").rights();
+        assert_eq!(rights("main:read"), Some(Rights::Read));
+        assert_eq!(rights("main:read,write"), Some(Rights::Write));
+        assert_eq!(rights("main:ddl"), Some(Rights::Schema));
+        assert_eq!(rights("*:admin"), Some(Rights::Schema));
+        assert_eq!(rights("main:replicate"), None);
+    }
+}

@@ -1,0 +1,101 @@
+//! Reading a request's body, within limits of size, time and the node's memory.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{CONTENT_LENGTH, HeaderMap};
+
+use super::limits::HttpLimits;
+use crate::buffers::{Buffers, SMALL, Share};
+use crate::error::{Error, Kind, Result};
+
+/// How long the rest of a refused body is read, and up to how many times the size that is taken.
+const LINGER: Duration = Duration::from_secs(2);
+const LINGER_TIMES: usize = 4;
+
+/// A body with its share of the node's buffers, which is given back when this is dropped.
+pub(crate) struct Buffered {
+    /// All of it.
+    pub bytes: Bytes,
+    _share: Share,
+}
+
+/// Reads a body of at most `most` bytes.
+pub(crate) async fn read(
+    limits: &HttpLimits,
+    headers: &HeaderMap,
+    mut body: Incoming,
+    most: usize,
+) -> Result<Buffered> {
+    let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok());
+    let announced = announced.and_then(|length| length.parse::<u64>().ok());
+    let reading = async {
+        match announced.is_some_and(|n| n > most as u64) {
+            true => Err(too_large(most)),
+            false => collect(&limits.buffers, &mut body, most).await,
+        }
+    };
+    let read = tokio::time::timeout(limits.body_timeout, reading).await.unwrap_or_else(|_| {
+        Err(Error::retry("BODY_TIMEOUT", "the request's body did not arrive in time"))
+    });
+    if read.is_err() {
+        let _ = tokio::time::timeout(LINGER, pass_over(&mut body, LINGER_TIMES * most)).await;
+    }
+    read
+}
+
+/// Reads what is left of a body that nobody wants, up to `most` bytes. Most clients read no answer before they
+/// have sent all, and a connection that is closed meanwhile takes the answer with it.
+async fn pass_over(body: &mut Incoming, most: usize) {
+    let mut passed = 0;
+    while passed <= most
+        && let Ok(Some(piece)) = piece(body).await
+    {
+        passed += piece.len();
+    }
+}
+
+async fn collect(buffers: &Buffers, body: &mut Incoming, most: usize) -> Result<Buffered> {
+    let mut share = buffers.share();
+    let Some(first) = piece(body).await? else {
+        return Ok(Buffered { bytes: Bytes::new(), _share: share });
+    };
+    if body.is_end_stream() && first.len() <= SMALL.min(most) {
+        return Ok(Buffered { bytes: first, _share: share });
+    }
+    let mut bytes = BytesMut::from(first);
+    loop {
+        if bytes.len() > most {
+            return Err(too_large(most));
+        }
+        share.cover(bytes.len())?;
+        match piece(body).await? {
+            Some(piece) => bytes.extend_from_slice(&piece),
+            None => return Ok(Buffered { bytes: bytes.freeze(), _share: share }),
+        }
+    }
+}
+
+/// The next bytes of a body; trailers are passed over.
+async fn piece(body: &mut Incoming) -> Result<Option<Bytes>> {
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|error| {
+            Error::invalid("BODY_TRUNCATED", "the request's body broke off").source(error)
+        })?;
+        if let Ok(data) = frame.into_data() {
+            return Ok(Some(data));
+        }
+    }
+    Ok(None)
+}
+
+fn too_large(most: usize) -> Error {
+    Error::new(
+        Kind::Invalid,
+        "BODY_TOO_LARGE",
+        format!("the request's body is larger than {most} bytes"),
+    )
+    .hint("send it in several requests")
+}

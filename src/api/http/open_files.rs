@@ -1,0 +1,52 @@
+//! How many sockets this process may have.
+
+use crate::engine::READ_FILES;
+
+/// Kept for writing, logs and connections to other nodes.
+const RESERVE: usize = 128;
+
+/// Raises the limit on open files as far as the system lets us, and says how many connections fit beside so many
+/// databases.
+///
+/// The usual soft limit of 1,024 is far below what a server may hold. Without this, a few hundred
+/// idle connections would make every further one fail at `accept`, before it could be given a place.
+pub(crate) fn connections_that_fit(databases: usize) -> usize {
+    beside(databases, raised_limit().unwrap_or(1024))
+}
+
+/// Connections that leave each database the files that its reads may need: else they fail where many wait for slow
+/// clients. A quarter is for connections all the same: many databases are hardly all read so at a time.
+fn beside(databases: usize, files: usize) -> usize {
+    files.saturating_sub(RESERVE + databases * READ_FILES).max(files / 4)
+}
+
+fn raised_limit() -> Option<usize> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: `limit` is a valid rlimit for the call to fill in.
+    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } != 0 {
+        return None;
+    }
+    let raised = libc::rlimit { rlim_cur: limit.rlim_max, ..limit };
+    // SAFETY: `raised` is a valid rlimit for the call to read.
+    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raised) } == 0 {
+        limit = raised;
+    }
+    Some(usize::try_from(limit.rlim_cur).unwrap_or(usize::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_have_their_files_beside_all_connections() {
+        assert!(beside(1, 1024) + READ_FILES < 1000);
+        assert_eq!(beside(10, 1024), 256, "some connections always fit");
+        assert!(beside(10, 1 << 20) > 1_000_000);
+    }
+
+    #[test]
+    fn the_limit_is_raised_once_and_stays() {
+        assert_eq!(connections_that_fit(1), connections_that_fit(1));
+    }
+}

@@ -1,0 +1,61 @@
+//! The parameters in a URL's query.
+
+use std::borrow::Cow;
+
+use hyper::Uri;
+
+use crate::error::{Error, Result};
+
+/// The value of `key` in the query, decoded; the first if there are several.
+pub(crate) fn query<'a>(uri: &'a Uri, key: &str) -> Option<Cow<'a, str>> {
+    let pairs = uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.into_iter().find(|(name, _)| *name == key).map(|(_, value)| decode(value))
+}
+
+/// Undoes percent-encoding; what is no encoding stays as it is.
+fn decode(text: &str) -> Cow<'_, str> {
+    if !text.contains(['%', '+']) {
+        return Cow::Borrowed(text);
+    }
+    let (bytes, mut out, mut i) = (text.as_bytes(), Vec::with_capacity(text.len()), 0);
+    while i < bytes.len() {
+        let code = text.get(i + 1..i + 3).and_then(|hex| u8::from_str_radix(hex, 16).ok());
+        match (bytes[i], code) {
+            (b'%', Some(byte)) => {
+                out.push(byte);
+                i += 2;
+            }
+            (b'+', _) => out.push(b' '),
+            (byte, _) => out.push(byte),
+        }
+        i += 1;
+    }
+    Cow::Owned(String::from_utf8_lossy(&out).into_owned())
+}
+
+/// Whether `key` is given as a yes.
+pub(crate) fn flag(uri: &Uri, key: &str) -> Result<bool> {
+    match query(uri, key).as_deref() {
+        None | Some("false" | "0" | "no") => Ok(false),
+        Some("" | "true" | "1" | "yes") => Ok(true),
+        Some(other) => Err(Error::invalid("QUERY_INVALID", format!("{key} is not {other:?}"))
+            .hint(format!("write {key}=true or {key}=false"))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_is_decoded() {
+        let uri: Uri = "/x?a=1&tables=a%2Cb%20c+d&bad=%zz%4&a=2&flag".parse().unwrap();
+        assert_eq!(query(&uri, "tables").unwrap(), "a,b c d");
+        assert_eq!(query(&uri, "a").unwrap(), "1");
+        assert_eq!(query(&uri, "bad").unwrap(), "%zz%4");
+        assert_eq!(query(&uri, "none"), None);
+        assert!(flag(&uri, "flag").unwrap() && flag(&uri, "a").unwrap());
+        assert!(!flag(&uri, "none").unwrap());
+        assert_eq!(flag(&uri, "bad").unwrap_err().code(), "QUERY_INVALID");
+    }
+}
