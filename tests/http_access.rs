@@ -1,6 +1,6 @@
 //! Who may ask what: every request that is answered, asked by every kind of caller.
 //!
-//! The statuses are written out, and a request without a row here fails the test: nobody opens a door by
+//! The statuses are written out, and a request without a row here fails the test: a developer cannot expose a route by
 //! forgetting it.
 
 mod http;
@@ -32,7 +32,7 @@ const CALLERS: [(&str, &str); 11] = [
 
 /// A row: where, how, what, and each caller's status (`n` 401, `f` 403, `y` the one behind it).
 ///
-/// nobody wrong expired revoked · other · read write ddl · replicate · admin operator
+/// none wrong expired revoked · other · read write ddl · replicate · admin operator
 const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("clients", "GET", "/health", "yyyy y yyy y yy", 200),
     ("clients", "GET", "/ready", "nnnn y yyy y yy", 200),
@@ -80,7 +80,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "POST", "/v1/databases/{db}/resolve", "nnnn f fff f yy", 400),
 ];
 
-/// What is in no row, and what asks for a database that is not there: nobody learns which it is.
+/// What is in no row, and what asks for a database that is not there: the caller cannot tell them apart.
 const NOTHING: &[(&str, &str, &str, &str, u16)] = &[
     ("clients", "GET", "/v1/nothing", "nnnn y yyy y yy", 404),
     ("clients", "GET", "/v2/pipeline", "nnnn y yyy y yy", 405),
@@ -292,7 +292,7 @@ async fn a_feed_ends_with_its_token() {
 
     node.file.remove("replicate").unwrap();
     node.tokens.reload().unwrap();
-    // For so long nobody looks at it again.
+    // The node does not recheck the token for this long.
     tokio::time::sleep(Duration::from_millis(1100)).await;
     write("INSERT INTO t VALUES ('after')").await;
     let rest = async |socket: &mut TcpStream| {

@@ -169,7 +169,7 @@ async fn a_large_commit_is_told_in_pieces_and_whole() {
     assert_eq!(others[0]["position"], last);
 }
 
-/// Nobody is told half a change, so one that is larger than the memory there is for it ends the feed: with a reason
+/// A change is never split, so one that is larger than the memory there is for it ends the feed: with a reason
 /// on a line of its own, and behind the last commit that was told whole.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_without_memory_ends_the_feed_with_its_reason() {

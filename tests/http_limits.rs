@@ -137,7 +137,7 @@ fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
-/// Results wait in memory from their first row until somebody has taken their answer, all of them together up to
+/// Results wait in memory from their first row until the client has read their answer, all of them together up to
 /// `limits.buffers`; then large ones are refused. Many rows of little count as much as one of 8 MB.
 #[test]
 fn readers_that_take_nothing_leave_room_for_small_answers() {

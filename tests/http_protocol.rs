@@ -131,7 +131,7 @@ async fn a_lost_stream_is_told_in_the_words_of_each_version() {
     assert_eq!(codes, [Err("STREAM_EXPIRED".to_owned()), Err("STREAM_EXPIRED".to_owned())]);
 }
 
-/// Only whoever came by another name than the node's own is told where to go on, and only while there is
+/// Only a client that came by another name than the node's own is told where to go on, and only while there is
 /// something to go on with.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rest_of_a_stream_goes_to_this_node() {

@@ -1,5 +1,5 @@
 //! A writer and a reader of one backing database, over HTTP: what the reader runs itself, what it
-//! sends on, and what it says when there is nobody to send it to.
+//! sends on, and what it says when there is no writer to send it to.
 
 mod http;
 
@@ -179,7 +179,7 @@ async fn a_stream_that_has_written_reads_here_again() {
     }
 }
 
-/// Whoever has written sees it, also where the copy is late: here somebody holds its file.
+/// A client reads its own write even if the copy lags: here the test locks its file.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_reads_what_it_wrote_before_its_reader_has_it() {
     let limits = HttpLimits { forward_wait: Duration::ZERO, ..HttpLimits::default() };
@@ -361,7 +361,7 @@ async fn reader_of(pair: &Pair, address: String) -> (Running, Database, tempfile
     (Running::start(|a| server("r2", a, served)).await, database, dir)
 }
 
-/// How often nobody took what a reader sent on.
+/// How often a reader could not reach the writer.
 async fn unreachable(node: &Running) -> f64 {
     let metrics = send(&node.admin, "GET /metrics HTTP/1.1\nhost: localhost", b"").await;
     let name = r#"syncline_forwarded_total{outcome="unreachable"} "#;
@@ -386,8 +386,8 @@ async fn not_ready(listener: &TcpListener) {
     client.write_all(answer.as_bytes()).await.unwrap();
 }
 
-/// Each restart of the writer failed all writes of a reader's clients, though its address was known: at first nobody
-/// listened there, and then a node that was not ready.
+/// Each restart of the writer failed all writes of a reader's clients, though its address was known: at first no
+/// process listened there, and then a node that was not ready.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_waits_for_a_writer_that_is_restarted() {
     let pair = Pair::start().await;

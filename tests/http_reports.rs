@@ -1,4 +1,4 @@
-//! What readers report to their writer: it is believed if a copy of its database says so, and from nobody else.
+//! What readers report to their writer: it trusts only reports from a copy of its database.
 
 mod http;
 
@@ -59,7 +59,7 @@ fn as_json(node: &str, report: &Report) -> Json {
     json!({"node": node, "position": report.position.to_string(), "signature": signature})
 }
 
-/// Whoever follows the feed knows every position, and what they are made of; that is not enough.
+/// A subscriber of the feed knows every position, and what they are made of; that is not enough.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_cannot_stop_the_writer() {
     let dir = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ async fn a_stranger_cannot_stop_the_writer() {
     let zero = Position::default().to_string();
     let answer = writer.report(json!({"node": "x", "position": zero, "undone": made_up})).await;
     assert_eq!((answer.status, answer.code().as_str()), (400, "READER_UNPROVED"));
-    // Somebody who has no copy yet.
+    // A reader that has no copy yet.
     assert_eq!(writer.report(json!({"node": "x", "position": zero})).await.status, 204);
     writer.run("INSERT INTO t VALUES (1)").await;
     let status = writer.database.status();

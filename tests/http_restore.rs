@@ -1,4 +1,4 @@
-//! A restore, seen over HTTP: by a subscriber of the change feed, and by whoever brings back what was
+//! A restore, seen over HTTP: by a subscriber of the change feed, and by an operator who replays what was
 //! undone, at a reader.
 
 mod http;
@@ -202,7 +202,7 @@ async fn a_subscriber_is_told_that_its_history_was_undone_and_where() {
             answer.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         assert_eq!(commits.len(), 1, "{commits:?}");
         assert_eq!(commits[0]["changes"][0]["after"], json!({"id": 3, "a": "new"}));
-        // A position that nobody here ever had: where it parted is not known, and not made up.
+        // A position that no copy here ever had: where it parted is not known, and not made up.
         let stranger = format!("9.2.{:032x}", 0xbad);
         let answer = restored.reader.changes(&stranger).await;
         assert_eq!((answer.status, answer.code().as_str()), (409, "DIVERGED"));

@@ -120,14 +120,14 @@ const SCHEMA: &[&str] = &[
     "ANALYZE",
 ];
 
-/// What nobody may.
+/// What no scope allows.
 const BLOCKED: &[&str] = &[
     "CREATE TEMP TABLE u (x)",
     "ATTACH ':memory:' AS other",
     "VACUUM",
     "DELETE FROM _syncline_state",
     "PRAGMA writable_schema = ON",
-    // It would run ANALYZE where nobody asks any more what a statement does.
+    // It would run ANALYZE where the authorizer does not check it.
     "SELECT * FROM pragma_optimize(65538)",
     "SELECT file FROM pragma_database_list",
 ];
@@ -291,7 +291,7 @@ async fn whoever_may_not_read_learns_no_name() {
     );
 }
 
-/// What ANALYZE keeps is its own, and where the file lies nobody's business.
+/// What ANALYZE keeps is its own, and where the file lies is hidden from clients.
 #[tokio::test(flavor = "multi_thread")]
 async fn statistics_need_ddl_and_the_path_of_the_file_is_not_told() {
     let pair = start().await;
@@ -386,7 +386,7 @@ async fn what_is_denied_is_written_down_by_every_way_in() {
     assert_eq!(lines.of("node", "denied").await, 2, "by hello");
 }
 
-/// Nobody is told of databases, not by the kind of a refusal either; and a stream stays its caller's.
+/// A caller learns of no other database, not even from the kind of error; and a stream stays its caller's.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_socket_tells_no_database_and_passes_on_no_stream() {
     let pair = start().await;

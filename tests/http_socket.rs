@@ -287,8 +287,8 @@ async fn a_transaction_that_idles_is_ended_and_its_stream_says_so() {
     assert_eq!(socket.value(2, "SELECT 1").await, "1", "one that holds nothing may idle");
 }
 
-/// Each event began the wait for the next look anew: a stream that talked, or an answer that nobody took, kept the
-/// transactions of all others open.
+/// Each event began the wait for the next look anew: a stream that talked, or an answer that the client did not read,
+/// kept the transactions of all others open.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_that_others_do_keeps_an_idle_transaction_open() {
     let idle = Duration::from_millis(300);

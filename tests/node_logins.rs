@@ -222,7 +222,7 @@ fn the_audit_log_has_what_matters_and_a_token_that_was_taken_back_is_out() {
     assert_eq!(std::fs::metadata(&audit).unwrap().permissions().mode() & 0o777, 0o600);
 }
 
-/// Nobody waits for the answer any more; what was asked for is done all the same.
+/// The client has disconnected; what was asked for is done all the same.
 #[test]
 fn a_decision_is_written_down_though_its_client_went_away() {
     let dir = tempfile::tempdir().unwrap();

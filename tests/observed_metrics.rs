@@ -385,7 +385,7 @@ fn each_alert_can_fire_and_says_what_to_do() {
         let expression = rule["expr"].as_str().unwrap();
         let (wrong, labels) = wrong_with(expression);
         assert!(wrong.is_empty(), "{name}: {wrong:?}");
-        // In these the process ends within a second: nobody would see them.
+        // In these the process ends within a second: no scrape would see them.
         assert!(!["fenced", "failed"].iter().any(|state| expression.contains(state)), "{name}");
         let severity = rule["labels"]["severity"].as_str().unwrap();
         assert!(["critical", "warning"].contains(&severity), "{name}: {severity}");

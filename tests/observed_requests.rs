@@ -162,7 +162,7 @@ fn a_trace_goes_from_the_client_through_the_reader_to_the_writer() {
     assert_eq!(here, Some(span.into()), "the reader's span is the one that it told");
     assert!(there != here && there != Some(ASKS.into()), "each has a span of its own: {there:?}");
 
-    // What is no traceparent is none, and nobody is told of one.
+    // An invalid traceparent is ignored, and the response has no trace.
     let wrong = format!("traceparent: 00-{}-{ASKS}-01\r\n", TRACE.to_uppercase());
     let head = head_of(reader.listen, "GET /health", &wrong, "");
     assert!(head.starts_with("http/1.1 200") && header(&head, "traceresponse").is_none(), "{head}");

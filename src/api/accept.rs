@@ -4,7 +4,6 @@
 //! in the same task, so it keeps its slot, its stall timeout and its part in the shutdown.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,29 +15,28 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::http::connection::{Connection, Stage};
+use super::http::connection::{ClientConnection, ServerStage};
 use super::http::limits::HttpLimits;
-use super::http::routes::Door;
-use super::http::stall::Stall;
+use super::http::routes::Listener;
+use super::http::stall::WriteTimeout;
 use super::node::Node;
 use super::{dispatch, metrics};
 
-/// Accepts until the node drains; the listener closes with it. Whoever answers keeps a clone of
-/// `answering`.
+/// Accepts connections until the node drains. Each connection's task holds a clone of `answering`.
 pub(super) async fn accept(
-    listener: TcpListener,
-    door: Door,
+    socket: TcpListener,
+    listener: Listener,
     node: Arc<Node>,
     answering: mpsc::Sender<Infallible>,
 ) {
     let mut stage = node.stage.clone();
     loop {
         let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            _ = stage.wait_for(|stage| *stage != Stage::Serving) => return,
+            accepted = socket.accept() => accepted,
+            _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
         };
         match accepted {
-            Ok((stream, from)) => welcome((stream, from.ip()), door, &node, &answering),
+            Ok((stream, from)) => admit((stream, from.ip()), listener, &node, &answering),
             Err(error) => {
                 // Out of file descriptors, most likely: closing a connection frees one.
                 tracing::warn!(%error, "a connection could not be accepted");
@@ -49,14 +47,14 @@ pub(super) async fn accept(
     }
 }
 
-fn welcome(
+fn admit(
     (stream, peer): (TcpStream, IpAddr),
-    door: Door,
+    listener: Listener,
     node: &Arc<Node>,
     answering: &mpsc::Sender<Infallible>,
 ) {
     let local = stream.local_addr().ok().map(|address| address.ip());
-    // A client that waits for an answer waits for the last packet too.
+    // Nagle's algorithm would delay a response's last packet.
     let _ = stream.set_nodelay(true);
     let Some(connection) = node.connections.admit(local, Some(peer)) else {
         metrics::refused("CONNECTIONS_FULL");
@@ -66,12 +64,12 @@ fn welcome(
     let (node, answering) = (node.clone(), answering.clone());
     tokio::spawn(async move {
         match &node.tls {
-            None => serve(stream, door, &node, &connection).await,
+            None => serve(stream, listener, &node, &connection).await,
             Some(tls) => {
                 let hello = tls.acceptor().accept(stream);
-                // Whoever does not speak TLS, or not in time, gets no answer that it could read.
-                if let Some(stream) = greeted(hello, &node, &connection).await {
-                    serve(stream, door, &node, &connection).await;
+                // After a failed handshake the client could not read a response.
+                if let Some(stream) = handshake(hello, &node, &connection).await {
+                    serve(stream, listener, &node, &connection).await;
                 }
             }
         }
@@ -80,16 +78,15 @@ fn welcome(
     });
 }
 
-/// What a connection goes on as after `hello`, unless that fails or takes too long. Until then it is idle: nobody waits
-/// for an answer, so when it is called it goes.
-async fn greeted<S>(
+/// Completes the TLS handshake. Until then the connection counts as idle, and closes when it is notified.
+async fn handshake<S>(
     hello: impl Future<Output = std::io::Result<S>>,
     node: &Node,
-    connection: &Connection,
+    connection: &ClientConnection,
 ) -> Option<S> {
     tokio::select! {
         hello = tokio::time::timeout(node.limits.head_timeout, hello) => hello.ok()?.ok(),
-        () = connection.called() => None,
+        () = connection.notified() => None,
     }
 }
 
@@ -98,24 +95,32 @@ content-type: application/json\r\ncontent-length: 137\r\n\r\n\
 {\"error\":{\"code\":\"CONNECTIONS_FULL\",\"message\":\"all connections of this node are busy\",\
 \"hint\":\"try again; use keep-alive\",\"retry\":\"yes\"}}\n";
 
-async fn serve<S>(stream: S, door: Door, node: &Arc<Node>, connection: &Arc<Connection>)
-where
+async fn serve<S>(
+    stream: S,
+    listener: Listener,
+    node: &Arc<Node>,
+    connection: &Arc<ClientConnection>,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_http(stream, door, node, connection).await;
+    serve_http(stream, listener, node, connection).await;
     if let Some(upgraded) = connection.take_continuation() {
         upgraded.await;
     }
 }
 
-async fn serve_http<S>(stream: S, door: Door, node: &Arc<Node>, connection: &Arc<Connection>)
-where
+async fn serve_http<S>(
+    stream: S,
+    listener: Listener,
+    node: &Arc<Node>,
+    connection: &Arc<ClientConnection>,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let answer =
-        |request: hyper::Request<Incoming>| dispatch::answer(node, door, connection, request);
+        |request: hyper::Request<Incoming>| dispatch::answer(node, listener, connection, request);
     let HttpLimits { head_timeout, stall_timeout, .. } = node.limits;
-    let io = TokioIo::new(Stall::new(stream, stall_timeout));
+    let io = TokioIo::new(WriteTimeout::new(stream, stall_timeout));
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(head_timeout)
@@ -127,11 +132,11 @@ where
         tokio::select! {
             biased;
             _ = served.as_mut() => return,
-            () = connection.called() => match *node.stage.borrow() {
-                Stage::Draining => served.as_mut().graceful_shutdown(),
-                Stage::Ended => return,
-                Stage::Serving if node.connections.gives_way(connection) => return,
-                Stage::Serving => {}
+            () = connection.notified() => match *node.stage.borrow() {
+                ServerStage::Draining => served.as_mut().graceful_shutdown(),
+                ServerStage::Ended => return,
+                ServerStage::Serving if node.connections.must_close(connection) => return,
+                ServerStage::Serving => {}
             }
         }
     }

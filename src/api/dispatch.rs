@@ -1,14 +1,12 @@
-//! From a request to its handler: one choke point, panics caught, errors made answers.
+//! From a request to its handler. Every request is authorized here, and errors and panics become responses.
 //!
 //! ```text
-//! guard::check ──▶ table::find ──▶ guard::authenticate ──▶ authorise ──▶ dispatch
-//! meant for us?    what is it?     who is it?              may they?     the answer
+//! guard.check ──▶ routes::find ──▶ authenticate ──▶ authorize ──▶ dispatch
 //! ```
 //!
-//! Everything that is answered has a row in [`table`], and each row says what it needs.
+//! The table in [`routes`] lists every request with the permission that it needs.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -20,41 +18,41 @@ use hyper::header::{
     ACCESS_CONTROL_EXPOSE_HEADERS, CONNECTION, CONTENT_TYPE, HeaderValue, ORIGIN, VARY,
 };
 use hyper::http::request::Parts;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Request, StatusCode};
 use tokio::sync::oneshot;
 use tracing::Instrument;
 
 use super::auth::guard::bearer;
 use super::auth::principal::Principal;
-use super::http::connection::{Busy, Connection};
-use super::http::handler::{Call, panicked};
+use super::http::connection::{Busy, ClientConnection};
+use super::http::handler::{ApiRequest, panicked};
 use super::http::headers::NODE;
-use super::http::reply::{self, Answer, Body, Response};
-use super::http::routes::{self, Door, Found, Need, Route, Way, What};
+use super::http::reply::{self, ApiResult, Body, Response};
+use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
 use super::node::Node;
-use super::request_log::Watch;
+use super::request_log::RequestLog;
 use super::{admin, console, feed, health, hrana, metrics, wake};
 use crate::error::{Error, Result};
 
-/// Answers one request; a panic on the way is an answer too.
+/// Answers one request, even if its handler panics.
 pub(super) async fn answer(
     node: &Arc<Node>,
-    door: Door,
-    connection: &Arc<Connection>,
+    listener: Listener,
+    connection: &Arc<ClientConnection>,
     mut request: Request<Incoming>,
 ) -> std::result::Result<Response, Infallible> {
     let busy = connection.busy();
     let origin = request.headers().get(ORIGIN).cloned();
-    let mut watch = Watch::begin(request.headers_mut());
-    let span = watch.span.clone();
-    // On the heap: where it lies it would be moved with each layer around it.
-    let handled = caught(Box::pin(handle(node, door, connection, request, &mut watch)));
+    let mut log = RequestLog::begin(request.headers_mut());
+    let span = log.span.clone();
+    // Boxed, or each wrapping future would copy it.
+    let handled = catch_panic(Box::pin(handle(node, listener, connection, request, &mut log)));
     let answer = handled.instrument(span).await;
     let mut response = answer.unwrap_or_else(|error| {
-        watch.refused(&error);
+        log.refused(&error);
         reply::error(&error)
     });
-    watch.end(&mut response);
+    log.end(&mut response);
     response.headers_mut().insert(NODE, node.name.clone());
     if node.opening {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -65,84 +63,93 @@ pub(super) async fn answer(
     Ok(keep_busy(response, busy))
 }
 
-/// A connection is busy until its stream of pieces ends.
+/// Keeps the connection busy until a streamed body ends.
 fn keep_busy(response: Response, busy: Busy) -> Response {
     response.map(|body| match body {
         Body::Full(bytes) => Body::Full(bytes),
-        Body::Stream(pieces) => Body::Stream(
-            pieces
-                .map(move |piece| {
+        Body::Stream(chunks) => Body::Stream(
+            chunks
+                .map(move |chunk| {
                     let _ = &busy;
-                    piece
+                    chunk
                 })
                 .boxed(),
         ),
     })
 }
 
-/// The answer of a handler; a panic is an error.
-async fn caught(handler: impl Future<Output = Answer>) -> Answer {
+async fn catch_panic(handler: impl Future<Output = ApiResult>) -> ApiResult {
     let answer = AssertUnwindSafe(handler).catch_unwind().await;
     answer.unwrap_or_else(|_| Err(panicked()))
 }
 
 async fn handle(
     node: &Arc<Node>,
-    door: Door,
-    connection: &Arc<Connection>,
+    listener: Listener,
+    connection: &Arc<ClientConnection>,
     request: Request<Incoming>,
-    watch: &mut Watch,
-) -> Answer {
+    log: &mut RequestLog,
+) -> ApiResult {
     let (head, body) = request.into_parts();
     node.guard.check(&head, connection.local)?;
-    // A browser asks so before it sends anything, and without its token.
-    if head.method == Method::OPTIONS {
+    // A browser's preflight carries no token.
+    if head.method == hyper::Method::OPTIONS {
         return Ok(reply::full(StatusCode::NO_CONTENT, "text/plain", ""));
     }
     let uri = head.uri.clone();
-    let found = routes::find(door, &head.method, uri.path(), hrana::wants_socket(&head));
-    watch.what = found.what();
+    let found = routes::find(listener, &head.method, uri.path(), hrana::wants_socket(&head));
+    log.route = found.route();
     let principal = authenticate(node, &found, &head, connection.peer)?;
-    watch.principal = Some(principal.clone());
-    if node.opening && !matches!(found, Found::Route(Route { what: What::Console, .. })) {
+    log.principal = Some(principal.clone());
+    if node.opening && found.route() != Some(Route::Console) {
         return health::while_opening(&head);
     }
     match found {
-        Found::Route(route) => {
-            authorise(node, &route, &principal)?;
+        RouteLookup::Matched(matched) => {
+            authorize(node, &matched, &principal)?;
             let connection = connection.clone();
-            answer_route(node, route, Call { head, body, principal, connection }).await
+            let call = ApiRequest { head, body, principal, connection };
+            match matched.route.audited() {
+                None => dispatch(node, matched, call).await,
+                Some(name) => run_audited(node, matched, call, name).await,
+            }
         }
-        Found::Takes(way) => Err(unspoken(&head).unwrap_or_else(|| wrong_method(&head, way))),
-        Found::Nothing => Err(nothing(&head)),
+        RouteLookup::WrongMethod(method) => {
+            Err(unsupported_protocol(&head).unwrap_or_else(|| wrong_method(&head, method)))
+        }
+        RouteLookup::NotFound => Err(no_route(&head)),
     }
 }
 
-/// Who it is. Without a token nobody learns even that there is nothing.
+/// Unknown paths need a token too, so that an anonymous client cannot probe for them.
 fn authenticate(
     node: &Node,
-    found: &Found<'_>,
+    found: &RouteLookup<'_>,
     head: &Parts,
     from: Option<IpAddr>,
 ) -> Result<Principal> {
-    let shown = bearer(&head.headers);
+    let token = bearer(&head.headers);
     match found {
-        Found::Route(Route { need: Need::Nothing, .. }) => Ok(Principal::stranger()),
-        Found::Route(Route { need: Need::Hello, .. }) if shown.is_none() => {
-            Ok(node.guard.authenticate(None).unwrap_or_else(|_| Principal::stranger()))
+        RouteLookup::Matched(MatchedRoute { permission: Permission::Public, .. }) => {
+            Ok(Principal::anonymous())
         }
-        _ => node.guard.login(shown, from),
+        RouteLookup::Matched(MatchedRoute { permission: Permission::Hello, .. })
+            if token.is_none() =>
+        {
+            Ok(node.guard.authenticate(None).unwrap_or_else(|_| Principal::anonymous()))
+        }
+        _ => node.guard.login(token, from),
     }
 }
 
-/// The choke point: whether it may be answered.
-fn authorise(node: &Node, route: &Route<'_>, principal: &Principal) -> Result<()> {
+/// The one place that enforces a route's permission.
+fn authorize(node: &Node, matched: &MatchedRoute<'_>, principal: &Principal) -> Result<()> {
     let default = || node.default.as_ref().map(|database| database.options().name.as_str());
-    let (wanted, scopes, place) = match route.need {
-        Need::Nothing | Need::Token | Need::Hello => return Ok(()),
-        Need::Everywhere(wanted) => (wanted, principal.everywhere(), Some("*")),
-        Need::On(wanted) => match route.database.or_else(default) {
-            Some(name) => (wanted, principal.on(name), route.database),
+    let (wanted, scopes, place) = match matched.permission {
+        Permission::Public | Permission::Token | Permission::Hello => return Ok(()),
+        Permission::Everywhere(wanted) => (wanted, principal.everywhere(), Some("*")),
+        Permission::On(wanted) => match matched.database.or_else(default) {
+            Some(name) => (wanted, principal.on(name), matched.database),
             // A gateway's database has no name.
             None => (wanted, principal.everywhere(), None),
         },
@@ -150,106 +157,102 @@ fn authorise(node: &Node, route: &Route<'_>, principal: &Principal) -> Result<()
     if scopes.has(wanted) { Ok(()) } else { Err(principal.denied(wanted, place)) }
 }
 
-/// Answers what may be answered.
-async fn answer_route(node: &Arc<Node>, route: Route<'_>, call: Call) -> Answer {
-    match route.what.audited() {
-        None => dispatch(node, route, call).await,
-        Some(name) => decide(node, route, call, name).await,
-    }
-}
-
-/// Carries out what was decided, and writes it down, whatever becomes of who asked: with a connection that closes all
-/// that answers it is dropped, which would leave it half done, or done and without its line. The connection keeps
-/// its place until then.
-async fn decide(node: &Arc<Node>, route: Route<'_>, call: Call, name: &'static str) -> Answer {
+/// Runs and audits an operator's decision in its own task. A closing connection drops its handler, which would leave
+/// the decision half done or unaudited. The connection keeps its slot until the task ends.
+async fn run_audited(
+    node: &Arc<Node>,
+    matched: MatchedRoute<'_>,
+    call: ApiRequest,
+    name: &'static str,
+) -> ApiResult {
     let (node, connection) = (node.clone(), call.connection.clone());
-    let (database, item) = (route.database.map(str::to_owned), route.item.to_owned());
-    let Route { what, need, .. } = route;
+    let (database, item) = (matched.database.map(str::to_owned), matched.item.to_owned());
+    let MatchedRoute { route, permission, .. } = matched;
     let (ends, ended) = oneshot::channel::<Infallible>();
     let work = async move {
         let _ends = ends;
         let principal = call.principal.clone();
-        let route = Route { what, need, database: database.as_deref(), item: &item };
-        let answer = caught(dispatch(&node, route, call)).await;
+        let matched =
+            MatchedRoute { route, permission, database: database.as_deref(), item: &item };
+        let answer = catch_panic(dispatch(&node, matched, call)).await;
         let outcome = answer.as_ref().map_or_else(Error::code, |_| "ok");
-        node.audit.by(&principal, name, route.database, outcome);
+        node.audit.record_by(&principal, name, matched.database, outcome);
         answer
     };
     let working = tokio::spawn(work.in_current_span());
-    connection.go_on_as(ended.map(drop).boxed());
+    connection.continue_as(ended.map(drop).boxed());
     working.await.unwrap_or_else(|_| Err(panicked()))
 }
 
-/// The handler of each request. What all the rare ones keep while they wait is several times as large as what a
-/// pipeline does, so it lies elsewhere: no pipeline has to make room for it.
-async fn dispatch(node: &Arc<Node>, route: Route<'_>, call: Call) -> Answer {
-    match route.what {
-        What::Pipeline => {
-            let database = node.named(route.database, &call.principal)?;
+/// The futures of the rare handlers are several times larger than a pipeline's, so they are boxed.
+async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest) -> ApiResult {
+    match matched.route {
+        Route::Pipeline => {
+            let database = node.database(matched.database, &call.principal)?;
             hrana::answer(node, database, call).await
         }
-        _ => Box::pin(rarely(node, route, call)).await,
+        _ => Box::pin(dispatch_cold(node, matched, call)).await,
     }
 }
 
-async fn rarely(node: &Arc<Node>, route: Route<'_>, call: Call) -> Answer {
-    let item = route.item;
-    let gateway = || node.endpoint(route.database, &call.principal);
-    let database = || node.named(route.database, &call.principal);
-    match route.what {
-        What::Health => health::health(),
-        What::Ready => health::ready(node, &call).await,
-        What::Version => health::version(),
-        What::Greeting => greet(node, &route, &call),
-        What::Pipeline => unreachable!("it is handled before"),
-        What::Cursor => hrana::answer_cursor(node, database()?, call).await,
-        What::Stateless => hrana::answer_stateless(node, database()?, call).await,
-        What::Statements if !is_there(node, &route) => Err(nothing(&call.head)),
-        What::Statements => hrana::answer_statements(node, database()?, call).await,
-        What::Socket => hrana::answer_socket(node, route.database, call),
-        What::Position => health::position(database()?).await,
-        What::Receipt => health::receipt(database()?, item).await,
-        What::Changes => feed::changes(node, database()?, &call).await,
-        What::Snapshot => feed::snapshot(node, database()?, &call).await,
-        What::Wake => wake::wake(node, database()?, &call.principal),
-        What::Readers => wake::register(node, database()?, call).await,
-        What::Replay => admin::replay_here(node, database()?, call).await,
-        What::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
-        What::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
-        What::SessionEnd => gateway()?.end(item, &call),
-        What::Metrics => metrics::render(node).await,
-        What::Status => admin::status(node, &call.principal).await,
-        What::HeldList => admin::held_list(database()?).await,
-        What::HeldShow => admin::held_show(database()?, item).await,
-        What::HeldReplay => admin::held_replay(node, database()?, item, &call).await,
-        What::HeldDiscard => admin::held_discard(database()?, item).await,
-        What::Verify => admin::verify(node, database()?, call).await,
-        What::Promote => admin::promote(node, database()?, call).await,
-        What::Resolve => admin::resolve(node, database()?, call).await,
-        What::Console => console::answer(&call.head, item),
-        What::History => node.histories.answer(database()?, &call.head.uri),
-        What::Compare => {
+async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest) -> ApiResult {
+    let item = matched.item;
+    let gateway = || node.endpoint(matched.database, &call.principal);
+    let database = || node.database(matched.database, &call.principal);
+    match matched.route {
+        Route::Health => health::health(),
+        Route::Ready => health::ready(node, &call).await,
+        Route::Version => health::version(),
+        Route::Greeting => greet(node, &matched, &call),
+        Route::Pipeline => unreachable!("it is handled before"),
+        Route::Cursor => hrana::answer_cursor(node, database()?, call).await,
+        Route::Stateless => hrana::answer_stateless(node, database()?, call).await,
+        Route::Statements if !database_exists(node, &matched) => Err(no_route(&call.head)),
+        Route::Statements => hrana::answer_statements(node, database()?, call).await,
+        Route::Socket => hrana::answer_socket(node, matched.database, call),
+        Route::Position => health::position(database()?).await,
+        Route::Receipt => health::receipt(database()?, item).await,
+        Route::Changes => feed::changes(node, database()?, &call).await,
+        Route::Snapshot => feed::snapshot(node, database()?, &call).await,
+        Route::Wake => wake::wake(node, database()?, &call.principal),
+        Route::Readers => wake::register(node, database()?, call).await,
+        Route::Replay => admin::replay_here(node, database()?, call).await,
+        Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
+        Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
+        Route::SessionEnd => gateway()?.end(item, &call),
+        Route::Metrics => metrics::render(node).await,
+        Route::Status => admin::status(node, &call.principal).await,
+        Route::HeldList => admin::held_list(database()?).await,
+        Route::HeldShow => admin::held_show(database()?, item).await,
+        Route::HeldReplay => admin::held_replay(node, database()?, item, &call).await,
+        Route::HeldDiscard => admin::held_discard(database()?, item).await,
+        Route::Verify => admin::verify(node, database()?, call).await,
+        Route::Promote => admin::promote(node, database()?, call).await,
+        Route::Resolve => admin::resolve(node, database()?, call).await,
+        Route::Console => console::answer(&call.head, item),
+        Route::History => node.histories.answer(database()?, &call.head.uri),
+        Route::Compare => {
             admin::compare(node, database()?, (&call.principal, &call.head.headers)).await
         }
-        What::Query => admin::query(node, database()?, call).await,
+        Route::Query => admin::query(node, database()?, call).await,
     }
 }
 
-fn wrong_method(head: &Parts, way: Way) -> Error {
-    let way = way.as_str();
-    let what = format!("{} takes {way}, not {}", head.uri.path(), head.method);
-    Error::invalid("METHOD_NOT_ALLOWED", what)
+fn wrong_method(head: &Parts, method: Method) -> Error {
+    let method = method.as_str();
+    let message = format!("{} takes {method}, not {}", head.uri.path(), head.method);
+    Error::invalid("METHOD_NOT_ALLOWED", message)
 }
 
 /// Whether the path of one word names a database.
-fn is_there(node: &Node, route: &Route<'_>) -> bool {
-    route.database.is_none_or(|name| node.databases.contains_key(name))
+fn database_exists(node: &Node, matched: &MatchedRoute<'_>) -> bool {
+    matched.database.is_none_or(|name| node.databases.contains_key(name))
 }
 
 /// A client asks whether a version of the protocol is spoken.
-fn greet(node: &Node, route: &Route<'_>, call: &Call) -> Answer {
-    if !is_there(node, route) {
-        return Err(nothing(&call.head));
+fn greet(node: &Node, matched: &MatchedRoute<'_>, call: &ApiRequest) -> ApiResult {
+    if !database_exists(node, matched) {
+        return Err(no_route(&call.head));
     }
     Ok(reply::full(
         StatusCode::OK,
@@ -258,19 +261,19 @@ fn greet(node: &Node, route: &Route<'_>, call: &Call) -> Answer {
     ))
 }
 
-fn nothing(head: &Parts) -> Error {
-    unspoken(head).unwrap_or_else(|| reply::not_found(head.uri.path()))
+fn no_route(head: &Parts) -> Error {
+    unsupported_protocol(head).unwrap_or_else(|| reply::not_found(head.uri.path()))
 }
 
-/// Protocols of the same SDKs that are not spoken here get a sentence.
-fn unspoken(head: &Parts) -> Option<Error> {
+/// Explains that the SDKs' other protocols are not supported.
+fn unsupported_protocol(head: &Parts) -> Option<Error> {
     let path = head.uri.path().trim_matches('/');
     let kind = head.headers.get(CONTENT_TYPE);
     let grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
     let embedded = ["sync", "info", "export", "pull-updates"];
     // A database's name may stand before them.
-    let unspoken = grpc || path.split('/').take(2).any(|part| embedded.contains(&part));
-    unspoken.then(|| {
+    let unsupported_protocol = grpc || path.split('/').take(2).any(|part| embedded.contains(&part));
+    unsupported_protocol.then(|| {
         reply::not_implemented(
             "embedded replicas and sync modes of the libSQL SDKs are another protocol, not spoken here",
             "use the SDK in remote mode: give it this node's http:// address and no sync URL",
@@ -299,7 +302,7 @@ mod tests {
     async fn a_panic_in_a_handler_is_an_answer() {
         let hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(|_| {}));
-        let answer = caught(async { panic!("a bug") }).await;
+        let answer = catch_panic(async { panic!("a bug") }).await;
         std::panic::set_hook(hook);
         let error = answer.err().expect("no answer comes of a panic");
         assert_eq!(reply::error(&error).status(), StatusCode::INTERNAL_SERVER_ERROR);

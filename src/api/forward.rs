@@ -1,9 +1,8 @@
-//! Sending on to the writer what only the writer may run.
+//! Forwarding requests to the writer.
 //!
-//! Two failures matter. If the connection could not be made, nothing was sent: `WRITER_UNAVAILABLE`,
-//! try again. If it broke afterwards, nobody here knows whether the writer ran it:
-//! `OUTCOME_UNKNOWN`, ask with the idempotency key. A forwarded request says so in a header, and a node
-//! that is not the writer refuses it: a request goes one step, never in a circle.
+//! If no connection could be made, nothing was sent: `WRITER_UNAVAILABLE`, and the client may retry. If it broke
+//! later, the writer may have run the request: `OUTCOME_UNKNOWN`, and the client retries with its idempotency key. A
+//! header marks forwarded requests and only the writer accepts them, so they cannot loop.
 
 use std::time::Duration;
 
@@ -22,12 +21,11 @@ use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 use crate::peer::{self, Lost, PeerClient, PeerResponse, Timeout};
 
-/// Bytes of an answer that we are willing to pass on.
-const LARGEST: usize = 64 << 20;
-/// How long the writer may take, unless the client said.
-const PATIENCE: Duration = Duration::from_secs(660);
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// Applies unless the client set a timeout.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(660);
 /// How often a writer is looked for while none is known.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 /// The headers that go with a request.
 const PASSED_ON: [HeaderName; 8] = [
@@ -41,22 +39,16 @@ const PASSED_ON: [HeaderName; 8] = [
     TRACESTATE,
 ];
 
-/// Speaks to the writer, over connections that are kept.
 pub(super) struct Forwarder {
     client: PeerClient,
     node: HeaderValue,
     buffers: Buffers,
 }
 
-/// What the writer answered.
-pub(super) struct Answered {
-    /// Its status.
+pub(super) struct WriterResponse {
     pub status: StatusCode,
-    /// Its headers.
     pub headers: HeaderMap,
-    /// Its body.
     pub body: Bytes,
-    /// The memory that it takes.
     _share: Share,
 }
 
@@ -74,7 +66,7 @@ impl Forwarder {
         (principal, headers): (&Principal, &HeaderMap),
         body: Bytes,
         timeout: Option<Duration>,
-    ) -> Result<Answered> {
+    ) -> Result<WriterResponse> {
         let mut request = peer::request(method, url, None, body).map_err(|error| {
             Error::unavailable("WRITER_UNAVAILABLE", format!("{url:?} is no address of a writer"))
                 .hint("check `writer` in the configuration, or the writer's `advertise`")
@@ -90,58 +82,58 @@ impl Forwarder {
             to.insert(AUTHORIZATION, authorization.clone());
         }
         to.insert(FORWARDED, self.node.clone());
-        let timeout = Timeout::Total(timeout.unwrap_or(PATIENCE));
-        let answered = match self.client.send(request, timeout).await {
+        let timeout = Timeout::Total(timeout.unwrap_or(DEFAULT_TIMEOUT));
+        let response = match self.client.send(request, timeout).await {
             Ok(response) => self.buffer(url, response).await,
-            Err(lost @ Lost::Broken(_)) => Err(cut(url, lost)),
+            Err(lost @ Lost::Broken(_)) => Err(outcome_unknown(url, lost)),
             Err(lost) => Err(unreachable(url, lost)),
         };
-        metrics::forwarded(&answered);
-        answered
+        metrics::forwarded(&response);
+        response
     }
 
     /// Reads a response. One that does not fit into the node's buffers counts as lost, unless it has a receipt: the
     /// client must learn that its write happened.
-    async fn buffer(&self, url: &str, mut response: PeerResponse) -> Result<Answered> {
+    async fn buffer(&self, url: &str, mut response: PeerResponse) -> Result<WriterResponse> {
         let (mut bytes, mut share) = (BytesMut::new(), self.buffers.share());
-        while let Some(chunk) = response.chunk().await.map_err(|lost| cut(url, lost))? {
-            if bytes.len() + chunk.len() > LARGEST {
-                return Err(cut(url, "length limit exceeded"));
+        while let Some(chunk) = response.chunk().await.map_err(|lost| outcome_unknown(url, lost))? {
+            if bytes.len() + chunk.len() > MAX_RESPONSE_BYTES {
+                return Err(outcome_unknown(url, "length limit exceeded"));
             }
             bytes.extend_from_slice(&chunk);
             if let Err(error) = share.cover(bytes.len())
                 && !response.headers.contains_key(RECEIPT)
             {
-                return Err(cut(url, error));
+                return Err(outcome_unknown(url, error));
             }
         }
         let PeerResponse { status, headers, .. } = response;
-        Ok(Answered { status, headers, body: bytes.freeze(), _share: share })
+        Ok(WriterResponse { status, headers, body: bytes.freeze(), _share: share })
     }
 }
 
-/// Where the writer of `database` is. If none is known, one that has just been started or promoted is
-/// looked for: its restart then costs the clients of a reader a moment, not an error.
+/// The writer's URL. Waits for one that is being started or promoted, so that a restart costs a reader's clients a
+/// delay instead of an error.
 pub(super) async fn find_writer(database: &Database, until: Instant) -> Result<String> {
     loop {
         match writer(database) {
-            Err(_) if Instant::now() < until => look_again(database).await,
+            Err(_) if Instant::now() < until => pause_for_writer(database).await,
             found => return found,
         }
     }
 }
 
 /// Gives a writer that is being started a moment.
-pub(super) async fn look_again(database: &Database) {
+pub(super) async fn pause_for_writer(database: &Database) {
     database.wake();
-    tokio::time::sleep(LOOK_AGAIN).await;
+    tokio::time::sleep(RETRY_EVERY).await;
 }
 
-/// Whether nothing of a request can have run: nobody took it, or a node that is still opening its databases.
-pub(super) fn has_not_begun(answered: &Result<Answered>) -> bool {
-    match answered {
-        Ok(answered) if answered.status == StatusCode::SERVICE_UNAVAILABLE => {
-            let refusal = serde_json::from_slice::<serde_json::Value>(&answered.body);
+/// Whether the request cannot have run: the writer was unreachable, or still opening its databases.
+pub(super) fn was_not_started(response: &Result<WriterResponse>) -> bool {
+    match response {
+        Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
+            let refusal = serde_json::from_slice::<serde_json::Value>(&response.body);
             refusal.is_ok_and(|refusal| refusal["error"]["code"] == "NOT_READY")
         }
         Ok(_) => false,
@@ -149,7 +141,7 @@ pub(super) fn has_not_begun(answered: &Result<Answered>) -> bool {
     }
 }
 
-/// Where the writer of `database` is.
+/// The writer's URL.
 pub(super) fn writer(database: &Database) -> Result<String> {
     let url = database.writer_url().ok_or_else(|| {
         Error::unavailable("WRITER_UNAVAILABLE", "this node knows of no live writer")
@@ -158,8 +150,8 @@ pub(super) fn writer(database: &Database) -> Result<String> {
     Ok(url.trim_end_matches('/').to_owned())
 }
 
-/// Refuses to send a request further that was forwarded already.
-pub(super) fn once_only(headers: &HeaderMap, database: &Database) -> Result<()> {
+/// A request is forwarded at most once.
+pub(super) fn ensure_not_forwarded(headers: &HeaderMap, database: &Database) -> Result<()> {
     let Some(from) = headers.get(FORWARDED) else { return Ok(()) };
     let writer = database.writer_url();
     let writer = writer.as_deref().unwrap_or("not known here");
@@ -176,7 +168,7 @@ fn unreachable(url: &str, error: Lost) -> Error {
         .source(error)
 }
 
-fn cut(url: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+fn outcome_unknown(url: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::new(
         Kind::Unknown,
         "OUTCOME_UNKNOWN",

@@ -1,4 +1,4 @@
-//! Is it alive, may it be used, what is it, where does it stand.
+//! Liveness, readiness, version, position and receipts.
 
 use hyper::StatusCode;
 use hyper::http::request::Parts;
@@ -6,24 +6,24 @@ use serde_json::{Value, json};
 
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
-use super::http::handler::{Call, blocking, on_database};
+use super::http::handler::{ApiRequest, blocking, on_database};
 use super::http::params::query;
-use super::http::reply::{self, Answer};
+use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::acknowledge::Level;
 use crate::change::Position;
 use crate::engine::{Database, ReceiptState, Status, duration};
 use crate::error::{Error, Result};
 
-/// `/health`: that it lives, and nothing else; whoever asks shows nothing.
-pub(super) fn health() -> Answer {
+/// `/health` needs no token, so it reveals only that the node is alive.
+pub(super) fn health() -> ApiResult {
     Ok(reply::json(StatusCode::OK, &json!({"status": "ok"})))
 }
 
 const OPENING: &str = "this node is still opening its databases";
 
-/// What a node answers before it has databases: that it lives, and that it is not ready.
-pub(super) fn while_opening(head: &Parts) -> Answer {
+/// The responses of a node that is still opening its databases: alive, but not ready.
+pub(super) fn while_opening(head: &Parts) -> ApiResult {
     let not_ready = json!({"ready": false, "reasons": [OPENING]});
     match head.uri.path().trim_matches('/') {
         "health" => {
@@ -38,15 +38,15 @@ pub(super) fn while_opening(head: &Parts) -> Answer {
 }
 
 /// `/version`.
-pub(super) fn version() -> Answer {
+pub(super) fn version() -> ApiResult {
     let version = json!({"name": "syncline", "version": env!("CARGO_PKG_VERSION")});
     Ok(reply::json(StatusCode::OK, &version))
 }
 
-/// 200 if every database may be used as asked, else 503 with the reasons. Of those on which who asks has no
-/// scope it says that they are not ready, and not which.
-pub(super) async fn ready(node: &Node, call: &Call) -> Answer {
-    let (uri, asks) = (&call.head.uri, &call.principal);
+/// 200 if every database is ready as asked, else 503 with the reasons. Databases on which the caller has no scope are
+/// not named.
+pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
+    let (uri, principal) = (&call.head.uri, &call.principal);
     let role = query(uri, "role");
     if !matches!(role.as_deref(), None | Some("writer" | "reader")) {
         return Err(Error::invalid("QUERY_INVALID", "role is writer or reader"));
@@ -55,7 +55,7 @@ pub(super) async fn ready(node: &Node, call: &Call) -> Answer {
     let mut reasons: Vec<String> = Vec::new();
     for status in statuses(node, &Principal::anyone()).await? {
         let found = unready(&status, role.as_deref(), max_stale);
-        reasons.extend(found.map(|reason| match asks.on(&status.name).has(Scopes::ALL) {
+        reasons.extend(found.map(|reason| match principal.on(&status.name).has(Scopes::ALL) {
             true => format!("{}: {reason}", status.name),
             false => "a database is not ready".to_owned(),
         }));
@@ -64,10 +64,10 @@ pub(super) async fn ready(node: &Node, call: &Call) -> Answer {
     Ok(reply::json(status, &json!({"ready": reasons.is_empty(), "reasons": reasons})))
 }
 
-/// The status of every database on which `asks` has any scope, by name.
-pub(super) async fn statuses(node: &Node, asks: &Principal) -> Result<Vec<Status>> {
+/// The status of every database on which the caller has any scope, sorted by name.
+pub(super) async fn statuses(node: &Node, principal: &Principal) -> Result<Vec<Status>> {
     let seen = |(name, database): (&String, &Database)| {
-        asks.on(name).has(Scopes::ALL).then(|| database.clone())
+        principal.on(name).has(Scopes::ALL).then(|| database.clone())
     };
     let databases: Vec<_> = node.databases.iter().filter_map(seen).collect();
     blocking(move || {
@@ -95,9 +95,9 @@ fn unready(
 }
 
 /// `/v1/databases/{db}/position`.
-pub(super) async fn position(database: &Database) -> Answer {
+pub(super) async fn position(database: &Database) -> ApiResult {
     let (position, tables) = on_database(database, Database::digests).await?;
-    let tables: serde_json::Map<_, _> = tables.iter().map(of_table).collect();
+    let tables: serde_json::Map<_, _> = tables.iter().map(table_json).collect();
     Ok(reply::json(
         StatusCode::OK,
         &json!({
@@ -112,7 +112,7 @@ pub(super) async fn position(database: &Database) -> Answer {
 }
 
 /// `/v1/databases/{db}/receipts/{receipt}`: how far a write has got.
-pub(super) async fn receipt(database: &Database, receipt: &str) -> Answer {
+pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
     let receipt: Position = receipt.parse().map_err(|_| {
         Error::invalid("RECEIPT_INVALID", format!("{receipt:?} is no receipt"))
             .hint("a write's answer has it in the header Syncline-Receipt; show it as it came")
@@ -129,8 +129,7 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> Answer {
     ))
 }
 
-/// A table's rows and digest, under its name.
-pub(super) fn of_table(
+pub(super) fn table_json(
     (name, rows, digest): &(String, u64, crate::change::Digest),
 ) -> (String, Value) {
     (name.clone(), json!({"rows": rows.to_string(), "digest": digest.to_string()}))

@@ -1,14 +1,17 @@
 //! HTTP: SQL for clients, the change feed, status and administration.
 //!
-//! ```text
-//!            connection                     places, timeouts, the end
-//!                │ request
-//!              route ── guard               one choke point: Host, Origin, content type, panics
-//!   ┌────────┬───┴────┬─────────┬───────┐
-//! hrana    feed    snapshot   wake    admin, health, metrics, gateway
-//!   │ └─ stream                             batons, bound to their caller; idle ones expire
-//!   └─ forward                              what only the writer may run
-//! ```
+//! From the top; a module imports only from the rows below its own, or from its neighbours:
+//!
+//! | modules | do |
+//! | --- | --- |
+//! | [`server`], [`accept`] | build the node, serve connections, shut down |
+//! | [`dispatch`] | check, authenticate and authorize each request, then call its handler |
+//! | [`hrana`], [`feed`], [`wake`], [`health`], [`admin`], [`metrics`], [`console`] | handle requests |
+//! | [`node`] | hold the handlers' shared state, whose types stand beside the handlers |
+//! | [`gateway`], [`forward`] | serve `diff` and `sync`; send requests on to the writer |
+//! | [`request_log`], [`trace`] | observe requests |
+//! | [`http`] | routes, bodies, headers, responses, connection slots, TLS |
+//! | [`auth`] | tokens, scopes, the audit log |
 //!
 //! # SQL
 //!

@@ -49,7 +49,6 @@ pub fn export_layer() -> Option<Box<dyn Layer<Registry> + Send + Sync>> {
     Some(tracing_opentelemetry::layer().with_tracer(tracer).with_filter(requests).boxed())
 }
 
-/// Whether the environment asks for it.
 fn is_wanted(variable: impl Fn(&str) -> Option<String>) -> bool {
     let said = |name: &str| variable(name).filter(|value| !value.is_empty());
     let is_off = said("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true"));
@@ -71,17 +70,16 @@ pub fn export_ended() {
     }
 }
 
-/// Whether spans are exported.
 pub(super) fn is_on() -> bool {
     PROVIDER.get().is_some()
 }
 
-/// What the span of a request is to a collector.
+/// The OpenTelemetry kind of a request's span.
 pub(super) fn kind() -> Option<&'static str> {
     is_on().then_some("server")
 }
 
-/// Puts a span into the trace of whoever asked, or begins one.
+/// Adds a span to the client's trace, or begins a new trace.
 pub(super) fn place(span: &Span, asked: Option<Trace>) -> Option<Trace> {
     if let Some(asked) = asked {
         let parent = Context::new().with_remote_span_context(of(asked));

@@ -1,7 +1,7 @@
-//! What is told of each request: its metrics, its trace, and a line of the log (at `debug`).
+//! Each request's metrics, trace, and log line (at `debug`).
 //!
-//! The line has what was asked for, by whom (the name, never a token), how it ended and how long it took
-//! until its answer began. SQL and its values stand in no line.
+//! The line has the route, the caller's name (never a token), the outcome, and the time until the response began. It
+//! never has SQL or values.
 
 use std::time::Instant;
 
@@ -10,42 +10,38 @@ use tracing::Span;
 
 use super::auth::principal::Principal;
 use super::http::reply::Response;
-use super::http::routes::What;
+use super::http::routes::Route;
 use super::metrics;
 use super::trace::{self, Trace};
 use crate::error::Error;
 
-/// A request on its way.
-pub(super) struct Watch {
+pub(super) struct RequestLog {
     began: Instant,
     trace: Option<Trace>,
-    /// In which it is answered.
     pub span: Span,
-    /// What it asks for, once that is known.
-    pub what: Option<What>,
-    /// Who it is, once that is known.
+    /// Set once the request is matched.
+    pub route: Option<Route>,
+    /// Set once the caller is authenticated.
     pub principal: Option<Principal>,
     code: Option<&'static str>,
 }
 
-impl Watch {
+impl RequestLog {
     /// Begins with the headers of a request, and makes its trace this node's.
-    pub fn begin(headers: &mut HeaderMap) -> Watch {
+    pub fn begin(headers: &mut HeaderMap) -> RequestLog {
         let began = Instant::now();
         let (span, trace) = trace::begin(headers);
-        Watch { began, trace, span, what: None, principal: None, code: None }
+        RequestLog { began, trace, span, route: None, principal: None, code: None }
     }
 
-    /// It was not answered as it wished.
     pub fn refused(&mut self, error: &Error) {
         self.code = Some(error.code());
         metrics::refused(error.code());
     }
 
-    /// It was answered.
     pub fn end(self, response: &mut Response) {
         let (status, took) = (response.status(), self.began.elapsed());
-        metrics::answered(self.what, status, took);
+        metrics::answered(self.route, status, took);
         if let Some(trace) = &self.trace {
             trace::answer(response.headers_mut(), trace);
         }
@@ -54,13 +50,13 @@ impl Watch {
             self.log(status.as_u16(), took.as_micros() as u64);
         }
         if !self.span.is_none() {
-            self.span.record("http.route", metrics::route(self.what));
+            self.span.record("http.route", metrics::route_label(self.route));
             self.span.record("http.response.status_code", status.as_u16());
         }
     }
 
     fn log(&self, status: u16, took_us: u64) {
-        let route = metrics::route(self.what);
+        let route = metrics::route_label(self.route);
         let principal = self.principal.as_ref().map(Principal::name);
         let code = self.code;
         tracing::debug!(target: "syncline::request", route, status, took_us, principal, code, "answered");

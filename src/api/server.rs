@@ -1,4 +1,4 @@
-//! The server: what it is built from, and the one story of its end.
+//! Building the server, and shutting it down.
 //!
 //! ```text
 //! Serving ──shutdown──▶ Draining ──all answered, or `drain` is over──▶ Ended
@@ -8,7 +8,6 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::future::Future;
 use std::sync::Arc;
 
 use hyper::header::HeaderValue;
@@ -18,15 +17,15 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use super::accept::accept;
 use super::admin::history::Histories;
 use super::auth::audit::Audit;
-use super::auth::guard::{Guard, Logins};
-use super::feed::Turns;
+use super::auth::guard::{Logins, RequestGuard};
+use super::feed::FeedPermits;
 use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::hrana::Streams;
-use super::http::connection::{Connections, Stage};
+use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::open_files::connections_that_fit;
-use super::http::routes::Door;
+use super::http::routes::Listener;
 use super::http::tls::Tls;
 use super::metrics;
 use super::names::check_name;
@@ -80,8 +79,8 @@ impl Server {
         &self.advertise
     }
 
-    /// Only says that the node lives and that its databases are being opened: for the time before
-    /// there is anything to serve. Each answer ends its connection, so that nobody stays with it.
+    /// Serves only liveness and "not ready", for the time while the databases are being opened. Each response closes
+    /// its connection, so that no client stays connected to this server.
     pub fn opening(mut self) -> Self {
         self.opening = true;
         self
@@ -117,25 +116,25 @@ impl Server {
         self
     }
 
-    /// Ends TLS at both doors.
+    /// Terminates TLS on both listeners.
     pub fn tls(mut self, tls: Option<Tls>) -> Self {
         self.tls = tls;
         self
     }
 
-    /// Asks callers who they are.
+    /// Sets how callers authenticate.
     pub fn logins(mut self, logins: Logins) -> Self {
         self.logins = logins;
         self
     }
 
-    /// What it shows other nodes, and whom it believes.
+    /// Sets the credentials and trust roots for connections to other nodes.
     pub fn peers(mut self, peers: Peers) -> Self {
         self.peers = peers;
         self
     }
 
-    /// Where it writes down who did what that matters.
+    /// Sets the audit log.
     pub fn audit(mut self, audit: Audit) -> Self {
         self.audit = audit;
         self
@@ -153,20 +152,20 @@ impl Server {
         self
     }
 
-    fn into_node(self, stage: watch::Receiver<Stage>) -> Result<Node> {
+    fn into_node(self, stage: watch::Receiver<ServerStage>) -> Result<Node> {
         let name = HeaderValue::from_str(&self.node).map_err(|_| {
             Error::invalid("NODE_NAME_INVALID", format!("a node cannot be called {:?}", self.node))
                 .hint("use letters, digits, `_`, `-` and `.`")
         })?;
         let default = match &self.default {
             Some(default) => {
-                Some(self.databases.get(default).ok_or_else(|| nowhere(default))?.clone())
+                Some(self.databases.get(default).ok_or_else(|| unknown_default(default))?.clone())
             }
             None => None,
         };
         let fit = connections_that_fit(self.databases.len());
         let as_endpoint = |(name, database): (&String, _)| (name.clone(), Gateway::of(database));
-        let guard = Guard::new(&self.advertise, &self.hosts, &self.origins);
+        let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins);
         Ok(Node {
             endpoints: self.databases.iter().map(as_endpoint).collect(),
             histories: Histories::of(&self.databases),
@@ -178,7 +177,7 @@ impl Server {
             connections: Connections::new(self.limits.connections.min(fit)),
             streams: Arc::new(Streams::new(self.limits.streams, self.limits.stream_idle)),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
-            feeds: Turns::default(),
+            feeds: FeedPermits::default(),
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
             gateway: self.gateway,
             audit: self.audit,
@@ -197,32 +196,32 @@ impl Server {
         admin: Option<TcpListener>,
         shutdown: impl Future<Output = ()>,
     ) -> Result<()> {
-        let (stage, watched) = watch::channel(Stage::Serving);
+        let (stage, watched) = watch::channel(ServerStage::Serving);
         metrics::record_metrics();
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
         let drain = self.limits.drain;
         let node = Arc::new(self.into_node(watched)?);
-        let doors = [(Some(listen), Door::Clients), (admin, Door::Operators)];
-        for (listener, door) in doors {
-            let Some(listener) = listener else { continue };
-            tokio::spawn(accept(listener, door, node.clone(), answering.clone()));
+        let listeners = [(Some(listen), Listener::Clients), (admin, Listener::Operators)];
+        for (socket, listener) in listeners {
+            let Some(socket) = socket else { continue };
+            tokio::spawn(accept(socket, listener, node.clone(), answering.clone()));
         }
-        tokio::spawn(node.clone().keep_house());
-        tokio::spawn(node.clone().keep_files());
+        tokio::spawn(node.clone().run_maintenance());
+        tokio::spawn(node.clone().reload_files());
         drop(answering);
         tokio::select! {
             () = shutdown => {}
             () = metrics::fold() => {}
         }
 
-        stage.send_replace(Stage::Draining);
-        node.connections.call_all();
+        stage.send_replace(ServerStage::Draining);
+        node.connections.notify_all();
         if tokio::time::timeout(drain, answered.recv()).await.is_err() {
             tracing::warn!("some requests were not answered within {drain:?} of the shutdown");
         }
-        stage.send_replace(Stage::Ended);
-        node.connections.call_all();
+        stage.send_replace(ServerStage::Ended);
+        node.connections.notify_all();
         node.streams.clear();
         node.gateways().for_each(Gateway::clear);
         let _ = tokio::time::timeout(drain, answered.recv()).await;
@@ -230,6 +229,6 @@ impl Server {
     }
 }
 
-fn nowhere(name: &str) -> Error {
+fn unknown_default(name: &str) -> Error {
     Error::invalid("DATABASE_UNKNOWN", format!("the default database {name:?} is not served"))
 }

@@ -1,4 +1,4 @@
-//! Trace context: which request of a larger story this is, as the W3C's `traceparent` says it.
+//! W3C trace context.
 //!
 //! ```text
 //! traceparent: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
@@ -18,19 +18,16 @@ use std::fmt;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use tracing::{Span, field};
 
-/// Who asks, in which story.
 pub(super) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 /// What other systems on the way add to it; passed on as it is.
 pub(super) const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
-/// What this node's span was called.
+/// Returns this node's span id to the client.
 pub(super) const TRACERESPONSE: HeaderName = HeaderName::from_static("traceresponse");
 
 /// A place in a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Trace {
-    /// The story.
     pub id: u128,
-    /// The span.
     pub span: u64,
     /// Whether it is recorded somewhere.
     pub sampled: bool,
@@ -67,8 +64,8 @@ fn hex(text: &str, digits: usize) -> Option<u128> {
     is_plain.then(|| u128::from_str_radix(text, 16).ok())?
 }
 
-/// Gives a request its span: in the headers, which go with it if it is forwarded, stands this node's from
-/// now on. A span that nobody asked for is none, unless all of them are exported.
+/// Creates a request's span and puts it into the headers, for forwarding. A request without a trace gets no span,
+/// unless spans are exported.
 pub(super) fn begin(headers: &mut HeaderMap) -> (Span, Option<Trace>) {
     let asked = take(headers);
     if asked.is_none() && !exported::is_on() {
@@ -90,12 +87,12 @@ pub(super) fn begin(headers: &mut HeaderMap) -> (Span, Option<Trace>) {
     (span, own)
 }
 
-/// Tells whoever asked what its span was called here.
+/// Tells the client this node's span id.
 pub(super) fn answer(headers: &mut HeaderMap, own: &Trace) {
     headers.insert(TRACERESPONSE, own.header());
 }
 
-/// The headers' trace; what is wrong goes.
+/// Takes the trace out of the headers, and drops invalid trace headers.
 fn take(headers: &mut HeaderMap) -> Option<Trace> {
     let mut all = headers.get_all(TRACEPARENT).iter();
     let only = all.next().filter(|_| all.next().is_none());

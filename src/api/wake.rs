@@ -1,7 +1,7 @@
 //! Waking readers: the writer's side. (The reader's is in [`crate::ship`].)
 //!
-//! A line goes out whenever the position moves; while one is on its way the moves after it are taken
-//! together, so that a slow reader hears the latest and nobody waits for it.
+//! A line is sent whenever the position moves. Moves are coalesced while a line is in flight, so a slow reader gets
+//! the latest position and never delays the writer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,33 +13,33 @@ use serde::Deserialize;
 use tokio::sync::watch;
 
 use super::auth::principal::Principal;
-use super::auth::reauthorize::Standing;
+use super::auth::reauthorize::Reauthorizer;
 use super::forward::writer;
 use super::http::body::read;
-use super::http::connection::Stage;
-use super::http::handler::Call;
-use super::http::reply::{self, Answer};
+use super::http::connection::ServerStage;
+use super::http::handler::ApiRequest;
+use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::{Position, hex};
 use crate::engine::{Database, Role};
 use crate::error::{Error, Result};
 use crate::ship;
 
-/// How often a line goes out although nothing moved. Each makes a reader look, and so be fresh: who asks readers for
-/// `max_stale` must not find them too old only because nobody writes.
+/// Each heartbeat makes the readers poll, so that they satisfy `max_stale` while there are no writes.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// `GET /v1/databases/{db}/wake?node=NAME`.
-pub(super) fn wake(node: &Arc<Node>, database: &Database, asks: &Principal) -> Answer {
-    is_writer(database)?;
+pub(super) fn wake(node: &Arc<Node>, database: &Database, principal: &Principal) -> ApiResult {
+    ensure_writer(database)?;
     let mut positions = database.watch();
     positions.mark_changed();
-    let state = (positions, node.stage.clone(), Standing::new(&node.guard, asks, database));
-    let lines = stream::unfold(state, |(mut positions, mut stage, mut standing)| async move {
+    let state =
+        (positions, node.stage.clone(), Reauthorizer::new(&node.guard, principal, database));
+    let lines = stream::unfold(state, |(mut positions, mut stage, mut reauthorizer)| async move {
         let position = next(&mut positions, &mut stage).await?;
-        standing.check().ok()?;
+        reauthorizer.check().ok()?;
         let line = Bytes::from(format!("{{\"position\":\"{position}\"}}\n"));
-        Some((line, (positions, stage, standing)))
+        Some((line, (positions, stage, reauthorizer)))
     });
     Ok(reply::stream("application/jsonl", lines.boxed()))
 }
@@ -47,20 +47,19 @@ pub(super) fn wake(node: &Arc<Node>, database: &Database, asks: &Principal) -> A
 /// The position when it moves, or at the latest after a while; none when the stream must end.
 async fn next(
     positions: &mut watch::Receiver<Position>,
-    stage: &mut watch::Receiver<Stage>,
+    stage: &mut watch::Receiver<ServerStage>,
 ) -> Option<Position> {
     tokio::select! {
         biased;
         moved = positions.changed() => moved.ok()?,
-        _ = stage.wait_for(|stage| *stage != Stage::Serving) => return None,
+        _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return None,
         () = tokio::time::sleep(HEARTBEAT) => {}
     }
     Some(*positions.borrow_and_update())
 }
 
-/// What a reader says of itself.
 #[derive(Deserialize)]
-struct Report {
+struct ReportBody {
     node: String,
     position: String,
     undone: Option<String>,
@@ -70,10 +69,10 @@ struct Report {
     on_disk: bool,
 }
 
-impl Report {
+impl ReportBody {
     fn read(&self) -> Result<ship::Report> {
         let undone = self.undone.as_deref().map(str::parse).transpose()?;
-        // What is no signature signs nothing.
+        // A malformed signature counts as none.
         let signature = self.signature.as_deref().and_then(hex::bytes);
         let signature = signature.and_then(|bytes| bytes.try_into().ok());
         let position = self.position.parse()?;
@@ -82,10 +81,10 @@ impl Report {
 }
 
 /// `POST /v1/databases/{db}/readers`.
-pub(super) async fn register(node: &Node, database: &Database, call: Call) -> Answer {
-    is_writer(database)?;
+pub(super) async fn register(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    ensure_writer(database)?;
     let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
-    let report: Report = serde_json::from_slice(&body.bytes).map_err(|error| {
+    let report: ReportBody = serde_json::from_slice(&body.bytes).map_err(|error| {
         Error::invalid("JSON_INVALID", format!("the body is no report: {error}"))
             .hint("send {\"node\": \"NAME\", \"position\": \"EPOCH.VERSION.CHAIN\"}")
     })?;
@@ -95,14 +94,14 @@ pub(super) async fn register(node: &Node, database: &Database, call: Call) -> An
     // The writer may be busy for longer than the reader waits.
     tokio::spawn(async move {
         if stopped.await {
-            audit.by(&who, "restored", Some(&name), "RESTORED");
+            audit.record_by(&who, "restored", Some(&name), "RESTORED");
         }
     });
     Ok(reply::full(StatusCode::NO_CONTENT, "application/json", ""))
 }
 
 /// Readers listen to the writer only: another reader's position says nothing of what is there.
-fn is_writer(database: &Database) -> Result<()> {
+fn ensure_writer(database: &Database) -> Result<()> {
     if database.role() == Role::Writer {
         return Ok(());
     }

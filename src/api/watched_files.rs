@@ -1,7 +1,7 @@
-//! Files that may be exchanged while the process runs.
+//! Files that are reloaded when they change.
 //!
-//! A file that could not be used when it was read is tried again each time, not only when it changes once more: what
-//! was wrong may have been somewhere else (a right on its folder, the other file of a pair).
+//! An unusable file is retried at every check even if it is unchanged, because the cause may lie elsewhere: in its
+//! folder's permissions, or in the other file of a pair.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::error::Result;
 
-/// How often it is said again of the same files that they cannot be used.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+/// How often the same failure is reported again.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// What tells one writing of a file from another.
+/// Metadata that changes when a file does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Stamp {
     modified: Option<SystemTime>,
@@ -33,27 +33,25 @@ impl Stamp {
     }
 }
 
-/// Files, as they were when they were last looked at.
-pub(super) struct Watched {
+pub(super) struct WatchedFiles {
     pub paths: Vec<PathBuf>,
-    seen: Mutex<Seen>,
+    seen: Mutex<LastCheck>,
 }
 
-struct Seen {
+struct LastCheck {
     stamps: Vec<Option<Stamp>>,
-    /// They cannot be used; when that was last said.
+    /// When the current failure was last reported.
     failed: Option<Instant>,
 }
 
-impl Watched {
-    /// Looks at these for the first time: before they are read, so that no change is missed.
-    pub fn new(paths: Vec<PathBuf>) -> Watched {
+impl WatchedFiles {
+    /// Call this before reading the files, so that no change is missed.
+    pub fn new(paths: Vec<PathBuf>) -> WatchedFiles {
         let stamps = paths.iter().map(|path| Stamp::of(path)).collect();
-        Watched { paths, seen: Mutex::new(Seen { stamps, failed: None }) }
+        WatchedFiles { paths, seen: Mutex::new(LastCheck { stamps, failed: None }) }
     }
 
-    /// Reads them again, if one of them is another than when this was last asked, or they could not be used then.
-    /// None if there is nothing new to say of them.
+    /// Calls `read` if a file changed or the last read failed. `None` if there is nothing new to report.
     pub fn refresh<T>(&self, read: impl FnOnce() -> Result<T>) -> Option<Result<T>> {
         let now: Vec<_> = self.paths.iter().map(|path| Stamp::of(path)).collect();
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +62,7 @@ impl Watched {
         seen.stamps = now;
         let read = read();
         let said = seen.failed.filter(|_| !changed);
-        let is_said = said.is_some_and(|said| said.elapsed() < SAY_AGAIN);
+        let is_said = said.is_some_and(|said| said.elapsed() < REPORT_EVERY);
         seen.failed = match &read {
             Ok(_) => None,
             Err(_) if is_said => said,
@@ -74,7 +72,7 @@ impl Watched {
     }
 }
 
-/// What stands in a file. One that is no regular file is refused: a pipe would be waited for.
+/// Reads a regular file. A pipe is refused, because reading it could block.
 pub(super) fn read(file: &Path) -> io::Result<Vec<u8>> {
     match std::fs::metadata(file)?.is_file() {
         true => std::fs::read(file),
@@ -82,7 +80,7 @@ pub(super) fn read(file: &Path) -> io::Result<Vec<u8>> {
     }
 }
 
-/// What to do about a file that could not be read; `other`, if that is not about who may read it.
+/// The hint for an unreadable file; `other`, unless permission was denied.
 pub(super) fn next_step(error: &io::Error, other: &'static str) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
@@ -111,7 +109,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
         std::fs::write(&path, "a").unwrap();
-        let watched = Watched::new(vec![path.clone()]);
+        let watched = WatchedFiles::new(vec![path.clone()]);
         let refused = || Err::<(), _>(Error::invalid("TOKENS_FILE", "not now"));
         assert!(watched.refresh(|| Ok(())).is_none(), "nothing has changed");
         std::fs::write(&path, "another").unwrap();
@@ -127,7 +125,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("f");
         std::fs::write(&path, "a").unwrap();
-        let watched = Watched::new(vec![path.clone()]);
+        let watched = WatchedFiles::new(vec![path.clone()]);
         std::thread::sleep(Duration::from_millis(20));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
         assert!(watched.refresh(|| Ok(())).is_some());

@@ -1,4 +1,4 @@
-//! What operators ask of a node, at `admin_listen`.
+//! Operators' requests, at `admin_listen`.
 
 use std::collections::BTreeMap;
 
@@ -40,13 +40,13 @@ pub struct DatabaseStatus {
     pub source_version: String,
     /// How old this copy may be; none while there is no copy.
     pub stale_ms: Option<u64>,
-    /// When "done" is said.
+    /// The acknowledge level.
     pub acknowledge: String,
     /// Where writes go.
     pub writer: Option<String>,
     /// Tables with rows and digest.
     pub tables: BTreeMap<String, TableStatus>,
-    /// How many things are held.
+    /// The number of held commits.
     pub held: u64,
     /// What HEAL did, by rung.
     pub healed: BTreeMap<String, u64>,
@@ -76,7 +76,7 @@ impl DatabaseStatus {
         number(&self.source_version).saturating_sub(number(self.version()))
     }
 
-    /// Whether nothing needs anybody's attention.
+    /// Whether the database needs no attention from an operator.
     pub fn is_well(&self) -> bool {
         matches!(self.state.as_str(), "ok" | "healing")
     }
@@ -87,14 +87,14 @@ impl DatabaseStatus {
 pub struct ReaderEntry {
     /// Its node's name.
     pub node: String,
-    /// Where it stands.
+    /// Its position.
     pub position: String,
     /// The log no longer reaches back to it.
     #[serde(default)]
     pub lost: bool,
 }
 
-/// One held thing.
+/// A held commit.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct HeldItem {
     /// Its id in this copy.
@@ -131,64 +131,66 @@ struct HeldList {
 }
 
 #[derive(Deserialize)]
-struct Moved {
+struct NewPosition {
     position: String,
 }
 
 impl Client {
-    /// Everything the node says of its databases.
+    /// The status of the node's databases.
     pub async fn status(&self) -> Result<NodeStatus> {
         self.get("/v1/status").await
     }
 
-    /// The same, as the node wrote it.
+    /// The status as raw JSON.
     pub async fn status_json(&self) -> Result<serde_json::Value> {
         self.get("/v1/status").await
     }
 
-    /// What `database` holds.
+    /// The held commits of `database`.
     pub async fn held(&self, database: &str) -> Result<Vec<HeldItem>> {
-        let list: HeldList = self.get(&below(database, "held")).await?;
+        let list: HeldList = self.get(&database_path(database, "held")).await?;
         Ok(list.held)
     }
 
-    /// One held thing with its changes in words.
+    /// One held commit, with a description of its changes.
     pub async fn held_show(&self, database: &str, id: i64) -> Result<HeldItem> {
-        self.get(&below(database, &format!("held/{id}"))).await
+        self.get(&database_path(database, &format!("held/{id}"))).await
     }
 
     /// Applies a held commit again; returns the position of the new one.
     pub async fn held_replay(&self, database: &str, id: i64) -> Result<String> {
-        let moved: Moved =
-            self.post(&below(database, &format!("held/{id}/replay")), json!({})).await?;
+        let moved: NewPosition =
+            self.post(&database_path(database, &format!("held/{id}/replay")), json!({})).await?;
         Ok(moved.position)
     }
 
-    /// Forgets a held thing.
+    /// Discards a held commit.
     pub async fn held_discard(&self, database: &str, id: i64) -> Result<()> {
-        let url = format!("{}{}", self.endpoint().base, below(database, &format!("held/{id}")));
+        let url =
+            format!("{}{}", self.endpoint().base, database_path(database, &format!("held/{id}")));
         self.send::<serde_json::Value>(Method::DELETE, &url, String::new()).await.map(|_| ())
     }
 
     /// Recounts every row; `mode` is `report`, `adopt` or `repair`.
     pub async fn verify(&self, database: &str, mode: &str) -> Result<VerifyAnswer> {
-        self.post(&below(database, "verify"), json!({"mode": mode})).await
+        self.post(&database_path(database, "verify"), json!({"mode": mode})).await
     }
 
     /// Makes the node the writer; returns its position.
     pub async fn promote(&self, database: &str, accept_loss: bool) -> Result<String> {
         let body = json!({"accept_loss": accept_loss});
-        let moved: Moved = self.post(&below(database, "promote"), body).await?;
+        let moved: NewPosition = self.post(&database_path(database, "promote"), body).await?;
         Ok(moved.position)
     }
 
     /// Decides a restore: `keep` is `node` or `backing`.
     pub async fn resolve(&self, database: &str, keep: &str) -> Result<String> {
-        let moved: Moved = self.post(&below(database, "resolve"), json!({"keep": keep})).await?;
+        let moved: NewPosition =
+            self.post(&database_path(database, "resolve"), json!({"keep": keep})).await?;
         Ok(moved.position)
     }
 }
 
-fn below(database: &str, rest: &str) -> String {
+fn database_path(database: &str, rest: &str) -> String {
     format!("/v1/databases/{database}/{rest}")
 }

@@ -1,4 +1,4 @@
-//! Why a request to a node came to nothing.
+//! The ways in which a request to a node fails.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::peer::Lost;
 
-/// What a node answered in place of what was asked for.
+/// A node's error response.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Refusal {
     /// The HTTP status.
@@ -25,34 +25,34 @@ pub struct Refusal {
     pub retry: String,
 }
 
-/// Why a request came to nothing.
+/// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
-    /// The address is none.
+    /// The address is invalid.
     Address {
         /// As it was given.
         url: String,
         /// What is wrong with it.
         why: String,
     },
-    /// Nobody answered.
+    /// No complete response arrived.
     Unreachable {
-        /// Who was asked.
+        /// The request's URL.
         url: String,
         /// What happened.
         why: String,
-        /// Whether what was asked for may have been done: it was more than a look, and was sent.
+        /// Whether the node may have run the request: it was sent, and was not a GET.
         perhaps_done: bool,
     },
     /// The node answered with an error.
     Refused(Refusal),
-    /// Something answered that is no node, or another version.
+    /// The response is not that of a Syncline node of this version.
     Strange {
-        /// Who was asked.
+        /// The request's URL.
         url: String,
         /// The HTTP status.
         status: u16,
-        /// How the answer begins.
+        /// How the response begins.
         start: String,
     },
 }
@@ -76,7 +76,7 @@ impl Failure {
             Failure::Unreachable { perhaps_done: true, .. } => {
                 Some("the request may have been carried out; look before you send it again".into())
             }
-            Failure::Unreachable { why, .. } => Some(of_transport(why).into()),
+            Failure::Unreachable { why, .. } => Some(transport_hint(why).into()),
             Failure::Strange { .. } => {
                 Some("is this the address of a Syncline node? status and administration are at admin_listen".into())
             }
@@ -84,7 +84,7 @@ impl Failure {
         }
     }
 
-    /// The stable code, as errors of this program have one.
+    /// The stable error code.
     pub fn code(&self) -> &str {
         match self {
             Failure::Address { .. } => "URL_INVALID",
@@ -95,8 +95,8 @@ impl Failure {
     }
 }
 
-/// The next step after a connection came to nothing, by what the libraries say of it.
-fn of_transport(why: &str) -> &'static str {
+/// Chooses a hint from the text of a transport error.
+fn transport_hint(why: &str) -> &'static str {
     let says = |words: &[&str]| words.iter().any(|word| why.contains(word));
     match () {
         () if says(&["not valid for name", "NotValidForName"]) => {
@@ -113,7 +113,7 @@ fn of_transport(why: &str) -> &'static str {
     }
 }
 
-/// What a port that speaks TLS answers, among others.
+/// The typical result of sending plain HTTP to a TLS port.
 const NO_HTTP: &str = "the answer is not HTTP";
 
 impl fmt::Display for Failure {

@@ -7,10 +7,10 @@
 //! Transaction   one batch                      many rows, all or none
 //! ```
 //!
-//! It never tries again by itself: whether that is safe depends on what was sent, and the answer
-//! says so (`retry`). It does not use the environment's proxy: a node is asked where it is.
+//! It never retries: whether that is safe depends on the request, and an error's `retry` field says so. It ignores
+//! the environment's proxy and follows no redirects.
 //!
-//! Over https it believes whom the system does, or whom `SSL_CERT_FILE` names.
+//! Over https it trusts the system's certificates, or those in `SSL_CERT_FILE`.
 //!
 //! Left out: the change feed and snapshots, which applications read with their own HTTP library.
 
@@ -71,7 +71,7 @@ impl Endpoint {
         Ok(Endpoint { base: format!("{scheme}://{host}"), database })
     }
 
-    /// The place of SQL requests: the root, or below the database's name.
+    /// The base URL of SQL requests: the root, or the database's path.
     pub fn sql(&self) -> String {
         match &self.database {
             Some(database) => format!("{}/{database}", self.base),
@@ -86,10 +86,9 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// An answer without end may take so long.
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Speaks to one node.
+/// A client of one node.
 #[derive(Clone)]
 pub struct Client {
     endpoint: Endpoint,
@@ -99,7 +98,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of `endpoint` that waits at most `timeout` for an answer.
+    /// A client of `endpoint` that waits at most `timeout` for a response.
     pub fn new(endpoint: Endpoint, timeout: Duration) -> Result<Client> {
         Client::idling(endpoint, timeout, peer::POOL_IDLE)
     }
@@ -126,7 +125,7 @@ impl Client {
         self.token.as_deref()
     }
 
-    /// Whom it speaks to.
+    /// The node's address.
     pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
     }
@@ -141,21 +140,21 @@ impl Client {
         self.get::<Json>("/health").await.map(|_| ())
     }
 
-    /// Why its databases may not be used as asked; nothing, if they may.
+    /// The reasons why the node is not ready as asked; empty if it is.
     pub async fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
         let url = format!("{}/ready?{}", self.endpoint.base, asked.query());
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
         #[derive(Deserialize)]
-        struct Body {
+        struct ReadyBody {
             reasons: Vec<String>,
         }
-        match serde_json::from_slice::<Body>(&bytes) {
+        match serde_json::from_slice::<ReadyBody>(&bytes) {
             Ok(body) => Ok(body.reasons),
             Err(_) => read(&url, status, &bytes),
         }
     }
 
-    /// Where the copy of `database` stands.
+    /// The position of the node's copy of `database`.
     pub async fn position(&self, database: &str) -> Result<PositionAnswer> {
         self.get(&format!("/v1/databases/{database}/position")).await
     }
@@ -184,7 +183,8 @@ impl Client {
     /// Sends a POST whose response is streamed, for as long as it takes.
     async fn post_streaming(&self, url: &str, body: &Json) -> Result<PeerResponse> {
         let lost = |lost| Failure::unreachable(&Method::POST, url, lost);
-        let response = self.start(&Method::POST, url, body.to_string(), DAY).await.map_err(lost)?;
+        let response =
+            self.start(&Method::POST, url, body.to_string(), STREAM_TIMEOUT).await.map_err(lost)?;
         if response.status.is_success() {
             return Ok(response);
         }
@@ -226,7 +226,7 @@ async fn json_line(url: &str, response: &mut PeerResponse) -> Result<Option<Json
     json.map(Some).ok_or_else(|| strange(url, StatusCode::OK, line.trim_ascii_end()))
 }
 
-/// What a node's databases are to be used for.
+/// The conditions of a readiness check.
 #[derive(Debug, Clone, Default)]
 pub struct Asked {
     /// `writer` or `reader`; without it, whatever they are.
@@ -243,7 +243,7 @@ impl Asked {
     }
 }
 
-/// Reads an answer: what was asked for, a refusal, or something that no node says.
+/// Parses a response into a value or a failure.
 fn read<T: DeserializeOwned>(url: &str, status: StatusCode, bytes: &[u8]) -> Result<T> {
     if !status.is_success() {
         return Err(refusal(url, status, bytes));
@@ -252,13 +252,13 @@ fn read<T: DeserializeOwned>(url: &str, status: StatusCode, bytes: &[u8]) -> Res
     serde_json::from_slice(json).map_err(|_| strange(url, status, bytes))
 }
 
-/// Why it was not done, as the node says it, or as whoever answers there.
+/// The node's error, or the start of a response that did not come from a node.
 fn refusal(url: &str, status: StatusCode, bytes: &[u8]) -> Failure {
     #[derive(Deserialize)]
-    struct Body {
+    struct RefusalBody {
         error: Refusal,
     }
-    match serde_json::from_slice::<Body>(bytes) {
+    match serde_json::from_slice::<RefusalBody>(bytes) {
         Ok(body) => Failure::Refused(Refusal { status: status.as_u16(), ..body.error }),
         Err(_) => strange(url, status, bytes),
     }

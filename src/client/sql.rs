@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::{Client, Failure, Result, json_line};
 use crate::change::Value;
 
-/// What a statement gave.
+/// A statement's result.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Rows {
     /// The columns' names; empty for a statement that returns no rows.
@@ -18,7 +18,7 @@ pub struct Rows {
     pub affected: u64,
 }
 
-/// What comes of a query by a cursor, in this order.
+/// What a cursor yields, in this order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Part {
     /// The columns' names.
@@ -44,13 +44,13 @@ pub struct SqlError {
 }
 
 impl SqlError {
-    /// Somebody else writes, and will have done.
+    /// Whether another client is writing, so that a retry may succeed.
     pub fn is_busy(&self) -> bool {
         self.code.starts_with("SQLITE_BUSY") || self.code == "TRANSACTION_BUSY"
     }
 }
 
-/// A stream of SQL: a session on a node, held by a baton that changes with every answer.
+/// A stream of SQL: a session on a node, held by a baton that changes with every response.
 pub struct Stream {
     client: Client,
     base: String,
@@ -59,22 +59,22 @@ pub struct Stream {
 }
 
 #[derive(Deserialize)]
-struct Pipeline {
+struct PipelineReply {
     baton: Option<String>,
     base_url: Option<String>,
-    results: Vec<Answer>,
+    results: Vec<PipelineResult>,
 }
 
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-enum Answer {
+enum PipelineResult {
     Ok { response: Json },
     Error { error: SqlError },
 }
 
 /// The node no longer knows a stream: it was idle for too long, or the node was started anew.
 const EXPIRED: &str = "STREAM_EXPIRED";
-/// What that means to whoever has a transaction open in it.
+/// The message for a client that had a transaction open in such a stream.
 const LOST: &str =
     "the open transaction was rolled back: it was idle for too long, or the node was started anew";
 const LIMITS: &str = "begin it again; the node's limits.idle_transaction and limits.idle_stream say how long it may \
@@ -103,18 +103,18 @@ impl Stream {
             [json!({"type": "execute", "stmt": statement}), json!({"type": "get_autocommit"})];
         let mut results = self.pipeline(&requests).await?.into_iter();
         let outcome = results.next();
-        if let Some(Answer::Ok { response }) = results.next() {
+        if let Some(PipelineResult::Ok { response }) = results.next() {
             self.in_transaction = response["is_autocommit"] == json!(false);
         }
         match outcome {
-            Some(Answer::Ok { response }) => Ok(Ok(rows(&response["result"]))),
-            Some(Answer::Error { error }) => Ok(Err(error)),
+            Some(PipelineResult::Ok { response }) => Ok(Ok(rows(&response["result"]))),
+            Some(PipelineResult::Error { error }) => Ok(Err(error)),
             None => Err(self.strange("a pipeline without results")),
         }
     }
 
-    /// Runs a query by a cursor and hands over its parts as they come, however many there are. `each` says whether
-    /// it wants more; whether all were taken comes back.
+    /// Runs a query through a cursor and passes its parts to `each`, which returns whether it wants more. Returns
+    /// whether all parts were read.
     pub async fn each_part(
         &mut self,
         sql: &str,
@@ -130,19 +130,19 @@ impl Stream {
             },
             _ => {}
         }
-        // One that was left in the middle is of no more use, nor is one that failed.
+        // A stream cannot be reused after a failure or an abandoned cursor.
         if !matches!(ran, Ok(Ok(true) | Err(_))) || self.baton.is_none() {
             *self = Stream::new(self.client.clone());
         } else if self.in_transaction && matches!(ran, Ok(Err(_))) {
             // A read that is stopped may take its transaction with it.
-            self.look_whether_in_transaction().await?;
+            self.refresh_in_transaction().await?;
         }
         ran
     }
 
-    async fn look_whether_in_transaction(&mut self) -> Result<()> {
+    async fn refresh_in_transaction(&mut self) -> Result<()> {
         let results = self.pipeline(&[json!({"type": "get_autocommit"})]).await?;
-        if let Some(Answer::Ok { response }) = results.first() {
+        if let Some(PipelineResult::Ok { response }) = results.first() {
             self.in_transaction = response["is_autocommit"] == json!(false);
         }
         Ok(())
@@ -179,7 +179,7 @@ impl Stream {
                 Ok(false) => return Ok(Ok(false)),
                 Err(message) => {
                     self.baton = None;
-                    return Ok(Err(not_taken(message)));
+                    return Ok(Err(output_failed(message)));
                 }
             }
         }
@@ -188,7 +188,7 @@ impl Stream {
 
     /// Sends requests, keeping the baton. An idle stream expires at the node: outside of a
     /// transaction nothing is lost by it, so a new one takes its place.
-    async fn pipeline(&mut self, requests: &[Json]) -> Result<Vec<Answer>> {
+    async fn pipeline(&mut self, requests: &[Json]) -> Result<Vec<PipelineResult>> {
         let mut first = self.send(requests).await;
         let again = match &mut first {
             Err(Failure::Refused(refusal)) if self.in_transaction && refusal.code == EXPIRED => {
@@ -207,10 +207,10 @@ impl Stream {
         if again { self.send(requests).await } else { first }
     }
 
-    async fn send(&mut self, requests: &[Json]) -> Result<Vec<Answer>> {
+    async fn send(&mut self, requests: &[Json]) -> Result<Vec<PipelineResult>> {
         let body = json!({"baton": self.baton, "requests": requests});
         let url = format!("{}/v2/pipeline", self.base);
-        let answer: Pipeline = self.client.send(Method::POST, &url, body.to_string()).await?;
+        let answer: PipelineReply = self.client.send(Method::POST, &url, body.to_string()).await?;
         self.baton = answer.baton;
         if let Some(base) = answer.base_url {
             self.base = base;
@@ -223,8 +223,7 @@ impl Stream {
     }
 }
 
-/// Whoever takes the parts of an answer failed.
-fn not_taken(message: String) -> SqlError {
+fn output_failed(message: String) -> SqlError {
     SqlError { code: "OUTPUT_FAILED".into(), extended_code: None, message, hint: None }
 }
 

@@ -111,7 +111,7 @@ impl Transaction {
         push_step(&mut self.json, &after_ok(after), sql, arguments);
     }
 
-    /// Another one, with what stands before its statement `n`.
+    /// A copy with only the statements before `n`.
     pub fn up_to(&self, n: usize) -> Transaction {
         let json = self.json[..self.starts[n]].to_owned();
         Transaction { before: self.before.clone(), starts: self.starts[..n].to_vec(), json }
@@ -120,18 +120,18 @@ impl Transaction {
     /// The SQL of its statement `n`, and its arguments one by one.
     pub fn statement(&self, n: usize) -> Option<(String, Vec<Arguments>)> {
         #[derive(Deserialize)]
-        struct Step {
-            stmt: Stmt,
+        struct EncodedStep {
+            stmt: EncodedStmt,
         }
         #[derive(Deserialize)]
-        struct Stmt {
+        struct EncodedStmt {
             sql: String,
             #[serde(default)]
             args: Vec<Box<RawValue>>,
         }
         let end = self.starts.get(n + 1).copied().unwrap_or(self.json.len());
         let step = self.json.get(*self.starts.get(n)?..end)?.trim_end_matches(',');
-        let Step { stmt } = serde_json::from_str(step).ok()?;
+        let EncodedStep { stmt } = serde_json::from_str(step).ok()?;
         let args = stmt.args.iter().map(|arg| Arguments(arg.get().to_owned())).collect();
         Some((stmt.sql, args))
     }
@@ -199,25 +199,25 @@ fn push_step(out: &mut String, condition: &str, sql: &str, arguments: &Arguments
 }
 
 #[derive(Deserialize)]
-struct Answer {
-    results: Vec<Outcome>,
+struct BatchReply {
+    results: Vec<BatchOutcome>,
 }
 
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-enum Outcome {
-    Ok { response: Response },
+enum BatchOutcome {
+    Ok { response: BatchResponse },
     Error { error: SqlError },
 }
 
 #[derive(Deserialize)]
-struct Response {
+struct BatchResponse {
     #[serde(default)]
-    result: Steps,
+    result: StepErrors,
 }
 
 #[derive(Deserialize, Default)]
-struct Steps {
+struct StepErrors {
     step_errors: Vec<Option<SqlError>>,
 }
 
@@ -231,14 +231,14 @@ impl Client {
     ) -> Result<std::result::Result<(), StepError>> {
         let url = format!("{}/v2/pipeline", self.endpoint().sql());
         let body = transaction.body(first, arguments);
-        let answer: Answer = self.send(hyper::Method::POST, &url, body).await?;
+        let answer: BatchReply = self.send(hyper::Method::POST, &url, body).await?;
         match answer.results.into_iter().next() {
-            Some(Outcome::Ok { response }) => {
+            Some(BatchOutcome::Ok { response }) => {
                 let errors = response.result.step_errors.into_iter().enumerate();
                 let first = errors.filter_map(|(step, error)| Some((step, error?))).next();
                 Ok(first.map_or(Ok(()), |(step, error)| Err(transaction.failed(step, error))))
             }
-            Some(Outcome::Error { error }) => {
+            Some(BatchOutcome::Error { error }) => {
                 Ok(Err(StepError { statement: None, first: false, error }))
             }
             None => Err(super::Failure::Strange {

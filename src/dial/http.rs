@@ -1,7 +1,7 @@
-//! One connection to an HTTP server, which counts its bytes.
+//! Connections to HTTP servers.
 //!
-//! It is opened when something is to be sent, and opened again when the server has closed it. What is counted is
-//! what goes through the socket: heads, and TLS, too.
+//! [`Connector`] opens them and classifies their failures, for [`Line`] and for the pool in [`crate::peer`]. A
+//! [`Line`] is a single blocking connection that counts the bytes on its socket, headers and TLS included.
 //!
 //! Left out: redirects, proxies, and more than one request at a time.
 
@@ -36,7 +36,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(crate) const TIMED_OUT: &str = "no answer in time";
 
-/// Where a server is.
+/// A server's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
     /// `https`
@@ -52,7 +52,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Reads `http(s)://HOST[:PORT][/PATH][?ca=FILE]`; in words what is wrong.
+    /// Parses `http(s)://HOST[:PORT][/PATH][?ca=FILE]`.
     pub fn read(url: &str) -> Result<Target, &'static str> {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         if address.contains('@') {
@@ -79,7 +79,7 @@ impl Target {
         })
     }
 
-    /// As `Host` names it.
+    /// The value of the `Host` header.
     pub fn authority(&self) -> String {
         match self.host.contains(':') {
             true => format!("[{}]:{}", self.host, self.port),
@@ -92,20 +92,20 @@ impl Target {
         format!("{}://{}", if self.is_secure { "https" } else { "http" }, self.authority())
     }
 
-    /// Whether what is sent stays on this machine.
+    /// Whether the host is this machine.
     pub fn is_loopback(&self) -> bool {
         url::is_here(&self.host)
     }
 }
 
-/// Why there is no answer.
+/// Why a request got no complete response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lost {
-    /// Nobody was reached.
+    /// No connection could be made; nothing was sent.
     Unreachable(String),
-    /// The server could not prove who it is.
+    /// The TLS handshake failed; nothing was sent.
     Untrusted(String),
-    /// It was sent, perhaps, and then the line broke.
+    /// The connection broke or timed out; the request may have been sent.
     Broken(String),
 }
 
@@ -118,7 +118,7 @@ impl std::fmt::Display for Lost {
 
 impl std::error::Error for Lost {}
 
-/// A connection that is there when it is needed.
+/// A connection that opens on first use, and reopens after the server has closed it.
 pub struct Line {
     target: Target,
     connector: Connector,
@@ -126,7 +126,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// To this server; nobody is asked yet.
+    /// Loads the trusted certificates, but does not connect yet.
     pub fn new(target: Target) -> Result<Line, Lost> {
         let peers = Peers::new(None, target.ca.clone());
         if target.is_secure {
@@ -135,17 +135,17 @@ impl Line {
         Ok(Line { target, connector: Connector::new(peers, None), open: None })
     }
 
-    /// Whom it speaks to.
+    /// The server's address.
     pub fn target(&self) -> &Target {
         &self.target
     }
 
-    /// Bytes that went either way since the beginning.
+    /// Total bytes sent and received.
     pub fn bytes(&self) -> u64 {
         self.connector.bytes.load(Ordering::Relaxed)
     }
 
-    /// Sends a request, and gives the head of its answer.
+    /// Sends a request and waits for the response's head.
     pub fn send(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -290,7 +290,6 @@ pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
     error.to_string()
 }
 
-/// A socket that counts.
 struct CountingSocket {
     stream: TcpStream,
     bytes: Arc<AtomicU64>,

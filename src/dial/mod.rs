@@ -1,4 +1,4 @@
-//! Reaching a database server: where it is, whether it is the right one, and how a thread waits for it.
+//! Connecting to a server: its address, its certificate, and how a thread waits for it.
 //!
 //! ```text
 //! any thread          client          runtime thread, one for all          server
@@ -6,14 +6,13 @@
 //!    │   parked, bounded │◀───────── answer ────│◀───────────────────────────│
 //! ```
 //!
-//! The client libraries are asynchronous and whoever calls them here is not, and may be inside a runtime of
-//! its own. So connections are driven by a thread that no caller can block, and the caller parks: [`wait`]
-//! does so for any future and any server.
+//! The client libraries are asynchronous. Their callers here are not, and may run inside a runtime of their own. So
+//! one thread that no caller can block drives the connections, and the caller parks in [`wait`].
 //!
-//! What is known of one kind of server stands in its folder: its URL, its TLS, and what its errors mean. An
-//! error is only sorted here. The codes and hints are given by whoever asked, who knows what to do about it.
+//! Each kind of server has a module for its URL, its TLS and its errors. Errors are only classified here: the caller
+//! adds codes and hints, because it knows the next step.
 //!
-//! Left out: pools, and what is asked over a connection.
+//! Left out: pools, and the requests that are sent over a connection.
 
 pub mod http;
 #[cfg(feature = "mysql")]

@@ -1,4 +1,4 @@
-//! What this node shows other nodes, and whom it believes.
+//! This node's credentials and trust roots for connections to other nodes.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use rustls::ClientConfig;
 
 use super::trust;
 
-/// A node's own token, and who may have signed the certificates of others; clones share it.
+/// A node's own token and the certificate authorities that it trusts; clones share them.
 #[derive(Clone, Default)]
 pub struct Peers(Arc<PeersState>);
 
@@ -16,7 +16,7 @@ pub struct Peers(Arc<PeersState>);
 struct PeersState {
     token: Option<String>,
     ca: Option<PathBuf>,
-    /// Made when it is first needed: reading the system's certificates takes its time.
+    /// Built on first use, because loading the system's certificates is slow.
     tls: OnceLock<Result<Arc<ClientConfig>, String>>,
 }
 
@@ -27,7 +27,7 @@ impl fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Shows `token`, and believes whom the PEM file `ca` names; without it, whom the system does.
+    /// Trusts the certificates in the PEM file `ca`, or else the system's.
     pub fn new(token: Option<String>, ca: Option<PathBuf>) -> Peers {
         Peers(Arc::new(PeersState { token, ca, tls: OnceLock::new() }))
     }
@@ -37,7 +37,7 @@ impl Peers {
         self.0.token.as_deref()
     }
 
-    /// How TLS is spoken to another node; in words why it cannot be.
+    /// The TLS configuration for connections to other nodes.
     pub fn tls(&self) -> Result<Arc<ClientConfig>, String> {
         let make = || trust::client(self.0.ca.as_deref()).map(Arc::new);
         self.0.tls.get_or_init(make).clone()

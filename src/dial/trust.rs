@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
-/// Those in a PEM file, or the system's; in words what is wrong, if there are none.
+/// The certificates in a PEM file, or else the system's. Fails if there are none.
 pub(crate) fn roots(file: Option<&Path>) -> Result<RootCertStore, String> {
     let mut roots = RootCertStore::empty();
     match file {
@@ -26,12 +26,11 @@ pub(crate) fn roots(file: Option<&Path>) -> Result<RootCertStore, String> {
     if roots.is_empty() { Err("no certificate is trusted".into()) } else { Ok(roots) }
 }
 
-/// How a client speaks TLS that believes those.
 pub(crate) fn client(ca: Option<&Path>) -> Result<ClientConfig, String> {
     trusting(roots(ca)?)
 }
 
-/// How a client speaks TLS that believes nobody: for one that will not speak it.
+/// A TLS configuration that trusts no certificate, for a client that will not use TLS.
 pub fn nobody() -> ClientConfig {
     trusting(RootCertStore::empty()).expect("ring speaks the default versions")
 }

@@ -5,10 +5,9 @@
 //! POST /v1/databases/DB/readers            {"node":"NAME","position":"7.1041.…","undone":"6.1043.…","signature":"…","on_disk":true}
 //! ```
 //!
-//! Between the writer's commit and the reader's look stand one flush, one read and one function call
-//! on a thread that does nothing else. Both requests are HTTP/1.0: the stream is then the plain
-//! lines until the connection closes, and nothing needs to be unwrapped on the way. They show this node's own
-//! token, where it has one, and go over TLS where the writer's address says so.
+//! Only a flush, a read and a call on a dedicated thread lie between the writer's commit and the reader's poll. Both
+//! requests use HTTP/1.0, so the stream is plain lines without chunk framing. They carry this node's token, if it has
+//! one, and use TLS if the writer's address says so.
 
 use std::convert::Infallible;
 use std::io;
@@ -26,20 +25,16 @@ use crate::peer::{self, PeerClient, PeerResponse, PeerThread, Timeout};
 
 /// The first wait after the stream broke; it doubles from there.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
-/// The longest wait.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
-/// A stream that says nothing for this long (many heartbeats) is broken.
+/// A stream that misses this many heartbeats counts as broken.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How often the copy's position is reported.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// How long connecting, sending and a report's answer may take.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often at most the log says that the token is refused.
+/// Limits the warnings about a refused token.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// Longer lines are no positions.
 const MAX_LINE: usize = 4096;
 
-/// Whom to listen to, and in whose name.
+/// The writer to listen to, and this node's identity.
 #[derive(Clone)]
 pub struct Waker {
     /// Asked before each connection for the writer's address (`http://host:port`): it may become
@@ -49,19 +44,18 @@ pub struct Waker {
     pub database: String,
     /// This node's name.
     pub node: String,
-    /// What it shows the writer, and whom it believes.
+    /// This node's token and trust roots.
     pub peers: Peers,
 }
 
-/// What a copy tells the writer of itself.
+/// A reader's report to the writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Report {
-    /// Where it stands.
+    /// The copy's position.
     pub position: Position,
-    /// Where it stood before it last had to undo something: it may have followed a restore before the
-    /// writer knew of it.
+    /// Its position before it last undid commits: it may have followed a restore before the writer noticed it.
     pub undone: Option<Position>,
-    /// What shows that a copy says so.
+    /// Proves that a copy of this database sent the report.
     pub signature: Option<Signature>,
     /// Whether the copy outlives its process.
     pub on_disk: bool,
@@ -76,10 +70,9 @@ pub struct WakeStream {
     _threads: [PeerThread; 2],
 }
 
-/// Calls `wake` with each position the writer tells of, and tells the writer `report` once a
-/// second, until the guard is dropped. A stream that breaks, or cannot be opened, is opened again
-/// after 50 ms to 5 s, and each time `wake` is called without a position: the writer may be another
-/// one now, and looking will tell.
+/// Calls `wake` with each position from the writer, and sends `report` once a second, until the guard is dropped. A
+/// stream that breaks or cannot be opened is retried after 50 ms to 5 s. Each retry calls `wake` without a position,
+/// because the writer may have changed.
 ///
 /// Neither function may wait for the guard to be dropped.
 pub fn wake_stream(
@@ -188,7 +181,7 @@ impl Waker {
     }
 }
 
-/// Whether the token was refused, and that was not said within the last minute.
+/// Whether the token was refused and the last warning is over a minute old.
 fn should_warn(error: &io::Error, warned: &mut Option<Instant>, now: Instant) -> bool {
     let is_recent = warned.is_some_and(|warned| now.duration_since(warned) < WARN_EVERY);
     let warns = error.kind() == io::ErrorKind::PermissionDenied && !is_recent;

@@ -1,9 +1,8 @@
 //! `GET /v1/databases/{db}/compare`, at a reader: which tables equal the writer's, at one version.
 //!
-//! Digests say nothing while one side is a commit ahead. So the writer is asked where it stands, this copy is
-//! waited for until it stands there too, and if it has gone on by then, the writer is asked again. Under
-//! steady writes that may never meet; what then has the same digest on both sides is equal all the same,
-//! and of the rest the answer says that the versions differ.
+//! Digests can only be compared at the same version. So the reader fetches the writer's position, waits until its
+//! copy reaches it, and retries if the copy has moved past it. Under steady writes the two may never meet. Tables
+//! with equal digests are then still equal, and the response says that the versions differ.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,31 +14,29 @@ use serde_json::{Map, Value, json};
 
 use crate::api::auth::principal::Principal;
 use crate::api::forward::writer;
-use crate::api::health::of_table;
+use crate::api::health::table_json;
 use crate::api::http::handler::on_database;
-use crate::api::http::reply::{self, Answer};
+use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
 use crate::change::Position;
 use crate::engine::{Database, Role};
 use crate::error::{Error, Kind, Result};
 
-/// How often the two may miss each other.
+/// Attempts to find both copies at one version.
 const TRIES: usize = 8;
-/// How long this copy may take to get where the writer was.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long this copy may take to reach the writer's position.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One side: where it stands, and its tables.
-struct Side {
+struct CopyDigests {
     position: Position,
     tables: Map<String, Value>,
 }
 
-/// Compares this copy with the writer's.
 pub(crate) async fn compare(
     node: &Node,
     database: &Database,
-    asks: (&Principal, &HeaderMap),
-) -> Answer {
+    caller: (&Principal, &HeaderMap),
+) -> ApiResult {
     if database.role() == Role::Writer {
         return Err(Error::invalid(
             "NOT_A_READER",
@@ -50,10 +47,10 @@ pub(crate) async fn compare(
     let url = writer(database)?;
     let mut tries = 0;
     let (here, there) = loop {
-        let there = theirs(node, &url, database, asks).await?;
-        // Whatever it fails with, the comparison shows.
-        let _ = database.reached(there.position, PATIENCE).await;
-        let here = ours(database).await?;
+        let there = writer_digests(node, &url, database, caller).await?;
+        // A failure shows in the comparison.
+        let _ = database.reached(there.position, CATCH_UP_TIMEOUT).await;
+        let here = local_digests(database).await?;
         tries += 1;
         if here.position.version == there.position.version || tries == TRIES {
             break (here, there);
@@ -62,19 +59,20 @@ pub(crate) async fn compare(
     Ok(reply::json(StatusCode::OK, &compared(&url, &here, &there)))
 }
 
-async fn ours(database: &Database) -> Result<Side> {
+async fn local_digests(database: &Database) -> Result<CopyDigests> {
     let (position, tables) = on_database(database, Database::digests).await?;
-    Ok(Side { position, tables: tables.iter().map(of_table).collect() })
+    Ok(CopyDigests { position, tables: tables.iter().map(table_json).collect() })
 }
 
-async fn theirs(
+async fn writer_digests(
     node: &Node,
     url: &str,
     database: &Database,
-    asks: (&Principal, &HeaderMap),
-) -> Result<Side> {
+    caller: (&Principal, &HeaderMap),
+) -> Result<CopyDigests> {
     let url = format!("{url}/v1/databases/{}/position", database.options().name);
-    let sent = node.forwarder.send(Method::GET, &url, asks, Bytes::new(), Some(PATIENCE * 5));
+    let sent =
+        node.forwarder.send(Method::GET, &url, caller, Bytes::new(), Some(CATCH_UP_TIMEOUT * 5));
     let answered = sent.await.map_err(|error| {
         Error::unavailable("WRITER_UNAVAILABLE", "the writer does not say where it stands")
             .hint("see whether its process runs, and can be reached from this node")
@@ -85,20 +83,20 @@ async fn theirs(
     let position = format!("{}.{}.{}", part("epoch"), part("version"), part("chain"));
     match (position.parse(), answer["tables"].take()) {
         (Ok(position), Value::Object(tables)) if answered.status.is_success() => {
-            Ok(Side { position, tables })
+            Ok(CopyDigests { position, tables })
         }
-        _ => Err(strange(answered.status, &answer["error"])),
+        _ => Err(writer_error(answered.status, &answer["error"])),
     }
 }
 
-/// Why the writer did not say where it stands, in its own words.
-fn strange(status: StatusCode, error: &Value) -> Error {
+/// Wraps the writer's error.
+fn writer_error(status: StatusCode, error: &Value) -> Error {
     let word = |name: &str| error[name].as_str().unwrap_or_default().to_owned();
     let message = format!("the writer did not say where it stands: {status} {}", word("message"));
     Error::new(Kind::Unavailable, "WRITER_UNAVAILABLE", message).hint(word("hint"))
 }
 
-fn compared(url: &str, here: &Side, there: &Side) -> Value {
+fn compared(url: &str, here: &CopyDigests, there: &CopyDigests) -> Value {
     let names: BTreeSet<&String> = here.tables.keys().chain(there.tables.keys()).collect();
     let table = |name: &String| {
         let (mine, its) = (here.tables.get(name), there.tables.get(name));
@@ -119,16 +117,16 @@ fn compared(url: &str, here: &Side, there: &Side) -> Value {
 mod tests {
     use super::*;
 
-    fn side(version: u64, chain: char, tables: &[(&str, &str)]) -> Side {
+    fn side(version: u64, chain: char, tables: &[(&str, &str)]) -> CopyDigests {
         let position = format!("1.{version}.{}", chain.to_string().repeat(32)).parse().unwrap();
         let table = |(name, digest): &(&str, &str)| (name.to_string(), json!({"digest": digest}));
-        Side { position, tables: tables.iter().map(table).collect() }
+        CopyDigests { position, tables: tables.iter().map(table).collect() }
     }
 
     #[test]
     fn only_one_version_shows_that_copies_are_equal_or_not() {
         let mine = side(9, 'a', &[("t", "01"), ("u", "02")]);
-        let with = |there: &Side| compared("http://w", &mine, there)["equal"].clone();
+        let with = |there: &CopyDigests| compared("http://w", &mine, there)["equal"].clone();
         assert_eq!(with(&side(9, 'a', &[("t", "01"), ("u", "02")])), true);
         assert_eq!(with(&side(9, 'a', &[("t", "01"), ("u", "03")])), false, "other rows");
         assert_eq!(with(&side(9, 'b', &[("t", "01"), ("u", "02")])), false, "another history");

@@ -1,7 +1,7 @@
-//! The last ten minutes of every database, a sample a second: for whoever comes after it happened.
+//! The last ten minutes of every database, one sample a second, for an operator who arrives after an incident.
 //!
 //! ```text
-//!   pulse ── once a second ──▶ difference to the last ──▶ ring of 600 ──▶ GET …/history?after=AT
+//!   metrics ── once a second ──▶ difference to the last ──▶ ring of 600 ──▶ GET …/history?after=AT
 //! ```
 //!
 //! A sample tells how things stood (state, position, lag) and what was done in the second before it
@@ -20,7 +20,7 @@ use hyper::{StatusCode, Uri};
 use serde_json::{Value, json};
 
 use crate::api::http::params::query;
-use crate::api::http::reply::{self, Answer};
+use crate::api::http::reply::{self, ApiResult};
 use crate::engine::{Database, Pulse};
 use crate::error::Error;
 
@@ -60,14 +60,14 @@ struct Sample {
     stale_ms: u64,
     commits: u64,
     groups: u64,
-    /// Half of the commits, and 99 of 100, took at most so many microseconds.
+    /// Commit latency in microseconds: p50 and p99.
     took: [Option<u64>; 2],
     healed: [u64; 4],
     mismatches: u64,
 }
 
 impl Sample {
-    /// What lies between two pulses, and how things stood at the later one.
+    /// The counters' differences between two snapshots, and the gauges of the later one.
     fn between(earlier: &Pulse, later: &Pulse) -> Sample {
         let times = later.times.since(&earlier.times);
         let percentile = |percent| times.percentile(percent).map(|took| took.as_micros() as u64);
@@ -137,12 +137,10 @@ impl Ring {
 pub(crate) struct Histories(HashMap<String, Mutex<Ring>>);
 
 impl Histories {
-    /// Empty ones.
     pub fn of(databases: &HashMap<String, Database>) -> Histories {
         Histories(databases.keys().map(|name| (name.clone(), Mutex::default())).collect())
     }
 
-    /// Takes a sample of each.
     pub fn sample(&self, databases: &HashMap<String, Database>) {
         for (name, ring) in &self.0 {
             if let Some(database) = databases.get(name) {
@@ -152,7 +150,7 @@ impl Histories {
     }
 
     /// `GET /v1/databases/{db}/history?after=AT`: the samples taken after that millisecond.
-    pub fn answer(&self, database: &Database, uri: &Uri) -> Answer {
+    pub fn answer(&self, database: &Database, uri: &Uri) -> ApiResult {
         let after = query(uri, "after").map_or(Ok(0), |text| {
             text.parse::<u64>().map_err(|_| {
                 Error::invalid("QUERY_INVALID", format!("after is not {text:?}"))

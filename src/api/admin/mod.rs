@@ -1,4 +1,4 @@
-//! What operators ask and decide, at `admin_listen`.
+//! Operators' requests, at `admin_listen`. [`history`], [`compare()`] and [`query()`] serve the console.
 //!
 //! | request | does |
 //! | --- | --- |
@@ -22,11 +22,11 @@ use serde_json::{Value, json};
 
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
-use super::forward::{once_only, writer};
-use super::health::{of_table, statuses};
+use super::forward::{ensure_not_forwarded, writer};
+use super::health::{statuses, table_json};
 use super::http::body::read;
-use super::http::handler::{Call, on_database};
-use super::http::reply::{self, Answer};
+use super::http::handler::{ApiRequest, on_database};
+use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::{Position, Timestamp};
 use crate::engine::{Database, Held, Keep, Role, Status, VerifyMode};
@@ -37,13 +37,13 @@ pub(super) use compare::compare;
 pub(super) use query::query;
 
 /// Bytes of a held commit that one node sends to another.
-const LARGEST_COMMIT: usize = 64 << 20;
+const MAX_COMMIT_BYTES: usize = 64 << 20;
 
-/// `GET /v1/status`: of the databases on which who asks has any scope.
-pub(super) async fn status(node: &Node, asks: &Principal) -> Answer {
-    let databases = statuses(node, asks).await?;
+/// `GET /v1/status`, for the databases on which the caller has any scope.
+pub(super) async fn status(node: &Node, principal: &Principal) -> ApiResult {
+    let databases = statuses(node, principal).await?;
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
-    let default = default.filter(|name| asks.on(name).has(Scopes::ALL));
+    let default = default.filter(|name| principal.on(name).has(Scopes::ALL));
     Ok(reply::json(
         StatusCode::OK,
         &json!({
@@ -51,16 +51,17 @@ pub(super) async fn status(node: &Node, asks: &Principal) -> Answer {
             "version": env!("CARGO_PKG_VERSION"),
             "advertise": node.advertise,
             "default": default,
-            "databases": databases.iter().map(of_database).collect::<Vec<_>>(),
+            "databases": databases.iter().map(database_json).collect::<Vec<_>>(),
         }),
     ))
 }
 
-fn of_database(status: &Status) -> Value {
-    let tables: serde_json::Map<_, _> = status.tables.iter().map(of_table).collect();
+fn database_json(status: &Status) -> Value {
+    let tables: serde_json::Map<_, _> = status.tables.iter().map(table_json).collect();
     let rungs = RUNGS.map(str::to_owned).into_iter();
     let healed: serde_json::Map<_, _> = rungs.clone().zip(status.healed.map(Value::from)).collect();
-    let healed_at: serde_json::Map<_, _> = rungs.zip(status.healed_at.map(moment)).collect();
+    let healed_at: serde_json::Map<_, _> =
+        rungs.zip(status.healed_at.map(timestamp_json)).collect();
     json!({
         "name": status.name,
         "role": status.role.as_str(),
@@ -69,7 +70,7 @@ fn of_database(status: &Status) -> Value {
         "position": status.position.to_string(),
         "digest": status.position.digest.to_string(),
         "verified": status.verified.to_string(),
-        "verified_at": moment(status.verified_at),
+        "verified_at": timestamp_json(status.verified_at),
         "source_version": status.source_version.to_string(),
         "stale_ms": status.stale.map(|stale| stale.as_millis() as u64),
         "acknowledge": status.acknowledge.to_string(),
@@ -90,7 +91,7 @@ fn of_database(status: &Status) -> Value {
     })
 }
 
-fn moment(at: Option<Timestamp>) -> Value {
+fn timestamp_json(at: Option<Timestamp>) -> Value {
     at.map_or(Value::Null, |at| at.to_string().into())
 }
 
@@ -102,17 +103,17 @@ fn id(text: &str) -> Result<i64> {
 }
 
 /// `GET …/held`.
-pub(super) async fn held_list(database: &Database) -> Answer {
+pub(super) async fn held_list(database: &Database) -> ApiResult {
     let list = on_database(database, Database::held_list).await?;
-    let list: Vec<_> = list.iter().map(of_held).collect();
+    let list: Vec<_> = list.iter().map(held_json).collect();
     Ok(reply::json(StatusCode::OK, &json!({ "held": list })))
 }
 
 /// `GET …/held/ID`.
-pub(super) async fn held_show(database: &Database, item: &str) -> Answer {
+pub(super) async fn held_show(database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
     let held = on_database(database, move |db| db.held_show(id)).await?;
-    Ok(reply::json(StatusCode::OK, &of_held(&held)))
+    Ok(reply::json(StatusCode::OK, &held_json(&held)))
 }
 
 /// `POST …/held/ID/replay`.
@@ -120,19 +121,21 @@ pub(super) async fn held_replay(
     node: &Node,
     database: &Database,
     item: &str,
-    call: &Call,
-) -> Answer {
-    moved(replay(node, database, id(item)?, (&call.principal, &call.head.headers)).await?)
+    call: &ApiRequest,
+) -> ApiResult {
+    position_response(
+        replay(node, database, id(item)?, (&call.principal, &call.head.headers)).await?,
+    )
 }
 
 /// `DELETE …/held/ID`, `POST …/held/ID/discard`.
-pub(super) async fn held_discard(database: &Database, item: &str) -> Answer {
+pub(super) async fn held_discard(database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
     on_database(database, move |db| db.held_discard(id)).await?;
     Ok(reply::json(StatusCode::OK, &json!({"discarded": id})))
 }
 
-fn of_held(held: &Held) -> Value {
+fn held_json(held: &Held) -> Value {
     json!({
         "id": held.id,
         "at": held.at.to_string(),
@@ -143,7 +146,7 @@ fn of_held(held: &Held) -> Value {
     })
 }
 
-/// Replays at the writer, wherever that is; then it is held no longer.
+/// Replays a held commit at the writer, then discards it here.
 async fn replay(
     node: &Node,
     database: &Database,
@@ -166,7 +169,7 @@ async fn replay(
     Ok(position)
 }
 
-/// Why the writer did not replay, in its own words.
+/// Wraps the writer's error.
 fn refused(status: StatusCode, answer: &Value) -> Error {
     let error = &answer["error"];
     let word = |name: &str| error[name].as_str().unwrap_or_default().to_owned();
@@ -179,19 +182,19 @@ fn refused(status: StatusCode, answer: &Value) -> Error {
     Error::new(kind, "REPLAY_REFUSED", message).hint(word("hint"))
 }
 
-/// `POST /v1/databases/{db}/replay`, from another node, at the writer: the body is a commit's.
-pub(super) async fn replay_here(node: &Node, database: &Database, call: Call) -> Answer {
+/// `POST /v1/databases/{db}/replay`: another node sends the writer a commit's body.
+pub(super) async fn replay_here(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     if database.role() != Role::Writer {
-        once_only(&call.head.headers, database)?;
+        ensure_not_forwarded(&call.head.headers, database)?;
         return Err(Error::unavailable("NOT_WRITER", "a commit is replayed at the writer")
             .hint(writer(database)?));
     }
-    let body = read(&node.limits, &call.head.headers, call.body, LARGEST_COMMIT).await?;
-    moved(database.replay(body.bytes.to_vec()).await?)
+    let body = read(&node.limits, &call.head.headers, call.body, MAX_COMMIT_BYTES).await?;
+    position_response(database.replay(body.bytes.to_vec()).await?)
 }
 
-/// Reads the choices in a body; an empty one makes the default choices.
-async fn choices<T: DeserializeOwned + Default>(node: &Node, call: Call) -> Result<T> {
+/// Parses a JSON body; an empty one means the defaults.
+async fn read_options<T: DeserializeOwned + Default>(node: &Node, call: ApiRequest) -> Result<T> {
     let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
     if body.bytes.is_empty() {
         return Ok(T::default());
@@ -206,14 +209,14 @@ async fn choices<T: DeserializeOwned + Default>(node: &Node, call: Call) -> Resu
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct Verify {
+struct VerifyBody {
     #[serde(default)]
-    mode: Mode,
+    mode: ModeOption,
 }
 
 #[derive(Deserialize, Default, Clone, Copy)]
 #[serde(rename_all = "snake_case")]
-enum Mode {
+enum ModeOption {
     #[default]
     Report,
     Adopt,
@@ -221,12 +224,12 @@ enum Mode {
 }
 
 /// `POST …/verify`.
-pub(super) async fn verify(node: &Node, database: &Database, call: Call) -> Answer {
-    let Verify { mode } = choices(node, call).await?;
+pub(super) async fn verify(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let VerifyBody { mode } = read_options(node, call).await?;
     let mode = match mode {
-        Mode::Report => VerifyMode::Report,
-        Mode::Adopt => VerifyMode::Adopt,
-        Mode::Repair => VerifyMode::Repair,
+        ModeOption::Report => VerifyMode::Report,
+        ModeOption::Adopt => VerifyMode::Adopt,
+        ModeOption::Repair => VerifyMode::Repair,
     };
     let report = on_database(database, move |db| db.verify(mode)).await?;
     Ok(reply::json(
@@ -241,35 +244,35 @@ pub(super) async fn verify(node: &Node, database: &Database, call: Call) -> Answ
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct Promote {
+struct PromoteBody {
     #[serde(default)]
     accept_loss: bool,
 }
 
 /// `POST …/promote`.
-pub(super) async fn promote(node: &Node, database: &Database, call: Call) -> Answer {
-    let Promote { accept_loss } = choices(node, call).await?;
-    moved(on_database(database, move |db| db.promote(accept_loss)).await?)
+pub(super) async fn promote(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let PromoteBody { accept_loss } = read_options(node, call).await?;
+    position_response(on_database(database, move |db| db.promote(accept_loss)).await?)
 }
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct Resolve {
-    keep: Option<Side>,
+struct ResolveBody {
+    keep: Option<KeepOption>,
 }
 
 #[derive(Deserialize, Clone, Copy)]
 #[serde(rename_all = "snake_case")]
-enum Side {
+enum KeepOption {
     Node,
     Backing,
 }
 
 /// `POST …/resolve`.
-pub(super) async fn resolve(node: &Node, database: &Database, call: Call) -> Answer {
-    let keep = match choices::<Resolve>(node, call).await?.keep {
-        Some(Side::Node) => Keep::Node,
-        Some(Side::Backing) => Keep::Backing,
+pub(super) async fn resolve(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let keep = match read_options::<ResolveBody>(node, call).await?.keep {
+        Some(KeepOption::Node) => Keep::Node,
+        Some(KeepOption::Backing) => Keep::Backing,
         None => {
             return Err(Error::invalid(
                 "REQUEST_INVALID",
@@ -278,9 +281,9 @@ pub(super) async fn resolve(node: &Node, database: &Database, call: Call) -> Ans
             .hint("send {\"keep\": \"node\"} or {\"keep\": \"backing\"}"));
         }
     };
-    moved(on_database(database, move |db| db.resolve(keep)).await?)
+    position_response(on_database(database, move |db| db.resolve(keep)).await?)
 }
 
-fn moved(position: Position) -> Answer {
+fn position_response(position: Position) -> ApiResult {
     Ok(reply::json(StatusCode::OK, &json!({"position": position.to_string()})))
 }

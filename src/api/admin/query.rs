@@ -1,9 +1,8 @@
-//! `POST /v1/databases/{db}/query`: one statement that reads, for an operator's eyes.
+//! `POST /v1/databases/{db}/query`: one read-only statement, for an operator.
 //!
-//! It runs in a transaction that was begun READONLY, on a connection that cannot write, with the
-//! authorizer and the limits of every client: whoever may look may not change anything by it, however the
-//! SQL is dressed. The answer ends after so many rows, and says whether there would have been more. Values
-//! that nobody reads to their end are cut.
+//! It runs in a READONLY transaction, on a connection that cannot write, under the same authorizer and limits as any
+//! client, so no SQL can change anything. The response has a limited number of rows and says whether there are more.
+//! Long values are truncated.
 //!
 //! # What is left out
 //!
@@ -18,11 +17,11 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
-use super::choices;
+use super::read_options;
 use crate::api::feed::put_value;
 use crate::api::hrana::BASE64;
-use crate::api::http::handler::Call;
-use crate::api::http::reply::{self, Answer};
+use crate::api::http::handler::ApiRequest;
+use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
 use crate::change::{Value, ValueRef};
 use crate::engine::{
@@ -31,31 +30,28 @@ use crate::engine::{
 };
 use crate::error::{Error, Kind, Result};
 
-/// Rows of an answer, unless asked for otherwise.
-const ROWS: usize = 200;
-/// Nobody looks through more at a time.
-const MOST_ROWS: usize = 1000;
-/// Bytes of an answer's rows.
-const BYTES: usize = 1 << 20;
-/// Bytes of a value that are shown.
-const SHOWN: usize = 4 << 10;
+const DEFAULT_ROWS: usize = 200;
+const MAX_ROWS: usize = 1000;
+/// Bytes of a response's rows.
+const MAX_BYTES: usize = 1 << 20;
+const MAX_VALUE_BYTES: usize = 4 << 10;
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields)]
-struct Query {
+struct QueryBody {
     #[serde(default)]
     sql: String,
     rows: Option<usize>,
 }
 
-/// Runs the statement of the body.
-pub(crate) async fn query(node: &Node, database: &Database, call: Call) -> Answer {
-    let Query { sql, rows } = choices(node, call).await?;
+pub(crate) async fn query(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let QueryBody { sql, rows } = read_options(node, call).await?;
     let began = Instant::now();
-    let found = Arc::new(Mutex::new(Found::up_to(rows.unwrap_or(ROWS).min(MOST_ROWS))));
+    let found =
+        Arc::new(Mutex::new(QueryResult::up_to(rows.unwrap_or(DEFAULT_ROWS).min(MAX_ROWS))));
     let mut session = database.session();
     session.set_rights(Rights::Read);
-    // With a first read the snapshot is taken: the answer can name its position.
+    // With a first read the snapshot is taken: the response can name its position.
     run(&mut session, &["BEGIN TRANSACTION READONLY", "SELECT 1"], None).await?;
     run(&mut session, &[&sql], Some(found.clone())).await?;
     if session.is_autocommit() {
@@ -74,17 +70,17 @@ pub(crate) async fn query(node: &Node, database: &Database, call: Call) -> Answe
 async fn run(
     session: &mut Session,
     sql: &[&str],
-    found: Option<Arc<Mutex<Found>>>,
+    found: Option<Arc<Mutex<QueryResult>>>,
 ) -> Result<Outcome> {
     let step = |sql: &&str| Step { statement: Statement::new(*sql, []), condition: None };
     let program = Program { steps: sql.iter().map(step).collect() };
-    let sink = found.map(|found| Box::new(Taker(found)) as Box<dyn Sink>);
+    let sink = found.map(|found| Box::new(QuerySink(found)) as Box<dyn Sink>);
     let ran = session.run_into(program, &RequestOptions::default(), sink).await;
-    ran.map_err(in_other_words)
+    ran.map_err(reword_write_error)
 }
 
-/// What refuses a write tells drivers how to make one. Here nobody can.
-fn in_other_words(error: Error) -> Error {
+/// The engine's errors explain how to write, which is not possible on this route.
+fn reword_write_error(error: Error) -> Error {
     match error.code() {
         "SQLITE_READONLY" | "NOT_WRITER" | "AUTH_SCOPE" => reads_only(),
         _ => error,
@@ -96,7 +92,7 @@ fn reads_only() -> Error {
         .hint("write with `syncline shell`, or through a client at `listen`")
 }
 
-fn lock(found: &Mutex<Found>) -> MutexGuard<'_, Found> {
+fn lock(found: &Mutex<QueryResult>) -> MutexGuard<'_, QueryResult> {
     found.lock().unwrap_or_else(|e| e.into_inner())
 }
 
@@ -107,8 +103,7 @@ fn text(row: Option<&Vec<Value>>) -> Json {
     }
 }
 
-/// What a statement has given so far.
-struct Found {
+struct QueryResult {
     columns: Vec<ResultColumn>,
     /// Rows as JSON arrays, with commas between them.
     rows: Vec<u8>,
@@ -118,9 +113,9 @@ struct Found {
     failed: Option<Error>,
 }
 
-impl Found {
-    fn up_to(most: usize) -> Found {
-        Found { columns: vec![], rows: vec![], count: 0, most, more: false, failed: None }
+impl QueryResult {
+    fn up_to(most: usize) -> QueryResult {
+        QueryResult { columns: vec![], rows: vec![], count: 0, most, more: false, failed: None }
     }
 
     /// Takes a row; false if there is no room for it.
@@ -128,7 +123,7 @@ impl Found {
         if self.count == 0 {
             self.columns = row.headings();
         }
-        self.more = self.count >= self.most || self.rows.len() >= BYTES;
+        self.more = self.count >= self.most || self.rows.len() >= MAX_BYTES;
         if self.more {
             return Ok(false);
         }
@@ -164,12 +159,13 @@ impl Found {
 /// Appends a value as the change feed has it; a long one is cut, and says how long it is.
 fn put_shown(out: &mut Vec<u8>, value: ValueRef<'_>) {
     let cut = match value {
-        ValueRef::Text(text) if text.len() > SHOWN => {
-            let end = (0..=SHOWN).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+        ValueRef::Text(text) if text.len() > MAX_VALUE_BYTES => {
+            let end =
+                (0..=MAX_VALUE_BYTES).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
             json!({"text": &text[..end], "bytes": text.len()})
         }
-        ValueRef::Blob(blob) if blob.len() > SHOWN => {
-            json!({"base64": BASE64.encode(&blob[..SHOWN]), "bytes": blob.len()})
+        ValueRef::Blob(blob) if blob.len() > MAX_VALUE_BYTES => {
+            json!({"base64": BASE64.encode(&blob[..MAX_VALUE_BYTES]), "bytes": blob.len()})
         }
         _ => return put_value(out, value),
     };
@@ -177,12 +173,12 @@ fn put_shown(out: &mut Vec<u8>, value: ValueRef<'_>) {
 }
 
 /// Takes rows until there are enough.
-struct Taker(Arc<Mutex<Found>>);
+struct QuerySink(Arc<Mutex<QueryResult>>);
 
-/// Ends a statement that has given enough; nobody reads it.
+/// An internal code that stops the statement; it never reaches the client.
 const ENOUGH: &str = "ROWS_ENOUGH";
 
-impl Sink for Taker {
+impl Sink for QuerySink {
     fn row(&mut self, _: usize, row: &Row<'_>) -> Result<bool> {
         match lock(&self.0).take(row)? {
             true => Ok(false),
@@ -196,7 +192,7 @@ impl Sink for Taker {
             StepOutcome::Done(result) => found.columns.clone_from(&result.columns),
             StepOutcome::Failed(error) if error.code() != ENOUGH => {
                 let same = Error::new(error.kind(), error.code(), error.message());
-                found.failed = Some(in_other_words(same.hint(error.hint_text())));
+                found.failed = Some(reword_write_error(same.hint(error.hint_text())));
             }
             StepOutcome::Failed(_) | StepOutcome::Skipped => {}
         }

@@ -1,4 +1,4 @@
-//! The audit log: who did what that matters, from where, and whether they were let.
+//! The audit log: who did what, from which address, and with which outcome.
 //!
 //! ```text
 //! {"at":"2026-11-22T08:15:30.000042Z","who":"ops","from":"10.0.0.7","what":"promote","database":"main","outcome":"ok"}
@@ -6,7 +6,7 @@
 //!
 //! | event | is |
 //! | --- | --- |
-//! | `login` | a token that did not come in; `who` is `nobody` |
+//! | `login` | a refused token; `who` is `nobody` |
 //! | `schema` | SQL that did what needs the scope `ddl`; also if it is rolled back later; tables that a gateway makes |
 //! | `restored` | a reader's report made the writer stop: the backing database was put back from a backup |
 //! | `verify`, `promote`, `resolve`, `held_replay`, `held_discard`, `replay` | what operators and nodes decided |
@@ -15,18 +15,18 @@
 //! | `tokens` | the file of tokens was another one; `who` is `node` |
 //! | `missing` | the file took nothing for a while: what belongs here is in the log alone |
 //!
-//! Each is an event for the log with the target `syncline::audit`, a warning unless its outcome is `ok`, and a line
-//! of `node.audit_log`, where there is one. That file is for its owner alone, and is begun anew when it has grown
-//! large; the last ones are kept as `FILE.1` to `FILE.4`. No event holds a token, SQL, or a value.
+//! Each event is logged with the target `syncline::audit`, as a warning unless its outcome is `ok`, and appended to
+//! `node.audit_log` if that is set. Only its owner can read that file, and it rotates through `FILE.1` to `FILE.4`.
+//! No event holds a token, SQL or a value.
 //!
-//! An event is told where it happens, not when its answer has gone out: a caller that goes away in between leaves
-//! its line, too. What is denied is denied by [`Principal`], what SQL did is told by the engine, and what was decided goes
-//! on in a task of its own until it is written down.
+//! An event is recorded where it happens, so a client that disconnects before its response still leaves a line.
+//! [`Principal`] records denials, the engine reports schema changes, and an operator's decision runs in its own task
+//! until it is recorded.
 //!
-//! No caller can push the others' lines out: names are cut, and of what one caller is denied within a minute ten
-//! lines are written, and one more with the outcome `AND_MORE`.
+//! A caller cannot flood the file: names are truncated, and its denials are limited to ten lines a minute, plus one
+//! with the outcome `AND_MORE`.
 //!
-//! Left out: what was read, and rows that were written: the log of the database has those.
+//! Left out: reads, and written rows, which the database's log has.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -36,42 +36,37 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::audit_file::AuditFile;
-use super::failures::{Failures, Verdict};
+use super::failures::{Failures, RateLimit};
 use super::principal::Principal;
 use crate::change::{Clock, SystemClock};
 use crate::error::{Error, Result};
 
-/// Characters of a name; longer ones are cut: a path may be one.
-const LONGEST_NAME: usize = 200;
+/// Longer names are truncated: a database's name comes from the request's path.
+const MAX_NAME_CHARS: usize = 200;
 
-/// Something that is written down.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Event<'a> {
-    /// Whose token it was.
+pub(crate) struct AuditEvent<'a> {
+    /// The token's name.
     pub who: &'a str,
-    /// Where the request came from.
     pub from: Option<IpAddr>,
-    /// What was asked for.
     pub what: &'a str,
-    /// Of which database.
     pub database: Option<&'a str>,
     /// `ok`, or the code of the error.
     pub outcome: &'a str,
 }
 
-/// Stands in the file where others should.
-const MISSING: Event<'_> =
-    Event { who: "node", from: None, what: "missing", database: None, outcome: "AUDIT_LOG" };
+/// Marks a gap in the file.
+const MISSING: AuditEvent<'_> =
+    AuditEvent { who: "node", from: None, what: "missing", database: None, outcome: "AUDIT_LOG" };
 
-impl<'a> Event<'a> {
-    /// With names of a length that fits into a line.
-    fn cut(&self) -> Event<'a> {
-        Event { who: cut(self.who), database: self.database.map(cut), ..*self }
+impl<'a> AuditEvent<'a> {
+    fn truncate(&self) -> AuditEvent<'a> {
+        AuditEvent { who: truncate(self.who), database: self.database.map(truncate), ..*self }
     }
 
-    /// As the file has it, at this moment.
+    /// The file's line, with the current time.
     fn line(&self) -> String {
-        let Event { who, from, what, database, outcome } = self;
+        let AuditEvent { who, from, what, database, outcome } = self;
         let at = SystemClock.now().to_string();
         let line = json!({"at": at, "who": who, "from": from, "what": what, "database": database, "outcome": outcome});
         format!("{line}\n")
@@ -82,7 +77,7 @@ impl<'a> Event<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
     file: Option<Arc<AuditFile>>,
-    /// What was denied to whom.
+    /// Recent denials by caller.
     denials: Arc<Failures<String>>,
 }
 
@@ -96,11 +91,10 @@ impl Audit {
         Ok(Audit { file: Some(Arc::new(file)), ..Audit::default() })
     }
 
-    /// Writes an event down.
-    pub(crate) fn record(&self, event: &Event<'_>) {
-        let Event { who, from, what, database, outcome } = event.cut();
+    pub(crate) fn record(&self, event: &AuditEvent<'_>) {
+        let AuditEvent { who, from, what, database, outcome } = event.truncate();
         let from = from.map(|from| from.to_string());
-        let said = in_words(what);
+        let said = describe(what);
         match outcome {
             "ok" => {
                 tracing::info!(target: "syncline::audit", who, from, what, database, outcome, "audit: {said}");
@@ -110,23 +104,28 @@ impl Audit {
             }
         }
         if let Some(file) = &self.file {
-            file.append(event.cut().line(), || MISSING.line());
+            file.append(event.truncate().line(), || MISSING.line());
         }
     }
 
-    /// Writes down what a caller did.
-    pub(crate) fn by(&self, who: &Principal, what: &str, database: Option<&str>, outcome: &str) {
-        self.record(&Event { who: who.name(), from: who.from(), what, database, outcome });
+    pub(crate) fn record_by(
+        &self,
+        who: &Principal,
+        what: &str,
+        database: Option<&str>,
+        outcome: &str,
+    ) {
+        self.record(&AuditEvent { who: who.name(), from: who.from(), what, database, outcome });
     }
 
-    /// Writes down what a caller was denied, unless it was often denied just now.
+    /// Records a denial, within the caller's rate limit.
     pub(crate) fn denied(&self, who: &Principal, database: Option<&str>, code: &str) {
-        let outcome = match self.denials.count(cut(who.name()).to_owned(), Instant::now()) {
-            Verdict::Counted => code,
-            Verdict::Limited => "AND_MORE",
-            Verdict::StillLimited => return,
+        let outcome = match self.denials.count(truncate(who.name()).to_owned(), Instant::now()) {
+            RateLimit::Counted => code,
+            RateLimit::Limited => "AND_MORE",
+            RateLimit::StillLimited => return,
         };
-        self.by(who, "denied", database, outcome);
+        self.record_by(who, "denied", database, outcome);
     }
 
     /// Opens the file again: another program may have moved it away.
@@ -134,7 +133,7 @@ impl Audit {
         self.file.iter().for_each(|file| file.reopen());
     }
 
-    /// Waits until the file has everything that was written down; for as long as its disk hangs.
+    /// Waits until all recorded events are in the file, without a timeout.
     pub async fn flush(&self) {
         if let Some(file) = &self.file {
             file.flush().await;
@@ -142,8 +141,8 @@ impl Audit {
     }
 }
 
-/// What happened, for whoever reads the log.
-fn in_words(what: &str) -> &str {
+/// The log message of an event.
+fn describe(what: &str) -> &str {
     match what {
         "login" => "a login failed",
         "denied" => "a caller lacks a scope",
@@ -159,8 +158,8 @@ fn in_words(what: &str) -> &str {
     }
 }
 
-fn cut(name: &str) -> &str {
-    name.char_indices().nth(LONGEST_NAME).map_or(name, |(end, _)| &name[..end])
+fn truncate(name: &str) -> &str {
+    name.char_indices().nth(MAX_NAME_CHARS).map_or(name, |(end, _)| &name[..end])
 }
 
 #[cfg(test)]
@@ -175,7 +174,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
         let audit = Audit::to_file(&path).unwrap();
-        let event = Event {
+        let event = AuditEvent {
             who: "a\n\"b",
             from: Some("10.0.0.7".parse().unwrap()),
             what: "promote",
@@ -186,7 +185,7 @@ mod tests {
         audit.flush().await;
         std::fs::rename(&path, directory.path().join("moved")).unwrap();
         audit.reopen();
-        audit.record(&Event { who: "second", ..event });
+        audit.record(&AuditEvent { who: "second", ..event });
         audit.flush().await;
         let read = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap();
         let line: serde_json::Value = serde_json::from_str(&read("moved")).unwrap();

@@ -5,11 +5,10 @@
 //!            ╰─ no room: it stays out, which the log says, and the next line that comes in
 //! ```
 //!
-//! A disk may hang, and those who have something to write down are all that a node has: the threads that answer, and
-//! the one that writes a database. So none of them waits for the file. Nothing is lost by that: whatever belongs here is
-//! in the log, too.
+//! A disk may hang, and events come from the request threads and the database's writer, so none of them waits for the
+//! file. Every event is also in the node's log.
 //!
-//! Left out: a sync to the disk. What a machine did just before it lost its power may be missing.
+//! Left out: syncing. The last events before a power failure may be missing.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -20,52 +19,48 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
-/// Lines that may wait.
-const WAITING: usize = 1024;
-/// A larger file is put aside.
-const LARGEST: u64 = 64 << 20;
-/// One that could not be put aside grows by so much until that is tried again.
-const AGAIN: u64 = 1 << 20;
-/// So many are kept aside.
-const ASIDE: u32 = 4;
+const QUEUED_LINES: usize = 1024;
+const ROTATE_BYTES: u64 = 64 << 20;
+/// After a failed rotation, the file grows by this much before the next attempt.
+const RETRY_ROTATE_BYTES: u64 = 1 << 20;
+const ROTATED_FILES: u32 = 4;
 
-/// What the thread is to do.
 #[derive(Debug)]
-enum Order {
+enum AuditCommand {
     Append(String),
     Reopen,
-    /// Say that everything before this was done.
+    /// Replies once all earlier commands are done.
     Flush(oneshot::Sender<()>),
 }
 
 /// A file that is appended to. Its thread ends with it.
 #[derive(Debug)]
 pub(crate) struct AuditFile {
-    orders: mpsc::Sender<Order>,
+    commands: mpsc::Sender<AuditCommand>,
     /// Lines are missing since the last one.
-    lacks: Arc<AtomicBool>,
+    has_gap: Arc<AtomicBool>,
 }
 
 impl AuditFile {
-    /// Opens it, or begins it.
     pub fn open(path: &Path) -> io::Result<AuditFile> {
-        let (orders, ordered) = mpsc::channel(WAITING);
-        let lacks = Arc::new(AtomicBool::new(false));
-        let scribe = Scribe { path: path.to_owned(), open: open(path)?, lacks: lacks.clone() };
-        let work = move || scribe.work(ordered);
+        let (commands, queue) = mpsc::channel(QUEUED_LINES);
+        let has_gap = Arc::new(AtomicBool::new(false));
+        let writer =
+            AuditWriter { path: path.to_owned(), open: open(path)?, has_gap: has_gap.clone() };
+        let work = move || writer.work(queue);
         std::thread::Builder::new().name("syncline-audit".into()).spawn(work)?;
-        Ok(AuditFile { orders, lacks })
+        Ok(AuditFile { commands, has_gap })
     }
 
-    /// Appends a line when its turn comes, and before it what `missing` gives if others stayed out.
+    /// Queues a line, preceded by `missing()` if earlier lines were dropped.
     pub fn append(&self, mut line: String, missing: impl FnOnce() -> String) {
-        let lacked = self.lacks.swap(false, Ordering::Relaxed);
-        if lacked {
+        let had_gap = self.has_gap.swap(false, Ordering::Relaxed);
+        if had_gap {
             line.insert_str(0, &missing());
         }
-        if self.orders.try_send(Order::Append(line)).is_err() {
-            self.lacks.store(true, Ordering::Relaxed);
-            if !lacked {
+        if self.commands.try_send(AuditCommand::Append(line)).is_err() {
+            self.has_gap.store(true, Ordering::Relaxed);
+            if !had_gap {
                 tracing::error!(
                     "the audit log's file takes nothing: what follows is in this log alone"
                 );
@@ -75,7 +70,7 @@ impl AuditFile {
 
     /// Opens it again: another program may have moved it away.
     pub fn reopen(&self) {
-        if self.orders.try_send(Order::Reopen).is_err() {
+        if self.commands.try_send(AuditCommand::Reopen).is_err() {
             tracing::error!("the audit log's file takes nothing, and is not opened again");
         }
     }
@@ -83,50 +78,48 @@ impl AuditFile {
     /// Waits until everything is written that was appended.
     pub async fn flush(&self) {
         let (done, all) = oneshot::channel();
-        if self.orders.send(Order::Flush(done)).await.is_ok() {
+        if self.commands.send(AuditCommand::Flush(done)).await.is_ok() {
             let _ = all.await;
         }
     }
 }
 
-/// The thread that writes.
-struct Scribe {
+struct AuditWriter {
     path: PathBuf,
-    open: Open,
-    lacks: Arc<AtomicBool>,
+    open: CurrentFile,
+    has_gap: Arc<AtomicBool>,
 }
 
-struct Open {
+struct CurrentFile {
     file: File,
     length: u64,
-    /// When it is so long, it is put aside.
-    most: u64,
+    rotate_at: u64,
 }
 
-impl Scribe {
-    fn work(mut self, mut ordered: mpsc::Receiver<Order>) {
-        while let Some(order) = ordered.blocking_recv() {
+impl AuditWriter {
+    fn work(mut self, mut queue: mpsc::Receiver<AuditCommand>) {
+        while let Some(order) = queue.blocking_recv() {
             match order {
-                Order::Append(line) => self.append(&line),
-                Order::Reopen => self.reopen(),
-                Order::Flush(done) => drop(done.send(())),
+                AuditCommand::Append(line) => self.append(&line),
+                AuditCommand::Reopen => self.reopen(),
+                AuditCommand::Flush(done) => drop(done.send(())),
             }
         }
     }
 
     fn append(&mut self, line: &str) {
-        if self.open.length >= self.open.most {
-            match self.put_aside() {
+        if self.open.length >= self.open.rotate_at {
+            match self.rotate() {
                 Ok(anew) => self.open = anew,
                 Err(error) => {
-                    self.open.most = self.open.length + AGAIN;
+                    self.open.rotate_at = self.open.length + RETRY_ROTATE_BYTES;
                     tracing::error!(%error, file = %self.path.display(), "the audit log is large and cannot be put aside: it grows");
                 }
             }
         }
         self.open.length += line.len() as u64;
         if let Err(error) = self.open.file.write_all(line.as_bytes()) {
-            self.lacks.store(true, Ordering::Relaxed);
+            self.has_gap.store(true, Ordering::Relaxed);
             tracing::error!(%error, file = %self.path.display(), "the audit log cannot be written");
         }
     }
@@ -138,33 +131,33 @@ impl Scribe {
         }
     }
 
-    /// Begins anew beside the old one.
-    fn put_aside(&self) -> io::Result<Open> {
-        // Not further than to the first free name: a file that stays would push the others out with each attempt.
-        let free = (1..ASIDE).find(|n| !self.aside(*n).exists()).unwrap_or(ASIDE);
+    fn rotate(&self) -> io::Result<CurrentFile> {
+        // Shift only up to the first free name, or repeated failures would push all old files out.
+        let free =
+            (1..ROTATED_FILES).find(|n| !self.rotated_path(*n).exists()).unwrap_or(ROTATED_FILES);
         for n in (1..free).rev() {
-            std::fs::rename(self.aside(n), self.aside(n + 1))?;
+            std::fs::rename(self.rotated_path(n), self.rotated_path(n + 1))?;
         }
-        match std::fs::rename(&self.path, self.aside(1)) {
-            // It was put aside, and could not be begun anew.
+        match std::fs::rename(&self.path, self.rotated_path(1)) {
+            // `NotFound`: an earlier attempt renamed the file but could not create the new one.
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => open(&self.path),
         }
     }
 
-    fn aside(&self, n: u32) -> PathBuf {
+    fn rotated_path(&self, n: u32) -> PathBuf {
         PathBuf::from(format!("{}.{n}", self.path.display()))
     }
 }
 
-fn open(path: &Path) -> io::Result<Open> {
+fn open(path: &Path) -> io::Result<CurrentFile> {
     // It may lie in the data directory, which the first start makes later.
     if let Some(folder) = path.parent() {
         std::fs::create_dir_all(folder)?;
     }
     let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path)?;
     let length = file.metadata()?.len();
-    Ok(Open { file, length, most: LARGEST })
+    Ok(CurrentFile { file, length, rotate_at: ROTATE_BYTES })
 }
 
 #[cfg(test)]
@@ -182,28 +175,28 @@ mod tests {
     async fn a_large_file_is_put_aside_and_the_last_ones_are_kept() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
-        for n in 0..u64::from(ASIDE) + 2 {
-            File::create(&path).unwrap().set_len(LARGEST + n).unwrap();
+        for n in 0..u64::from(ROTATED_FILES) + 2 {
+            File::create(&path).unwrap().set_len(ROTATE_BYTES + n).unwrap();
             let file = AuditFile::open(&path).unwrap();
             say(&file, "a");
             file.flush().await;
             assert_eq!(std::fs::read_to_string(&path).unwrap(), "a\n");
         }
         let aside = |n: u32| std::fs::metadata(directory.path().join(format!("audit.jsonl.{n}")));
-        assert_eq!(aside(1).unwrap().len(), LARGEST + 5);
-        assert_eq!(aside(ASIDE).unwrap().len(), LARGEST + 2);
-        assert!(aside(ASIDE + 1).is_err());
+        assert_eq!(aside(1).unwrap().len(), ROTATE_BYTES + 5);
+        assert_eq!(aside(ROTATED_FILES).unwrap().len(), ROTATE_BYTES + 2);
+        assert!(aside(ROTATED_FILES + 1).is_err());
     }
 
-    /// Whoever owns the folder owns the names in it: the file is the node's, and cannot be put aside. Nothing was
-    /// written down from then on.
+    /// The node may own the file but not its folder, so that rotation fails. Events must still be
+    /// recorded.
     #[tokio::test]
     async fn a_file_that_cannot_be_put_aside_grows() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
-        File::create(&path).unwrap().set_len(LARGEST).unwrap();
-        // A file takes the place of no folder, whoever asks.
-        for n in 1..=ASIDE {
+        File::create(&path).unwrap().set_len(ROTATE_BYTES).unwrap();
+        // Not even root can rename a file over a folder.
+        for n in 1..=ROTATED_FILES {
             let taken = directory.path().join(format!("audit.jsonl.{n}"));
             std::fs::create_dir_all(taken.join("full")).unwrap();
         }
@@ -212,12 +205,12 @@ mod tests {
         say(&file, "b");
         file.flush().await;
         let (mut text, mut written) = (String::new(), File::open(&path).unwrap());
-        written.seek(SeekFrom::Start(LARGEST)).unwrap();
+        written.seek(SeekFrom::Start(ROTATE_BYTES)).unwrap();
         written.read_to_string(&mut text).unwrap();
         assert_eq!(text, "a\nb\n");
     }
 
-    /// The disk of the log hung, and with it everybody who had something to write down: the writer of a database, too.
+    /// A hanging disk must not block the threads that record events, such as a database's writer.
     #[test]
     fn a_disk_that_hangs_keeps_nobody_waiting() {
         let directory = tempfile::tempdir().unwrap();
@@ -228,13 +221,13 @@ mod tests {
         let (said, all) = std::sync::mpsc::channel();
         let (teller, long) = (file.clone(), "a".repeat(100));
         std::thread::spawn(move || {
-            (0..3 * WAITING).for_each(|_| say(&teller, &long));
+            (0..3 * QUEUED_LINES).for_each(|_| say(&teller, &long));
             said.send(()).unwrap();
         });
         all.recv_timeout(Duration::from_secs(20)).expect("nobody waits");
 
         let mut lines = BufReader::new(disk).lines().map(Result::unwrap);
-        assert_eq!(lines.by_ref().take(WAITING).count(), WAITING, "it goes on");
+        assert_eq!(lines.by_ref().take(QUEUED_LINES).count(), QUEUED_LINES, "it goes on");
         say(&file, "last");
         let rest: Vec<String> = lines.take_while(|line| line != "last").collect();
         // A slow thread may have fallen behind before that, too, and said so there.

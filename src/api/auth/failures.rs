@@ -1,8 +1,8 @@
-//! Failures, by who fails: logins by their network, what is denied by its caller. Whoever fails too often is no longer
-//! written down each time, and whoever guesses tokens is told to wait.
+//! Rate limits for failures: logins by network, denials by caller. Above the limit they are not audited one by one,
+//! and a client that guesses tokens is told to wait.
 //!
-//! A token that is right always comes in, also from an address that others fail from: behind one proxy, nobody can
-//! lock anybody out. The table is bounded; when it is full of fresh failures, one more is not counted.
+//! A valid token is always accepted, so clients behind one proxy cannot lock each other out. The table is bounded:
+//! while it is full of recent failures, new keys are not counted.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -10,25 +10,22 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// So many within [`WINDOW`] are answered as what they are.
-const MOST: u32 = 10;
+/// Failures allowed within [`WINDOW`].
+const MAX_FAILURES: u32 = 10;
 /// How long a failure counts.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);
-/// Of so many it is remembered.
-const MOST_WHO: usize = 4096;
+const MAX_KEYS: usize = 4096;
 
-/// What a failure is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// One of those that are looked at each.
+pub(crate) enum RateLimit {
+    /// Within the limit.
     Counted,
-    /// One too many; the first such one of a window.
+    /// The first failure above the limit in this window.
     Limited,
-    /// The same, once more.
+    /// A later one.
     StillLimited,
 }
 
-/// How often who failed.
 #[derive(Debug)]
 pub(crate) struct Failures<W>(Mutex<HashMap<W, (Instant, u32)>>);
 
@@ -39,29 +36,28 @@ impl<W> Default for Failures<W> {
 }
 
 impl<W: Hash + Eq> Failures<W> {
-    /// One more by `who`.
-    pub fn count(&self, who: W, now: Instant) -> Verdict {
+    pub fn count(&self, key: W, now: Instant) -> RateLimit {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if !table.contains_key(&who) && table.len() >= MOST_WHO {
+        if !table.contains_key(&key) && table.len() >= MAX_KEYS {
             table.retain(|_, (began, _)| now.duration_since(*began) < WINDOW);
-            if table.len() >= MOST_WHO {
-                return Verdict::Counted;
+            if table.len() >= MAX_KEYS {
+                return RateLimit::Counted;
             }
         }
-        let (began, failed) = table.entry(who).or_insert((now, 0));
+        let (began, failed) = table.entry(key).or_insert((now, 0));
         if now.duration_since(*began) >= WINDOW {
             (*began, *failed) = (now, 0);
         }
         *failed = failed.saturating_add(1);
         match *failed {
-            ..=MOST => Verdict::Counted,
-            failed if failed == MOST + 1 => Verdict::Limited,
-            _ => Verdict::StillLimited,
+            ..=MAX_FAILURES => RateLimit::Counted,
+            failed if failed == MAX_FAILURES + 1 => RateLimit::Limited,
+            _ => RateLimit::StillLimited,
         }
     }
 }
 
-/// Who has one IPv6 address has 2^64 of them.
+/// Groups IPv6 addresses by /64, since one client usually controls a whole prefix.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
@@ -81,12 +77,12 @@ mod tests {
             failures.count(network(text.parse().unwrap()), began + Duration::from_secs(seconds))
         };
         for _ in 0..10 {
-            assert_eq!(fail("10.0.0.7", 1), Verdict::Counted);
+            assert_eq!(fail("10.0.0.7", 1), RateLimit::Counted);
         }
-        assert_eq!(fail("::ffff:10.0.0.7", 59), Verdict::Limited);
-        assert_eq!(fail("10.0.0.7", 59), Verdict::StillLimited);
-        assert_eq!(fail("10.0.0.8", 59), Verdict::Counted);
-        assert_eq!(fail("10.0.0.7", 61), Verdict::Counted);
+        assert_eq!(fail("::ffff:10.0.0.7", 59), RateLimit::Limited);
+        assert_eq!(fail("10.0.0.7", 59), RateLimit::StillLimited);
+        assert_eq!(fail("10.0.0.8", 59), RateLimit::Counted);
+        assert_eq!(fail("10.0.0.7", 61), RateLimit::Counted);
     }
 
     #[test]
@@ -97,12 +93,12 @@ mod tests {
             failures.count(network(Ipv6Addr::from_bits(0x2001 << 112 | low).into()), now);
         }
         let again = network(Ipv6Addr::from_bits(0x2001 << 112 | 99).into());
-        assert_eq!(failures.count(again, now), Verdict::StillLimited);
+        assert_eq!(failures.count(again, now), RateLimit::StillLimited);
         for high in 0..100_000u128 {
             failures.count(Ipv6Addr::from_bits(high << 64).into(), now);
         }
-        assert_eq!(failures.0.lock().unwrap().len(), MOST_WHO);
-        assert_eq!(failures.count("10.0.0.1".parse().unwrap(), now + WINDOW), Verdict::Counted);
+        assert_eq!(failures.0.lock().unwrap().len(), MAX_KEYS);
+        assert_eq!(failures.count("10.0.0.1".parse().unwrap(), now + WINDOW), RateLimit::Counted);
         assert_eq!(failures.0.lock().unwrap().len(), 1);
     }
 }

@@ -16,7 +16,7 @@
 //! | `replicate` | other nodes, the change feed, snapshots, `diff` and `sync` |
 //! | `admin` | operators: everything |
 //!
-//! Left out: tables and columns. A view is no wall, for whoever reads may read its tables, too.
+//! Left out: scopes on tables and columns. A view hides nothing, since a caller that reads it may read its tables.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ use crate::engine::Rights;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Scopes(u8);
 
-/// Every scope: its name, and what it is with all it includes.
+/// Each scope's name, its bit, and the bits of all that it includes.
 const WORDS: [(&str, Scopes, Scopes); 5] = [
     ("read", Scopes::READ, Scopes(0b00001)),
     ("write", Scopes::WRITE, Scopes(0b00011)),
@@ -50,7 +50,7 @@ impl Scopes {
     /// All of them.
     pub const ALL: Scopes = Scopes(0b11111);
 
-    /// Both sets.
+    /// The union of both sets.
     pub const fn or(self, other: Scopes) -> Scopes {
         Scopes(self.0 | other.0)
     }
@@ -64,7 +64,7 @@ impl Scopes {
         WORDS.iter().find(|(name, ..)| *name == word).map(|(.., all)| *all)
     }
 
-    /// What its holder's SQL may do; none, if it may run none.
+    /// The rights of SQL under these scopes; `None` if they allow no SQL.
     pub(crate) fn rights(self) -> Option<Rights> {
         let levels = [(Scopes::DDL, Rights::Schema), (Scopes::WRITE, Rights::Write)];
         let levels = levels.into_iter().chain([(Scopes::READ, Rights::Read)]);
@@ -98,8 +98,8 @@ impl Grants {
     /// Everything, everywhere.
     pub const ALL: Grants = Grants { everywhere: Scopes::ALL, databases: Vec::new() };
 
-    /// Reads `main:read,write;orders:read` or `*:admin`; in words what is wrong. What stands there is not
-    /// repeated: it may be a token in the wrong place.
+    /// Parses `main:read,write;orders:read` or `*:admin`. An error never quotes the input, which may be a misplaced
+    /// token.
     pub fn parse(text: &str) -> Result<Grants, &'static str> {
         let mut grants = Grants::default();
         for part in text.split(';') {
@@ -127,7 +127,7 @@ impl Grants {
         Ok(())
     }
 
-    /// Both.
+    /// The union of both.
     pub fn and(mut self, other: &Grants) -> Grants {
         self.everywhere = self.everywhere.or(other.everywhere);
         for (name, scopes) in &other.databases {

@@ -1,12 +1,11 @@
-//! The choke point: who may speak to this node at all.
+//! The checks that every request passes: `Host`, `Origin`, and the token.
 //!
-//! A node on the loopback address trusts its machine, and a browser on that machine runs pages from
-//! everywhere. Three checks keep them out. `Host` must be a name that is ours (else a name that
-//! resolves to 127.0.0.1 makes a stranger's page "same origin"). `Origin`, which a browser sends
-//! with everything that can change something, must be listed. And the content types that a page may
-//! send without asking first (text, forms) are refused when they come from a page.
+//! A node on the loopback address trusts its machine, but a browser there runs pages from any site. Three checks keep
+//! them out. `Host` must be one of the node's names, against DNS rebinding. `Origin`, which browsers send with every
+//! request that can change something, must be listed. And pages may not use the content types that need no preflight
+//! (text, forms).
 //!
-//! A page that this node served itself is let in: its origin is the host that it was asked for by.
+//! A page that this node served is allowed: its origin equals the request's host.
 //!
 //! Stock clients send no `Origin`, and often no `Content-Type`: they pass.
 
@@ -18,26 +17,26 @@ use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
 
-use super::audit::{Audit, Event};
-use super::failures::{Failures, Verdict, network};
+use super::audit::{Audit, AuditEvent};
+use super::failures::{Failures, RateLimit, network};
 use super::jwt::Jwt;
 use super::principal::Principal;
 use super::tokens::Tokens;
 use crate::change::{Clock, SystemClock};
 use crate::error::{Error, Kind, Result};
 
-/// For so long a token is trusted that was good, in what goes on after it was looked at.
-pub(crate) const TRUST: Duration = Duration::from_secs(1);
+/// How long a running response or WebSocket relies on the last check of its token.
+pub(crate) const REAUTHORIZE_EVERY: Duration = Duration::from_secs(1);
 
-/// How callers say who they are.
+/// How callers authenticate.
 #[derive(Debug, Clone, Default)]
 pub enum Logins {
-    /// Nobody is asked: whoever reaches the address may do everything.
+    /// No authentication: every client that reaches the address may do everything.
     #[default]
     None,
     /// By a token whose hash is known.
     Tokens(Tokens),
-    /// By a token that somebody signed.
+    /// By a token that an identity provider signed.
     Signed(Arc<Jwt>),
 }
 
@@ -51,9 +50,9 @@ impl Logins {
     }
 }
 
-/// Which names and pages are let in.
+/// The allowed hosts, origins and logins.
 #[derive(Default)]
-pub(crate) struct Guard {
+pub(crate) struct RequestGuard {
     hosts: Vec<String>,
     origins: Vec<String>,
     logins: Logins,
@@ -61,24 +60,23 @@ pub(crate) struct Guard {
     audit: Audit,
 }
 
-impl Guard {
+impl RequestGuard {
     /// Lets in `advertise`'s host and the listed ones, and pages of the listed origins.
-    pub fn new(advertise: &str, hosts: &[String], origins: &[String]) -> Guard {
+    pub fn new(advertise: &str, hosts: &[String], origins: &[String]) -> RequestGuard {
         let advertised = advertise.parse::<hyper::Uri>().ok();
         let advertised = advertised.as_ref().and_then(|uri| uri.host()).map(str::to_owned);
         let hosts = hosts.iter().cloned().chain(advertised);
-        let hosts = hosts.map(|h| bare(&h)).collect();
-        Guard { hosts, origins: origins.to_vec(), ..Guard::default() }
+        let hosts = hosts.map(|h| normalize_host(&h)).collect();
+        RequestGuard { hosts, origins: origins.to_vec(), ..RequestGuard::default() }
     }
 
-    /// Asks callers who they are, and writes down who did not come in.
-    pub fn logins(mut self, logins: Logins, audit: Audit) -> Guard {
+    pub fn logins(mut self, logins: Logins, audit: Audit) -> RequestGuard {
         (self.logins, self.audit) = (logins, audit);
         self
     }
 
-    /// Checks the head of a request that came in at the address `local`: whether it was meant for us, and no
-    /// page of a stranger's sent it. Who sent it is [`authenticate`](Self::authenticate)'s question.
+    /// Checks the host and origin of a request that arrived at the address `local`. It does not
+    /// [`authenticate`](Self::authenticate).
     pub fn check(&self, head: &Parts, local: Option<IpAddr>) -> Result<()> {
         self.host(head, local)?;
         match head.headers.get(ORIGIN) {
@@ -87,53 +85,51 @@ impl Guard {
         }
     }
 
-    /// Who it is that shows `token`.
     pub fn authenticate(&self, token: Option<&str>) -> Result<Principal> {
         let holder = match (&self.logins, token) {
-            (Logins::None, _) => return Ok(Principal::anyone().watched_by(&self.audit)),
+            (Logins::None, _) => return Ok(Principal::anyone().with_audit(&self.audit)),
             (_, None) => Err("a token is needed here"),
             (Logins::Tokens(tokens), Some(token)) => tokens.holder(token, SystemClock.now()),
             (Logins::Signed(jwt), Some(token)) => jwt.subject(token, SystemClock.now()),
         };
         match (holder, token) {
-            (Ok(holder), Some(token)) => Ok(holder.showing(token).watched_by(&self.audit)),
+            (Ok(holder), Some(token)) => Ok(holder.with_token(token).with_audit(&self.audit)),
             (Ok(holder), None) => Ok(holder),
             (Err(why), _) => Err(auth_required(why)),
         }
     }
 
-    /// The same caller as it is now: with other scopes perhaps, or not at all.
-    pub fn again(&self, principal: &Principal) -> Result<Principal> {
-        Ok(self.authenticate(principal.token())?.coming_from(principal.from()))
+    /// Checks a caller's token again: it may have been revoked, or have other scopes.
+    pub fn reauthenticate(&self, principal: &Principal) -> Result<Principal> {
+        Ok(self.authenticate(principal.token())?.with_address(principal.from()))
     }
 
-    /// The same for a request from `from`: failures are counted by address, and written down. A token that is
-    /// right comes in however many failed before it.
+    /// Authenticates a request, and counts and audits failures by address. A valid token is never rate-limited.
     pub fn login(&self, token: Option<&str>, from: Option<IpAddr>) -> Result<Principal> {
         let refused = match (self.authenticate(token), token, from) {
             (Err(refused), Some(_), Some(_)) => refused,
-            (answer, ..) => return Ok(answer?.coming_from(from)),
+            (answer, ..) => return Ok(answer?.with_address(from)),
         };
         let verdict = from.map(|from| self.failures.count(network(from), Instant::now()));
         let error = match verdict {
-            Some(Verdict::Limited | Verdict::StillLimited) => too_many(),
+            Some(RateLimit::Limited | RateLimit::StillLimited) => too_many(),
             _ => refused,
         };
-        if verdict != Some(Verdict::StillLimited) {
+        if verdict != Some(RateLimit::StillLimited) {
             let outcome = error.code();
-            let event = Event { who: "nobody", from, what: "login", database: None, outcome };
+            let event = AuditEvent { who: "nobody", from, what: "login", database: None, outcome };
             self.audit.record(&event);
         }
         Err(error)
     }
 
-    /// Reads the file of tokens again, if it is another one than before. May block.
+    /// Reloads the file of tokens if it changed. May block.
     pub fn refresh(&self) {
         let Logins::Tokens(tokens) = &self.logins else { return };
         if let Some(read) = tokens.refresh() {
             let outcome = read.map_or_else(|error| error.code(), |()| "ok");
             let (from, database) = (None, None);
-            self.audit.record(&Event { who: "node", from, what: "tokens", database, outcome });
+            self.audit.record(&AuditEvent { who: "node", from, what: "tokens", database, outcome });
         }
     }
 
@@ -157,7 +153,7 @@ impl Guard {
     }
 
     fn page(&self, head: &Parts, origin: &HeaderValue) -> Result<()> {
-        if !self.listed(origin) && !is_own(head, origin) {
+        if !self.listed(origin) && !is_same_origin(head, origin) {
             return Err(Error::new(
                 Kind::Forbidden,
                 "ORIGIN_REFUSED",
@@ -165,7 +161,7 @@ impl Guard {
             )
             .hint("list the origin in the configuration, or call from a program"));
         }
-        if head.method == Method::POST && !is_deliberate(head.headers.get(CONTENT_TYPE)) {
+        if head.method == Method::POST && !needs_preflight(head.headers.get(CONTENT_TYPE)) {
             return Err(Error::invalid(
                 "CONTENT_TYPE_REFUSED",
                 "text and form bodies are refused from web pages",
@@ -181,9 +177,8 @@ impl Guard {
     }
 }
 
-/// Whether the page came from this very node: its origin is the place that it asks, which was checked. It may say
-/// https where a proxy in front ends TLS.
-fn is_own(head: &Parts, origin: &HeaderValue) -> bool {
+/// Whether the origin equals the request's host, which was checked. It may say https if a proxy terminates TLS.
+fn is_same_origin(head: &Parts, origin: &HeaderValue) -> bool {
     let asked = head.headers.get(HOST).map(HeaderValue::as_bytes);
     let asked = head.uri.authority().map(|authority| authority.as_str().as_bytes()).or(asked);
     let place =
@@ -209,8 +204,8 @@ fn auth_required(why: &str) -> Error {
         .hint("send Authorization: Bearer TOKEN; commands take it from SYNCLINE_TOKEN")
 }
 
-/// A browser sends no `Origin` with a plain GET for another site's page, but says so here. Whoever follows a link
-/// (to the console, from a dashboard) sees the answer; the page that has the link does not.
+/// Browsers send no `Origin` with a cross-site GET, but they send `Sec-Fetch-Site`. Following a link (from a
+/// dashboard to the console) is allowed, because only the user sees the response, not the linking page.
 fn refuse_foreign_page(head: &Parts) -> Result<()> {
     let says = |name: &str, value: &str| {
         let said = head.headers.get(name).map(HeaderValue::as_bytes);
@@ -244,8 +239,8 @@ fn host_refused(message: &str) -> Error {
         .hint("use the advertised name, or list this one in the configuration")
 }
 
-/// Whether a page must ask first (by a preflight) before it may send this type.
-fn is_deliberate(kind: Option<&HeaderValue>) -> bool {
+/// Whether a browser sends this content type only after a preflight.
+fn needs_preflight(kind: Option<&HeaderValue>) -> bool {
     let Some(kind) = kind.and_then(|kind| kind.to_str().ok()) else { return false };
     let kind = kind.split(';').next().unwrap_or_default().trim();
     let simple = ["text/plain", "application/x-www-form-urlencoded", "multipart/form-data"];
@@ -263,7 +258,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-fn bare(host: &str) -> String {
+fn normalize_host(host: &str) -> String {
     without_port(host).trim_end_matches('.').to_ascii_lowercase()
 }
 
@@ -292,7 +287,7 @@ mod tests {
     use super::*;
 
     fn admit(method: Method, headers: &[(&str, &str)]) -> Result<(), u16> {
-        let guard = Guard::new(
+        let guard = RequestGuard::new(
             "http://A.example:8080",
             &["b.example".into()],
             &["https://app.example".into()],

@@ -1,5 +1,5 @@
-//! Signed tokens (JWT, RFC 7519): an identity provider says who somebody is and what they may do, and nobody here has
-//! to know them.
+//! Signed tokens (JWT, RFC 7519): an identity provider states a caller's name and scopes, so the node needs no list
+//! of callers.
 //!
 //! ```text
 //! {"alg":"EdDSA","typ":"JWT"} . {"sub":"web","scopes":"main:read,write","exp":1790000000} . signature
@@ -13,13 +13,14 @@
 //! | `nbf` | good from then on, if it is there; a minute of another clock is forgiven |
 //! | `aud` | for whom the token is: one name or a list. Needed where an audience is configured, else not looked at |
 //!
-//! One algorithm and one key are configured, and what the token's head says of its algorithm must be just that: a
-//! token never chooses how it is checked. So `none` is no algorithm, and a public key never the secret of a hash.
+//! One algorithm and one key are configured, and the token's header must name that algorithm. A token never chooses
+//! how it is checked, which rules out `none` and the use of a public key as an HMAC secret.
 //!
-//! The signature is checked by `ring`, which ends TLS here, too. (A library for tokens would bring a second set of
-//! cryptography into the program, and use it for the one call that matters here.)
+//! `ring` verifies the signature, as it does for TLS. A JWT library would add a second cryptography stack for one
+//! call.
 //!
-//! Left out: keys by URL (JWKS) and several at a time; `iss`, for which a key of Syncline's own does the same; a list of tokens that were taken back: let them expire soon.
+//! Left out: JWKS and several keys at once; `iss`, which a dedicated key replaces; revocation, so tokens should
+//! expire soon.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -33,14 +34,12 @@ use super::principal::{Identity, Principal};
 use crate::change::Timestamp;
 use crate::error::{Error, Result};
 
-/// Longer ones are not looked at.
-const LONGEST: usize = 8 << 10;
-/// Bytes of the shortest secret.
-const SHORTEST_SECRET: usize = 32;
-/// Bytes of the longest name: it stands in logs, and streams are bound to it.
-const LONGEST_NAME: usize = 200;
-/// How long the longest one is good, in microseconds: none can be taken back, and a wrong `exp` must not be for ever.
-const LONGEST_LIFE: u64 = 366 * 24 * 3600 * 1_000_000;
+const MAX_TOKEN_BYTES: usize = 8 << 10;
+const MIN_SECRET_BYTES: usize = 32;
+/// Names appear in logs, and streams keep them.
+const MAX_NAME_BYTES: usize = 200;
+/// In microseconds. Tokens cannot be revoked, so a wrong `exp` must not last for ever.
+const MAX_LIFETIME: u64 = 366 * 24 * 3600 * 1_000_000;
 /// How far another clock may be ahead, in microseconds.
 const SKEW: u64 = 60_000_000;
 
@@ -50,11 +49,11 @@ const ALGORITHMS: [&str; 4] = ["EdDSA", "ES256", "RS256", "HS256"];
 /// Checks signed tokens with one key.
 pub struct Jwt {
     algorithm: &'static str,
-    key: Key,
+    key: JwtKey,
     audience: Option<String>,
 }
 
-enum Key {
+enum JwtKey {
     Public(signature::UnparsedPublicKey<Vec<u8>>),
     Secret(hmac::Key),
 }
@@ -68,7 +67,7 @@ impl std::fmt::Debug for Jwt {
 #[derive(Deserialize)]
 struct Head {
     alg: String,
-    /// What must be understood, and is not.
+    /// Critical extensions; none is supported.
     crit: Option<serde::de::IgnoredAny>,
 }
 
@@ -100,7 +99,6 @@ impl TryFrom<serde_json::Number> for Date {
     }
 }
 
-/// For whom a token is.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Audience {
@@ -130,8 +128,8 @@ impl Jwt {
         let algorithm =
             known.ok_or_else(|| unusable("auth.jwt_algorithm is none of those that are known"))?;
         let key = match algorithm {
-            "HS256" => Key::Secret(secret(key)?),
-            _ => Key::Public(public(algorithm, key)?),
+            "HS256" => JwtKey::Secret(secret(key)?),
+            _ => JwtKey::Public(public(algorithm, key)?),
         };
         Ok(Jwt { algorithm, key, audience: None })
     }
@@ -142,11 +140,11 @@ impl Jwt {
         self
     }
 
-    /// Whom a token names; in words why it does not come in.
+    /// Verifies a token and returns its subject.
     pub(crate) fn subject(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
         let (signed, signature) = token.rsplit_once('.').ok_or("this is no signed token")?;
         let (head, claims) = signed.split_once('.').ok_or("this is no signed token")?;
-        if token.len() > LONGEST {
+        if token.len() > MAX_TOKEN_BYTES {
             return Err("this token is too long");
         }
         let head: Head = part(head).ok_or("this is no signed token")?;
@@ -171,10 +169,10 @@ impl Claims {
         if Timestamp(self.exp.0) <= now {
             return Err("this token has expired");
         }
-        if self.exp.0 > now.0.saturating_add(LONGEST_LIFE) {
+        if self.exp.0 > now.0.saturating_add(MAX_LIFETIME) {
             return Err("this token would be good for more than a year");
         }
-        if self.sub.trim().is_empty() || self.sub.len() > LONGEST_NAME {
+        if self.sub.trim().is_empty() || self.sub.len() > MAX_NAME_BYTES {
             return Err("this token's `sub` is empty, or longer than 200 bytes");
         }
         if self.nbf.0.saturating_sub(SKEW) > now.0 {
@@ -185,11 +183,11 @@ impl Claims {
     }
 }
 
-impl Key {
+impl JwtKey {
     fn verifies(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
-            Key::Public(key) => key.verify(message, signature).is_ok(),
-            Key::Secret(key) => hmac::verify(key, message, signature).is_ok(),
+            JwtKey::Public(key) => key.verify(message, signature).is_ok(),
+            JwtKey::Secret(key) => hmac::verify(key, message, signature).is_ok(),
         }
     }
 }
@@ -209,7 +207,7 @@ fn secret(key: &str) -> Result<hmac::Key> {
     if key.contains("-----BEGIN") {
         return Err(unusable("auth.jwt_key is a key in PEM, and HS256 takes a secret"));
     }
-    if key.len() < SHORTEST_SECRET {
+    if key.len() < MIN_SECRET_BYTES {
         return Err(unusable("auth.jwt_key is too short a secret"));
     }
     Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()))
@@ -232,12 +230,12 @@ fn public(algorithm: &str, key: &str) -> Result<signature::UnparsedPublicKey<Vec
     Ok(signature::UnparsedPublicKey::new(verifies, bits.to_vec()))
 }
 
-/// What a public key says that it is for, in DER: id-Ed25519; id-ecPublicKey with prime256v1; rsaEncryption.
+/// Algorithm identifiers in DER: id-Ed25519; id-ecPublicKey with prime256v1; rsaEncryption.
 const ED25519: &[u8] = b"\x06\x03\x2b\x65\x70";
 const P256: &[u8] = b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
 const RSA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
 
-/// What a public key is for, and its bits: SEQUENCE { SEQUENCE { what for }, BIT STRING } (RFC 5280).
+/// Splits a public key into algorithm and bits: SEQUENCE { SEQUENCE { algorithm }, BIT STRING } (RFC 5280).
 fn parts(der: &[u8]) -> Option<(&[u8], &[u8])> {
     let (both, []) = field(0x30, der)? else { return None };
     let (kind, rest) = field(0x30, both)?;

@@ -1,9 +1,9 @@
-//! Who asks: a name for people, an identity that nobody can take, and what it may do.
+//! The caller of a request: a display name, an unforgeable identity, and its scopes.
 //!
-//! Streams, batons and sessions are bound to the identity; what may be done is looked up anew with each
-//! request, so that a token that lost a scope has lost it for its open transaction, too.
+//! Streams, batons and sessions are bound to the identity. Scopes are looked up for each request, so a token that
+//! loses a scope loses it in its open transaction, too.
 //!
-//! Whoever lacks a scope is told so here, and nowhere else: so it is written down each time.
+//! Errors for a missing scope are made only here, so each one is audited.
 
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
@@ -18,16 +18,16 @@ use crate::error::{Error, Kind, Result};
 /// What two requests of one caller have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Identity {
-    /// Nobody in particular: nobody is asked who they are.
+    /// An unauthenticated caller.
     Anyone,
-    /// Whoever has the token with this hash.
+    /// The holder of the token with this hash.
     Token([u8; 32]),
-    /// Whom a signed token names.
+    /// The subject of a signed token.
     Subject(String),
 }
 
 #[derive(Debug)]
-struct Who {
+struct Account {
     name: String,
     identity: Identity,
     grants: Grants,
@@ -36,92 +36,91 @@ struct Who {
 /// Who sent a request. Two are equal if they are the same caller.
 #[derive(Debug, Clone)]
 pub(crate) struct Principal {
-    who: Arc<Who>,
-    /// What was shown: goes with what is forwarded.
-    shown: Option<HeaderValue>,
+    account: Arc<Account>,
+    /// The header for forwarded requests.
+    authorization: Option<HeaderValue>,
     /// The address that the request came from.
     from: Option<IpAddr>,
-    /// Where it is written down what it did.
     audit: Audit,
 }
 
 impl PartialEq for Principal {
     fn eq(&self, other: &Principal) -> bool {
-        self.who.identity == other.who.identity
+        self.account.identity == other.account.identity
     }
 }
 
 impl Eq for Principal {}
 
 impl Principal {
-    /// Nobody in particular, who may do everything: nobody is asked who they are.
+    /// The caller on a node without authentication: it has all scopes.
     pub fn anyone() -> Principal {
         static ANYONE: LazyLock<Principal> =
             LazyLock::new(|| Principal::new("anyone", Identity::Anyone, Grants::ALL));
         ANYONE.clone()
     }
 
-    /// Nobody in particular, who may do nothing.
-    pub fn stranger() -> Principal {
+    /// An unauthenticated caller without scopes.
+    pub fn anonymous() -> Principal {
         static STRANGER: LazyLock<Principal> =
             LazyLock::new(|| Principal::new("nobody", Identity::Anyone, Grants::default()));
         STRANGER.clone()
     }
 
-    /// A caller.
     pub fn new(name: &str, identity: Identity, grants: Grants) -> Principal {
-        let who = Who { name: name.to_owned(), identity, grants };
-        Principal { who: Arc::new(who), shown: None, from: None, audit: Audit::default() }
+        let account = Account { name: name.to_owned(), identity, grants };
+        Principal {
+            account: Arc::new(account),
+            authorization: None,
+            from: None,
+            audit: Audit::default(),
+        }
     }
 
-    /// Remembers the token that it showed, for what is forwarded.
-    pub fn showing(mut self, token: &str) -> Principal {
-        self.shown = HeaderValue::try_from(format!("Bearer {token}")).ok();
-        // So that no log ever has it.
-        self.shown.iter_mut().for_each(|value| value.set_sensitive(true));
+    /// Keeps the token for forwarding and reauthorization.
+    pub fn with_token(mut self, token: &str) -> Principal {
+        self.authorization = HeaderValue::try_from(format!("Bearer {token}")).ok();
+        // Keeps the token out of logs.
+        self.authorization.iter_mut().for_each(|value| value.set_sensitive(true));
         self
     }
 
-    /// Remembers where the request came from.
-    pub fn coming_from(mut self, from: Option<IpAddr>) -> Principal {
+    pub fn with_address(mut self, from: Option<IpAddr>) -> Principal {
         self.from = from;
         self
     }
 
-    /// Writes down what it is denied, and what its SQL does.
-    pub fn watched_by(mut self, audit: &Audit) -> Principal {
+    /// Sets where its denials and schema changes are recorded.
+    pub fn with_audit(mut self, audit: &Audit) -> Principal {
         self.audit = audit.clone();
         self
     }
 
-    /// Where the request came from.
     pub fn from(&self) -> Option<IpAddr> {
         self.from
     }
 
-    /// As people call it.
     pub fn name(&self) -> &str {
-        &self.who.name
+        &self.account.name
     }
 
-    /// The token that it showed.
     pub fn token(&self) -> Option<&str> {
-        self.shown.as_ref()?.to_str().ok()?.strip_prefix("Bearer ")
+        self.authorization.as_ref()?.to_str().ok()?.strip_prefix("Bearer ")
     }
 
-    /// The header with which it speaks to another node.
+    /// The `Authorization` header for forwarded requests.
     pub fn authorization(&self) -> Option<&HeaderValue> {
-        self.shown.as_ref()
+        self.authorization.as_ref()
     }
 
     /// Its scopes on every database.
     pub fn everywhere(&self) -> Scopes {
-        self.who.grants.everywhere()
+        self.account.grants.everywhere()
     }
 
     /// Its scopes on `database`.
     pub fn on(&self, database: &str) -> Scopes {
-        self.who.grants.on(database)
+        self.account.grants.on(database)
     }
 
     /// What its SQL may do in `database`.
@@ -130,7 +129,7 @@ impl Principal {
         rights.ok_or_else(|| self.denied(Scopes::READ, Some(database)))
     }
 
-    /// The error of a caller that lacks a scope, on a database or (`*`) on all of them; it is written down.
+    /// Audits a missing scope on a database (`*`: on all of them), and returns its error.
     pub fn denied(&self, wanted: Scopes, database: Option<&str>) -> Error {
         let error = out_of_scope(wanted, database);
         self.audit.denied(self, database, error.code());
@@ -140,14 +139,14 @@ impl Principal {
 
 /// A caller of a database's SQL, as the engine knows it.
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct SqlCaller {
     pub principal: Principal,
     pub database: String,
 }
 
-impl Caller for Asking {
+impl Caller for SqlCaller {
     fn identity(&self) -> Vec<u8> {
-        match &self.principal.who.identity {
+        match &self.principal.account.identity {
             Identity::Anyone => vec![0],
             Identity::Token(hash) => [&[1], &hash[..]].concat(),
             Identity::Subject(name) => [&[2], name.as_bytes()].concat(),
@@ -155,7 +154,7 @@ impl Caller for Asking {
     }
 
     fn changed_schema(&self) {
-        self.principal.audit.by(&self.principal, "schema", Some(&self.database), "ok");
+        self.principal.audit.record_by(&self.principal, "schema", Some(&self.database), "ok");
     }
 
     fn denied(&self) {

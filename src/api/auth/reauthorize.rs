@@ -1,40 +1,42 @@
-//! Whether whoever began an answer that goes on for long may still have it.
+//! Rechecks authorization during long-running responses.
 //!
-//! Its token may be taken back, lose the scope, or be over: it is looked at again about once a second, before
-//! something is sent.
+//! A token may be revoked, lose its scope or expire. It is checked about once a second, before data is sent.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use super::grants::Scopes;
-use super::guard::{Guard, TRUST};
+use super::guard::{REAUTHORIZE_EVERY, RequestGuard};
 use super::principal::Principal;
 use crate::engine::Database;
 use crate::error::Result;
 
-/// Who gets an answer for [`REPLICATE`](Scopes::REPLICATE) on a database.
-pub(crate) struct Standing {
-    guard: Arc<Guard>,
+/// A caller that needs [`REPLICATE`](Scopes::REPLICATE) on a database for as long as its response runs.
+pub(crate) struct Reauthorizer {
+    guard: Arc<RequestGuard>,
     principal: Principal,
     database: String,
-    looked: Instant,
+    checked_at: Instant,
 }
 
-impl Standing {
-    /// Somebody who may have it now.
-    pub fn new(guard: &Arc<Guard>, principal: &Principal, database: &Database) -> Standing {
+impl Reauthorizer {
+    pub fn new(
+        guard: &Arc<RequestGuard>,
+        principal: &Principal,
+        database: &Database,
+    ) -> Reauthorizer {
         let database = database.options().name.clone();
         let (guard, principal) = (guard.clone(), principal.clone());
-        Standing { guard, principal, database, looked: Instant::now() }
+        Reauthorizer { guard, principal, database, checked_at: Instant::now() }
     }
 
-    /// Fails if they may not have it any more.
+    /// Fails once the caller has lost that scope.
     pub fn check(&mut self) -> Result<()> {
-        if self.looked.elapsed() < TRUST {
+        if self.checked_at.elapsed() < REAUTHORIZE_EVERY {
             return Ok(());
         }
-        self.looked = Instant::now();
-        self.principal = self.guard.again(&self.principal)?;
+        self.checked_at = Instant::now();
+        self.principal = self.guard.reauthenticate(&self.principal)?;
         match self.principal.on(&self.database).has(Scopes::REPLICATE) {
             true => Ok(()),
             false => Err(self.principal.denied(Scopes::REPLICATE, Some(&self.database))),

@@ -1,16 +1,15 @@
 //! The file of tokens, as `syncline token` edits it: one line is put in or taken out, and all others stay as they
 //! are, comments too.
 //!
-//! Two edits at a time wait for each other (a lock on the folder), and whoever reads finds the old file or the new
-//! one, never a part: the new one is written beside it, synced, and takes its place. It keeps its owner and its mode;
-//! a new one is for its owner alone.
+//! A lock on the folder serializes edits. The new file is written beside the old one, synced and renamed, so a node
+//! never reads a partial file. It keeps its owner and mode; a new file is readable only by its owner.
 
 use std::fs::{File, Permissions};
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use super::tokens::{Entry, Table};
+use super::tokens::{Entry, TokenTable};
 use crate::error::{Error, Kind, Result};
 
 /// A file of tokens.
@@ -24,10 +23,10 @@ impl TokenFile {
 
     /// Its lines, as far as they are tokens.
     pub fn list(&self) -> Result<Vec<Entry>> {
-        Ok(Table::read(&self.text()?)?.into_entries())
+        Ok(TokenTable::read(&self.text()?)?.into_entries())
     }
 
-    /// Puts a line in.
+    /// Adds a token.
     pub fn add(&self, entry: &Entry) -> Result<()> {
         self.edit(|text| {
             if names(text).any(|(_, name)| name == entry.name) {
@@ -40,7 +39,7 @@ impl TokenFile {
         })
     }
 
-    /// Takes every line of this name out.
+    /// Removes every token with this name.
     pub fn remove(&self, name: &str) -> Result<()> {
         self.edit(|text| {
             let gone: Vec<_> =
@@ -73,10 +72,10 @@ impl TokenFile {
         locked.lock().map_err(failed)?;
         let text = self.text()?;
         // A file with a broken line is not made worse.
-        Table::read(&text)?;
+        TokenTable::read(&text)?;
         let new = change(&text)?;
-        // … and none becomes one that nobody reads: a node could take over no change any more.
-        Table::read(&new)?;
+        // An unreadable result would keep nodes from loading any later change.
+        TokenTable::read(&new)?;
         self.replace(folder, &new).and_then(|()| locked.sync_all()).map_err(failed)
     }
 

@@ -1,4 +1,4 @@
-//! Tokens: who may come in, by what they show, and what each may do.
+//! Tokens whose hashes and scopes are listed in a file.
 //!
 //! ```text
 //! # NAME  SCOPES  SHA-256 of the token, in hex  [expires=DATE]
@@ -6,12 +6,11 @@
 //! reader  *:replicate  2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae  expires=2027-01-31
 //! ```
 //!
-//! The file holds hashes, so that whoever reads it comes in nowhere. A token must be long and random: `syncline
-//! token create` makes one. All hashes are compared, each in the same time whatever it holds, and which one it was is
-//! told by arithmetic, too.
+//! The file holds only hashes, so reading it grants no access. A token must be long and random: `syncline token
+//! create` makes one. The lookup compares all hashes in constant time.
 //!
-//! The file is looked at every half second, and read again when it is another one: a token that was taken out
-//! comes in nowhere from then on. One that cannot be read leaves everything as it was, and says so in the log.
+//! The file is checked every half second and reloaded when it changes, which revokes removed tokens. An unreadable
+//! file is logged, and the previous tokens stay valid.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -21,14 +20,14 @@ use subtle::{ConditionallySelectable, ConstantTimeEq};
 
 use super::grants::Grants;
 use super::principal::{Identity, Principal};
-use crate::api::watched_files::{self, Watched};
+use crate::api::watched_files::{self, WatchedFiles};
 use crate::change::{Timestamp, hex};
 use crate::error::{Error, Result};
 
 /// One line of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Whose it is.
+    /// The holder's name.
     pub name: String,
     /// What it may do.
     pub grants: Grants,
@@ -44,8 +43,7 @@ pub fn hash_of(token: &str) -> [u8; 32] {
 }
 
 impl Entry {
-    /// Reads a line; none for a comment. In words what is wrong: what stands there is not repeated, for it may be
-    /// a token.
+    /// Parses a line; `None` for a comment. An error never quotes the input, which may be a token.
     pub fn read(line: &str) -> Result<Option<Entry>, &'static str> {
         let mut words = line.split_whitespace();
         let name = match words.next() {
@@ -69,7 +67,7 @@ impl Entry {
         Ok(Some(Entry { name, grants, hash, expires }))
     }
 
-    /// Whether it is good no more.
+    /// Whether the token has expired at `now`.
     pub fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|expires| expires <= now)
     }
@@ -83,12 +81,10 @@ impl std::fmt::Display for Entry {
     }
 }
 
-/// The tokens of one reading of the file.
-pub(crate) struct Table(Vec<(Entry, Principal)>);
+pub(crate) struct TokenTable(Vec<(Entry, Principal)>);
 
-impl Table {
-    /// Reads a file's text.
-    pub fn read(text: &str) -> Result<Table> {
+impl TokenTable {
+    pub fn read(text: &str) -> Result<TokenTable> {
         let mut entries = Vec::new();
         for (at, line) in text.lines().enumerate() {
             let entry = Entry::read(line).map_err(|why| unreadable(at + 1, why))?;
@@ -98,15 +94,14 @@ impl Table {
                 (entry, principal)
             }));
         }
-        Ok(Table(entries))
+        Ok(TokenTable(entries))
     }
 
-    /// Its lines.
     pub fn into_entries(self) -> Vec<Entry> {
         self.0.into_iter().map(|(entry, _)| entry).collect()
     }
 
-    /// The one whose token was shown: every hash is compared, and none tells by its time that it is the one.
+    /// Compares every hash in constant time, so that timing does not reveal the match.
     fn find(&self, token: &str) -> Option<&(Entry, Principal)> {
         let shown = hash_of(token);
         let mut found = 0u32;
@@ -117,11 +112,11 @@ impl Table {
     }
 }
 
-/// The tokens that come in; clones share what they know.
+/// The accepted tokens; clones share them.
 #[derive(Clone)]
 pub struct Tokens {
-    table: Arc<RwLock<Arc<Table>>>,
-    file: Option<Arc<Watched>>,
+    table: Arc<RwLock<Arc<TokenTable>>>,
+    file: Option<Arc<WatchedFiles>>,
 }
 
 impl std::fmt::Debug for Tokens {
@@ -133,37 +128,37 @@ impl std::fmt::Debug for Tokens {
 impl Tokens {
     /// Reads a file.
     pub fn from_file(file: &Path) -> Result<Tokens> {
-        let watched = Watched::new(vec![file.to_owned()]);
+        let watched = WatchedFiles::new(vec![file.to_owned()]);
         Ok(Tokens { file: Some(Arc::new(watched)), ..Tokens::read(&text_of(file)?)? })
     }
 
     /// Reads a file's text.
     pub fn read(text: &str) -> Result<Tokens> {
-        Ok(Tokens { table: Arc::new(RwLock::new(Arc::new(Table::read(text)?))), file: None })
+        Ok(Tokens { table: Arc::new(RwLock::new(Arc::new(TokenTable::read(text)?))), file: None })
     }
 
-    fn table(&self) -> Arc<Table> {
+    fn table(&self) -> Arc<TokenTable> {
         self.table.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Reads the file again, if it is another one than before; none if there is nothing new.
+    /// Reloads the file if it changed; `None` if there is nothing to report.
     pub(crate) fn refresh(&self) -> Option<Result<()>> {
-        self.file.as_ref()?.refresh(|| self.read_again()).map(told)
+        self.file.as_ref()?.refresh(|| self.read_again()).map(log_reload)
     }
 
     /// Reads the file again.
     pub fn reload(&self) -> Result<()> {
-        told(self.read_again())
+        log_reload(self.read_again())
     }
 
     fn read_again(&self) -> Result<()> {
         let Some(watched) = &self.file else { return Ok(()) };
-        let table = Table::read(&text_of(&watched.paths[0])?)?;
+        let table = TokenTable::read(&text_of(&watched.paths[0])?)?;
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
         Ok(())
     }
 
-    /// Whose token this is; in words why it does not come in.
+    /// The token's holder, or the reason for refusing it.
     pub(crate) fn holder(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
         let table = self.table();
         match table.find(token) {
@@ -174,10 +169,10 @@ impl Tokens {
     }
 }
 
-const HOW: &str = "`syncline token create NAME --scope DATABASE:SCOPE --file FILE` writes a line: a name, its \
+const HINT: &str = "`syncline token create NAME --scope DATABASE:SCOPE --file FILE` writes a line: a name, its \
                    scopes, and the token's SHA-256";
 
-fn told(read: Result<()>) -> Result<()> {
+fn log_reload(read: Result<()>) -> Result<()> {
     match &read {
         Ok(()) => tracing::info!("the file of tokens was read again"),
         Err(error) => {
@@ -202,7 +197,7 @@ fn text_of(file: &Path) -> Result<String> {
 }
 
 fn unreadable(line: usize, why: &str) -> Error {
-    Error::invalid("TOKENS_FILE", format!("line {line} of the file of tokens: it {why}")).hint(HOW)
+    Error::invalid("TOKENS_FILE", format!("line {line} of the file of tokens: it {why}")).hint(HINT)
 }
 
 fn hash_in(word: &str) -> Option<[u8; 32]> {

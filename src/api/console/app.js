@@ -23,7 +23,7 @@ const database = () => {
   const wanted = names().includes(chosen) ? chosen : (seen.status.default ?? names()[0]);
   return seen.status.databases.find(({ name }) => name === wanted);
 };
-/** The node's time when it last answered. Its clock and this machine's may differ, and while it is silent nobody knows
+/** The node's time when it last answered. Its clock and this machine's may differ, and while it is silent the page never knows
  *  what has become of the others. */
 const now = () => seen.at + seen.ahead;
 
@@ -185,7 +185,7 @@ function showFreshness() {
 function login(error) {
   const dialog = by("login");
   if (dialog.open) return;
-  say(by("login-text"), token.kept() ? error.message : "It shows nothing to whoever has none.");
+  say(by("login-text"), token.kept() ? error.message : "It shows nothing without a token.");
   by("token").value = "";
   dialog.showModal();
 }

@@ -4,7 +4,7 @@ import { ask, of } from "./api.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { REASONS, count, number, place, time } from "./words.js";
 
-/** Lines of a held thing that are shown before somebody asks for all. */
+/** Lines of a held thing that are shown before the operator asks for all. */
 const FIRST = 12;
 
 /** Asks in a dialog; true for yes. */

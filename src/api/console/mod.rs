@@ -1,21 +1,20 @@
-//! The console: a page for people who look after a node, at `/` of `admin_listen`.
+//! The console: a web page for operators, at `/` of `admin_listen`.
 //!
 //! ```text
 //! index.html ── console.css          what it looks like, dark and light
 //!      └─ app.js                     the loop: ask, keep, show, once a second
 //!           ├─ api.js                requests, the token, what was asked and when
-//!           ├─ dom.js                elements whose text is text, whoever wrote it
+//!           ├─ dom.js                elements whose text is never parsed as markup
 //!           ├─ words.js              states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
 //!           └─ panels: copies.js tables.js held.js query.js
 //! ```
 //!
-//! The files are part of the program and hold nothing of the node: whoever may not ask the API learns
-//! nothing from them, so they need no token. Everything shown comes from the same endpoints that the command
-//! line uses; what a page may not do is decided there.
+//! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
+//! the command line, and those enforce the permissions.
 //!
-//! The policy that goes with each file lets the page load and reach this node only, and run no script but
-//! these, should a name or a value ever get into the page as more than text.
+//! The content security policy restricts the page to this node and these scripts, in case a name or value is ever
+//! injected as markup.
 //!
 //! # What is left out
 //!
@@ -30,7 +29,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::http::reply::{self, Answer, Response};
+use super::http::reply::{self, ApiResult, Response};
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
     img-src 'self' data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
@@ -62,7 +61,7 @@ const FILES: &[File] = &[
 ];
 
 /// The page itself, or one of its files; an empty name is the page.
-pub(super) fn answer(head: &Parts, name: &str) -> Answer {
+pub(super) fn answer(head: &Parts, name: &str) -> ApiResult {
     let file = [PAGE].iter().chain(FILES).find(|(known, ..)| *known == name);
     let (_, kind, bytes) = *file.ok_or_else(|| reply::not_found(head.uri.path()))?;
     let tag = HeaderValue::from_str(&format!("\"{:032x}\"", xxh3_128(bytes)))

@@ -71,7 +71,7 @@ export function verdict(database, now, comparison) {
   return database.held > 0 && found.level === "good" ? withHeld(found, database.held) : found;
 }
 
-/** All is well, but somebody has to decide. */
+/** All is well, but an operator has to decide. */
 function withHeld({ title, text }, held) {
   return { level: "warn", title: `${title}, and ${count(held, "thing is", "things are")} held`, text,
     todo: "Look at what is held, below: replay it, or discard it." };

@@ -4,8 +4,8 @@ use std::io::Write;
 
 use base64::write::EncoderWriter;
 
-use super::schema::{Columns, Shapes};
-use super::{PIECE, Tables};
+use super::schema::{FeedColumns, FeedSchema};
+use super::{CHUNK_BYTES, TableFilter};
 use crate::api::hrana::BASE64;
 use crate::change::{
     BodyReader, Change, Commit, Decoder, Image, Object, ObjectKind, Op, RowChange, SchemaStep,
@@ -21,7 +21,6 @@ fn put<T: serde::Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
     serde_json::to_writer(out, value).expect("a buffer takes every byte");
 }
 
-/// Appends a value.
 pub(in crate::api) fn value(out: &mut Vec<u8>, value: ValueRef<'_>) {
     match value {
         ValueRef::Null => out.extend_from_slice(b"null"),
@@ -54,7 +53,7 @@ fn base64(out: &mut Vec<u8>, bytes: &[u8]) -> std::io::Result<()> {
 }
 
 /// Appends a row by column name, or as an array where the names are not known.
-pub(super) fn row(out: &mut Vec<u8>, columns: Option<&Columns>, values: &[ValueRef<'_>]) {
+pub(super) fn row(out: &mut Vec<u8>, columns: Option<&FeedColumns>, values: &[ValueRef<'_>]) {
     let Some(columns) = columns.filter(|columns| columns.names.len() >= values.len()) else {
         list(out, b"[]", values.iter(), |out, v| value(out, *v));
         return;
@@ -83,8 +82,12 @@ fn list<T>(
     out.push(brackets[1]);
 }
 
-/// Appends the key of a row.
-fn key(out: &mut Vec<u8>, columns: Option<&Columns>, rowid: Option<i64>, values: &[ValueRef<'_>]) {
+fn key(
+    out: &mut Vec<u8>,
+    columns: Option<&FeedColumns>,
+    rowid: Option<i64>,
+    values: &[ValueRef<'_>],
+) {
     if let Some(rowid) = rowid {
         out.extend_from_slice(b"{\"rowid\":");
         value(out, ValueRef::Integer(rowid));
@@ -102,19 +105,18 @@ fn key(out: &mut Vec<u8>, columns: Option<&Columns>, rowid: Option<i64>, values:
     });
 }
 
-/// Writes the changes of one commit after the other, each piece by piece.
-pub(super) struct Changes {
-    shapes: Shapes,
-    tables: Tables,
+/// Writes the changes of one commit after the other, each chunk by chunk.
+pub(super) struct ChangeEncoder {
+    schema: FeedSchema,
+    tables: TableFilter,
     reader: BodyReader,
     /// How many of this commit are written.
     pub written: usize,
 }
 
-impl Changes {
-    /// Of the `tables` asked for, with the names of `shapes`, which follow.
-    pub fn new(shapes: Shapes, tables: Tables) -> Self {
-        Changes { shapes, tables, reader: BodyReader::default(), written: 0 }
+impl ChangeEncoder {
+    pub fn new(schema: FeedSchema, tables: TableFilter) -> Self {
+        ChangeEncoder { schema, tables, reader: BodyReader::default(), written: 0 }
     }
 
     /// Whether all tables are asked for.
@@ -122,15 +124,14 @@ impl Changes {
         self.tables.0.is_none()
     }
 
-    /// What follows is of the next commit.
     pub fn next_commit(&mut self) {
         (self.reader, self.written) = (BodyReader::default(), 0);
     }
 
-    /// Appends changes until `out` is enough for a piece, or the part that `decoder` reads is over.
+    /// Appends changes until `out` is enough for a chunk, or the part that `decoder` reads is over.
     pub fn write(&mut self, decoder: &mut Decoder<'_>, out: &mut Vec<u8>) -> Result<()> {
         let (mut before, mut after) = (Vec::new(), Vec::new());
-        while out.len() < PIECE
+        while out.len() < CHUNK_BYTES
             && let Some(change) = self.reader.next(decoder)?
         {
             match change {
@@ -139,7 +140,7 @@ impl Changes {
                     self.row(&change, &before, &after, out);
                 }
                 Change::Schema(step) => {
-                    self.shapes.follow(&step);
+                    self.schema.follow(&step);
                     self.step(&step, out);
                 }
                 Change::Sequence { .. } | Change::Setting { .. } | Change::Request { .. } => {}
@@ -177,7 +178,7 @@ impl Changes {
         if !self.begins(&table, op, out) {
             return;
         }
-        let columns = self.shapes.columns(&table);
+        let columns = self.schema.columns(&table);
         let columns = columns.as_deref();
         let images = [(&change.before, before), (&change.after, after)];
         let keys: Vec<Vec<u8>> =
@@ -210,7 +211,7 @@ impl Changes {
         }
     }
 
-    /// A schema object that came, went or changed, and the statement that it was, or is.
+    /// Encodes a created, dropped or altered schema object.
     fn object(&mut self, object: &Object, was: Option<&str>, sql: &str, out: &mut Vec<u8>) {
         if !self.begins(&object.table, "schema", out) {
             return;
@@ -230,7 +231,7 @@ impl Changes {
 }
 
 fn of_key(
-    columns: Option<&Columns>,
+    columns: Option<&FeedColumns>,
     image: &Option<Image<'_>>,
     values: &[ValueRef<'_>],
 ) -> Option<Vec<u8>> {
@@ -288,7 +289,7 @@ mod tests {
 
     fn changes(objects: &[Object], tables: &str, body: &[u8]) -> serde_json::Value {
         let uri = format!("/?tables={tables}").parse().unwrap();
-        let mut changes = Changes::new(Shapes::new(objects), Tables::of(&uri));
+        let mut changes = ChangeEncoder::new(FeedSchema::new(objects), TableFilter::of(&uri));
         let mut out = b"[".to_vec();
         changes.write(&mut Decoder(body), &mut out).unwrap();
         out.push(b']');

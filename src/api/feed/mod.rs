@@ -20,9 +20,9 @@
 //! | blob | `{"base64":"…"}`, without padding |
 //!
 //! `key` holds the columns of the primary key, or `rowid` where there is no usable one; `new_key` too
-//! if the update changed it. Columns have the names they had at that commit ([`shapes`]).
+//! if the update changed it. Columns have the names they had at that commit ([`schema`]).
 //!
-//! The first commits are fetched before the answer begins, so that a position that is not of this
+//! The first commits are fetched before the response begins, so that a position that is not of this
 //! history is an HTTP status (409 `DIVERGED`, 410 `COMPACTED`). What goes wrong later is a last line
 //! `{"error":{…}}`, also that the caller's token was taken back meanwhile.
 //!
@@ -32,10 +32,9 @@
 //! turn ──▶ reads, writes one piece ──▶ gives its thread back ──▶ the client takes the piece ──▶ next turn
 //! ```
 //!
-//! Nothing is read ahead: a client that takes nothing keeps one piece of about 64 KiB, no thread, and nobody
-//! waiting. So a commit is told by as many turns as it has pieces, and what has to be read of it is read again in
-//! each. A change is never cut: what is larger than a piece holds a share of the node's buffers until it has left,
-//! and where there is none, the feed ends with `BUFFERS_FULL`.
+//! Nothing is read ahead: a stalled client holds one chunk of about 64 KiB and no thread, and delays no other client.
+//! So a large commit is read again for each of its chunks. A change is never split: one larger than a chunk holds a
+//! share of the node's buffers until it is sent, and without that share the feed ends with `BUFFERS_FULL`.
 //!
 //! # What is left out
 //!
@@ -56,7 +55,7 @@ use futures_util::{Stream, StreamExt};
 use hyper::Uri;
 use tokio::sync::{Semaphore, watch};
 
-use super::http::connection::Stage;
+use super::http::connection::ServerStage;
 use super::http::handler::blocking;
 use super::http::params::query;
 use crate::error::Result;
@@ -65,42 +64,41 @@ pub(super) use changes::changes;
 pub(super) use encode::value as put_value;
 pub(super) use snapshot::snapshot;
 
-/// Pieces of an answer are about this large.
-const PIECE: usize = 64 << 10;
-/// Change feeds that read at a time.
-const TURNS: usize = 4;
+const CHUNK_BYTES: usize = 64 << 10;
+const CONCURRENT_READS: usize = 4;
 
-/// Turns at reading for change feeds. None of them waits for a client, so whoever waits for one gets it soon.
-pub(super) struct Turns(Arc<Semaphore>);
+/// Limits concurrent reads for change feeds. No permit is held while waiting for a client, so waits are short.
+pub(super) struct FeedPermits(Arc<Semaphore>);
 
-impl Default for Turns {
+impl Default for FeedPermits {
     fn default() -> Self {
-        Turns(Arc::new(Semaphore::new(TURNS)))
+        FeedPermits(Arc::new(Semaphore::new(CONCURRENT_READS)))
     }
 }
 
-impl Turns {
-    /// Runs `work`, which blocks on storage alone, when it is its turn.
+impl FeedPermits {
+    /// Runs `work` under a permit. It may block only on storage.
     async fn take<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.0.clone().acquire_owned().await.expect("it is never closed");
+        let permit = self.0.clone().acquire_owned().await.expect("it is never closed");
         blocking(move || {
-            let _turn = turn;
+            let _turn = permit;
             work()
         })
         .await
     }
 }
 
-/// Which tables are asked for.
-struct Tables(Option<HashSet<String>>);
+struct TableFilter(Option<HashSet<String>>);
 
-impl Tables {
-    fn of(uri: &Uri) -> Tables {
+impl TableFilter {
+    fn of(uri: &Uri) -> TableFilter {
         let list = query(uri, "tables").filter(|list| !list.is_empty());
-        Tables(list.map(|list| list.split(',').map(|t| t.trim().to_ascii_lowercase()).collect()))
+        TableFilter(
+            list.map(|list| list.split(',').map(|t| t.trim().to_ascii_lowercase()).collect()),
+        )
     }
 
     fn wants(&self, table: &str) -> bool {
@@ -108,11 +106,11 @@ impl Tables {
     }
 }
 
-/// The pieces as a body, until they end or the server does.
+/// The chunks as a body, until they end or the server does.
 fn body(
-    pieces: impl Stream<Item = Bytes> + Send + 'static,
-    mut stage: watch::Receiver<Stage>,
+    chunks: impl Stream<Item = Bytes> + Send + 'static,
+    mut stage: watch::Receiver<ServerStage>,
 ) -> BoxStream<'static, Bytes> {
-    let drains = async move { drop(stage.wait_for(|stage| *stage != Stage::Serving).await) };
-    pieces.take_until(drains).boxed()
+    let drains = async move { drop(stage.wait_for(|stage| *stage != ServerStage::Serving).await) };
+    chunks.take_until(drains).boxed()
 }

@@ -1,26 +1,25 @@
 //! What columns a table had at a commit.
 //!
-//! Commits carry values by place; names are the schema's. A feed may begin long before the schema of
-//! today, so the schema of its beginning is won by taking the steps since then back, and from there it
-//! follows the steps as they come. Columns are read from a scratch database that is given the table's
-//! own CREATE statement, so that nothing here has to understand SQL.
+//! Commits carry values by position, without column names. A feed may start under an older schema, which is found by
+//! undoing the schema steps since then; from there the feed follows the steps. Columns are read from a scratch
+//! database that runs the table's CREATE statement, so no SQL is parsed here.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::Turns;
+use super::FeedPermits;
 use crate::change::{
     BodyReader, Change, Decoder, Object, ObjectKind, Position, SchemaStep, Version,
 };
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 
-/// Commits are scanned for schema steps in pieces of this many bytes.
+/// Commits are scanned for schema steps in chunks of this many bytes.
 const SCAN: usize = 1 << 20;
 
 /// The stored columns of a table, and its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Columns {
+pub(super) struct FeedColumns {
     /// Names, in the order of a row's values.
     pub names: Vec<String>,
     /// Places of the key's columns among them, in key order.
@@ -29,40 +28,43 @@ pub(super) struct Columns {
 
 /// The tables as they were at some commit.
 #[derive(Debug)]
-pub(super) struct Shapes {
+pub(super) struct FeedSchema {
     /// CREATE statements by table.
     tables: HashMap<String, String>,
-    known: HashMap<String, Option<Arc<Columns>>>,
+    known: HashMap<String, Option<Arc<FeedColumns>>>,
 }
 
-impl Shapes {
+impl FeedSchema {
     /// The tables among `objects`.
-    pub fn new(objects: &[Object]) -> Shapes {
-        let mut shapes = Shapes { tables: HashMap::new(), known: HashMap::new() };
+    pub fn new(objects: &[Object]) -> FeedSchema {
+        let mut schema = FeedSchema { tables: HashMap::new(), known: HashMap::new() };
         for object in objects {
-            shapes.put(object);
+            schema.put(object);
         }
-        shapes
+        schema
     }
 
     /// The tables of `database` as they were at `after`.
-    pub async fn at(turns: &Turns, database: &Database, after: Position) -> Result<Shapes> {
+    pub async fn at(
+        permits: &FeedPermits,
+        database: &Database,
+        after: Position,
+    ) -> Result<FeedSchema> {
         let of = database.clone();
-        let (now, objects) = turns.take(move || of.schema()).await?;
+        let (now, objects) = permits.take(move || of.schema()).await?;
         let (mut at, mut steps) = (after, Vec::new());
         while at.version < now.version {
             let of = database.clone();
-            let scanned = turns.take(move || steps_after(&of, at, now.version)).await?;
+            let scanned = permits.take(move || steps_after(&of, at, now.version)).await?;
             let Some((last, more)) = scanned else { break };
             steps.extend(more);
             at = last;
         }
-        let mut shapes = Shapes::new(&objects);
-        steps.iter().rev().for_each(|step| shapes.take_back(step));
-        Ok(shapes)
+        let mut schema = FeedSchema::new(&objects);
+        steps.iter().rev().for_each(|step| schema.undo(step));
+        Ok(schema)
     }
 
-    /// Follows a step.
     pub fn follow(&mut self, step: &SchemaStep) {
         match step {
             SchemaStep::Create(object) => self.put(object),
@@ -74,7 +76,7 @@ impl Shapes {
         }
     }
 
-    fn take_back(&mut self, step: &SchemaStep) {
+    fn undo(&mut self, step: &SchemaStep) {
         match step {
             SchemaStep::Create(object) => self.remove(object),
             SchemaStep::Drop(object) => self.put(object),
@@ -100,7 +102,7 @@ impl Shapes {
     }
 
     /// The columns of `table`; none if its rows do not say, or it is not there.
-    pub fn columns(&mut self, table: &str) -> Option<Arc<Columns>> {
+    pub fn columns(&mut self, table: &str) -> Option<Arc<FeedColumns>> {
         if let Some(known) = self.known.get(table) {
             return known.clone();
         }
@@ -136,7 +138,7 @@ fn steps_after(
 }
 
 /// Lets SQLite itself say what columns `sql` makes.
-fn read_columns(table: &str, sql: &str) -> Result<Columns> {
+fn read_columns(table: &str, sql: &str) -> Result<FeedColumns> {
     let failed = |error: rusqlite::Error| {
         Error::new(Kind::Corrupt, "SCHEMA_UNREADABLE", format!("table {table:?} cannot be read"))
             .source(error)
@@ -163,7 +165,7 @@ fn read_columns(table: &str, sql: &str) -> Result<Columns> {
         names.push(name);
     }
     key.sort_unstable();
-    Ok(Columns { names, key: key.into_iter().map(|(_, at)| at).collect() })
+    Ok(FeedColumns { names, key: key.into_iter().map(|(_, at)| at).collect() })
 }
 
 #[cfg(test)]
@@ -178,7 +180,7 @@ mod tests {
     fn columns_are_those_that_are_stored() {
         let sql = r#"CREATE TABLE "a b"(x, y AS (x+1), z TEXT, "q""" INT,
                      PRIMARY KEY(z, x), FOREIGN KEY(x) REFERENCES not_there(y)) WITHOUT ROWID"#;
-        let columns = Shapes::new(&[table("a b", sql)]).columns("a b").unwrap();
+        let columns = FeedSchema::new(&[table("a b", sql)]).columns("a b").unwrap();
         assert_eq!(columns.names, ["x", "z", "q\""]);
         assert_eq!(columns.key, [1, 0]);
     }
@@ -198,26 +200,27 @@ mod tests {
             alter(&added, &renamed),
             SchemaStep::Drop(renamed.clone()),
         ];
-        let mut shapes = Shapes::new(&[]);
-        let names = |shapes: &mut Shapes, table: &str| shapes.columns(table).map(|c| c.names.len());
+        let mut schema = FeedSchema::new(&[]);
+        let names =
+            |schema: &mut FeedSchema, table: &str| schema.columns(table).map(|c| c.names.len());
         for (step, t, u) in
             [(0, Some(2), None), (1, Some(3), None), (2, None, Some(3)), (3, None, None)]
         {
-            shapes.follow(&steps[step]);
-            assert_eq!((names(&mut shapes, "t"), names(&mut shapes, "u")), (t, u), "after {step}");
+            schema.follow(&steps[step]);
+            assert_eq!((names(&mut schema, "t"), names(&mut schema, "u")), (t, u), "after {step}");
         }
         for (step, t, u) in
             [(3, None, Some(3)), (2, Some(3), None), (1, Some(2), None), (0, None, None)]
         {
-            shapes.take_back(&steps[step]);
-            assert_eq!((names(&mut shapes, "t"), names(&mut shapes, "u")), (t, u), "before {step}");
+            schema.undo(&steps[step]);
+            assert_eq!((names(&mut schema, "t"), names(&mut schema, "u")), (t, u), "before {step}");
         }
     }
 
     #[test]
     fn a_table_that_cannot_be_read_has_no_names() {
-        let mut shapes = Shapes::new(&[table("t", "CREATE TABLE t(a CHECK (nonsense(a)))")]);
-        assert_eq!(shapes.columns("t").map(|c| c.names.clone()), None);
-        assert_eq!(shapes.columns("gone"), None);
+        let mut schema = FeedSchema::new(&[table("t", "CREATE TABLE t(a CHECK (nonsense(a)))")]);
+        assert_eq!(schema.columns("t").map(|c| c.names.clone()), None);
+        assert_eq!(schema.columns("gone"), None);
     }
 }

@@ -18,66 +18,70 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use super::encode::row;
-use super::schema::Shapes;
-use super::{PIECE, Tables, body};
-use crate::api::auth::reauthorize::Standing;
-use crate::api::http::handler::{Call, blocking, client_gone};
-use crate::api::http::reply::{self, Answer};
+use super::schema::FeedSchema;
+use super::{CHUNK_BYTES, TableFilter, body};
+use crate::api::auth::reauthorize::Reauthorizer;
+use crate::api::http::handler::{ApiRequest, blocking, client_gone};
+use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
 use crate::change::SchemaStep;
 use crate::engine::{Database, SnapshotItem};
 use crate::error::{Error, Result};
 
 /// Chunks that may wait for the client; then a slow client slows the snapshot down.
-const PIECES: usize = 4;
+const QUEUED_CHUNKS: usize = 4;
 
-pub(in crate::api) async fn snapshot(node: &Arc<Node>, database: &Database, call: &Call) -> Answer {
-    let turn = node.snapshots.clone().try_acquire_owned().map_err(|_| {
+pub(in crate::api) async fn snapshot(
+    node: &Arc<Node>,
+    database: &Database,
+    call: &ApiRequest,
+) -> ApiResult {
+    let permit = node.snapshots.clone().try_acquire_owned().map_err(|_| {
         Error::retry("SNAPSHOTS_FULL", "this node sends several snapshots already")
             .hint("try again when one of them is done")
     })?;
-    let (sender, mut pieces) = mpsc::channel(PIECES);
-    let mut standing = Standing::new(&node.guard, &call.principal, database);
-    let (database, tables) = (database.clone(), Tables::of(&call.head.uri));
+    let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
+    let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
+    let (database, tables) = (database.clone(), TableFilter::of(&call.head.uri));
     let sent = tokio::spawn(blocking(move || {
-        let _turn = turn;
-        send(&database, &tables, &mut standing, &sender)
+        let _turn = permit;
+        send(&database, &tables, &mut reauthorizer, &sender)
     }));
-    // An error before the first piece can still be a status.
-    let Some(first) = pieces.recv().await else {
+    // An error before the first chunk can still be a status.
+    let Some(first) = chunks.recv().await else {
         return match sent.await {
             Ok(Err(error)) => Err(error),
             _ => Err(client_gone()),
         };
     };
-    let rest = stream::poll_fn(move |context| pieces.poll_recv(context));
+    let rest = stream::poll_fn(move |context| chunks.poll_recv(context));
     let all = stream::iter([first]).chain(rest);
     Ok(reply::stream("application/jsonl", body(all, node.stage.clone())))
 }
 
 fn send(
     database: &Database,
-    tables: &Tables,
-    standing: &mut Standing,
+    tables: &TableFilter,
+    reauthorizer: &mut Reauthorizer,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    let mut shapes = Shapes::new(&[]);
+    let mut schema = FeedSchema::new(&[]);
     let mut buffer = Vec::new();
     let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());
     let position = database.snapshot(&mut |item| {
-        write(item, &mut shapes, tables, &mut buffer);
-        standing.check()?;
-        if buffer.len() < PIECE { Ok(()) } else { flush(std::mem::take(&mut buffer)) }
+        write(item, &mut schema, tables, &mut buffer);
+        reauthorizer.check()?;
+        if buffer.len() < CHUNK_BYTES { Ok(()) } else { flush(std::mem::take(&mut buffer)) }
     })?;
     let last = json!({"type": "position", "position": position.to_string()});
     buffer.extend_from_slice(format!("{last}\n").as_bytes());
     flush(buffer)
 }
 
-fn write(item: SnapshotItem<'_>, shapes: &mut Shapes, tables: &Tables, out: &mut Vec<u8>) {
+fn write(item: SnapshotItem<'_>, schema: &mut FeedSchema, tables: &TableFilter, out: &mut Vec<u8>) {
     match item {
         SnapshotItem::Object(object) => {
-            shapes.follow(&SchemaStep::Create(object.clone()));
+            schema.follow(&SchemaStep::Create(object.clone()));
             if tables.wants(&object.table) {
                 let line = json!({
                     "type": "schema",
@@ -99,7 +103,7 @@ fn write(item: SnapshotItem<'_>, shapes: &mut Shapes, tables: &Tables, out: &mut
                 out.extend_from_slice(format!(",\"rowid\":{rowid}").as_bytes());
             }
             out.extend_from_slice(b",\"values\":");
-            row(out, shapes.columns(table).as_deref(), values);
+            row(out, schema.columns(table).as_deref(), values);
             out.extend_from_slice(b"}\n");
         }
     }
@@ -118,12 +122,12 @@ mod tests {
             table: "t".into(),
             sql: "CREATE TABLE t(a, b)".into(),
         };
-        let (mut shapes, all) = (Shapes::new(&[]), Tables(None));
+        let (mut schema, all) = (FeedSchema::new(&[]), TableFilter(None));
         let mut out = Vec::new();
-        write(SnapshotItem::Object(&object), &mut shapes, &all, &mut out);
+        write(SnapshotItem::Object(&object), &mut schema, &all, &mut out);
         let values = [ValueRef::Integer(1), ValueRef::Null];
         let item = SnapshotItem::Row { table: "t", rowid: Some(7), values: &values };
-        write(item, &mut shapes, &all, &mut out);
+        write(item, &mut schema, &all, &mut out);
         let lines: Vec<serde_json::Value> = String::from_utf8(out)
             .unwrap()
             .lines()

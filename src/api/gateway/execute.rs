@@ -1,20 +1,20 @@
-//! One call of a session: from its frames, through the endpoint, to the frames of its answer.
+//! One call of a session: from its frames, through the endpoint, to the frames of its response.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::{parsed, strange};
+use super::{malformed, parsed};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
-    self, Call, Fault, Frame, FrameWriter, Kind as Piece, RowsWriter, USUAL,
+    self, Call, Fault, Frame, FrameWriter, Kind as FrameKind, RowsWriter, USUAL,
 };
 use crate::endpoint::{Batch, Endpoint, Key, Plan, Range, Row, Sink};
 use crate::error::{Error, Kind, Result};
 
-/// Who is told what became of tables that were to be made: `ok`, or the code of the error.
-pub(super) type Told = dyn Fn(&str) + Send;
+/// Records the outcome of creating tables: `ok`, or the error's code.
+pub(super) type SchemaAudit = dyn Fn(&str) + Send;
 
-/// Where an answer goes, piece by piece. Whoever reads slowly makes the endpoint wait.
+/// Streams a response in chunks. A slow client makes the endpoint wait.
 pub(super) struct Reply {
     frames: FrameWriter,
     bytes: Vec<u8>,
@@ -26,7 +26,7 @@ impl Reply {
         Reply { frames: FrameWriter::default(), bytes: Vec::new(), line }
     }
 
-    fn put(&mut self, kind: Piece, payload: &[u8]) -> Result<()> {
+    fn put(&mut self, kind: FrameKind, payload: &[u8]) -> Result<()> {
         self.frames.put(&mut self.bytes, kind, payload)?;
         if self.bytes.len() < USUAL { Ok(()) } else { self.send() }
     }
@@ -42,31 +42,30 @@ impl Reply {
         })
     }
 
-    /// The end, or why there is none.
+    /// Sends the last frame: `End` or `Fault`.
     fn finish(mut self, done: Result<()>) {
         let last = match done {
-            Ok(()) => self.frames.put(&mut self.bytes, Piece::End, b""),
+            Ok(()) => self.frames.put(&mut self.bytes, FrameKind::End, b""),
             Err(error) => {
                 let fault = serde_json::to_vec(&Fault::from(&error)).expect("it can be written");
-                self.frames.put(&mut self.bytes, Piece::Fault, &fault)
+                self.frames.put(&mut self.bytes, FrameKind::Fault, &fault)
             }
         };
-        // Nobody may be there any more: then nobody misses it.
+        // This fails only if the client has disconnected.
         let _ = last.and_then(|()| self.send());
     }
 }
 
-/// Answers a call.
 pub(super) fn answer(
     endpoint: &mut dyn Endpoint,
     access: Access,
     frames: &[Frame],
     mut reply: Reply,
-    told: &Told,
+    audit_schema: &SchemaAudit,
 ) {
     let done = match frames.split_first().and_then(|(first, rest)| Some((parsed(first)?, rest))) {
-        Some((call, parts)) => run(endpoint, access, call, parts, (&mut reply, told)),
-        None => Err(strange()),
+        Some((call, parts)) => run(endpoint, access, call, parts, (&mut reply, audit_schema)),
+        None => Err(malformed()),
     };
     reply.finish(done);
 }
@@ -76,7 +75,7 @@ fn run(
     access: Access,
     call: Call,
     parts: &[Frame],
-    (reply, told): (&mut Reply, &Told),
+    (reply, audit_schema): (&mut Reply, &SchemaAudit),
 ) -> Result<()> {
     match call {
         Call::Tables => reply.json(&endpoint.tables()?),
@@ -100,13 +99,13 @@ fn run(
         Call::Digest { plan, bits } => digest(endpoint, &plan, bits, parts, reply),
         Call::Newest { plan } => {
             let newest: Vec<Key> = endpoint.newest(&plan)?.into_iter().collect();
-            reply.put(Piece::Keys, &wire::encode_keys(&newest))
+            reply.put(FrameKind::Keys, &wire::encode_keys(&newest))
         }
         Call::Count { plan } => reply.json(&endpoint.count(&plan)?),
         Call::NthKey { plan, n } => {
             let after = keys(parts)?.pop();
             let nth = endpoint.nth_key(&plan, after.as_ref(), n)?;
-            reply.put(Piece::Keys, &wire::encode_keys(&Vec::from_iter(nth)))
+            reply.put(FrameKind::Keys, &wire::encode_keys(&Vec::from_iter(nth)))
         }
         Call::Apply { plan, state } => {
             may_write(access)?;
@@ -123,7 +122,7 @@ fn run(
         Call::Make { tables } => {
             may_write(access)?;
             let made = endpoint.make(&tables);
-            told(made.as_ref().map_or_else(Error::code, |()| "ok"));
+            audit_schema(made.as_ref().map_or_else(Error::code, |()| "ok"));
             reply.json(&made?)
         }
         Call::Warnings { tables } => reply.json(&endpoint.warnings(&tables)?),
@@ -144,10 +143,10 @@ fn may_write(access: Access) -> Result<()> {
 fn rows(reply: &mut Reply, read: impl FnOnce(&mut Sink<'_>) -> Result<()>) -> Result<()> {
     let mut writer = RowsWriter::default();
     read(&mut |key, row| match writer.push(key, row) {
-        Some(payload) => reply.put(Piece::Rows, &payload),
+        Some(payload) => reply.put(FrameKind::Rows, &payload),
         None => Ok(()),
     })?;
-    writer.finish().map_or(Ok(()), |payload| reply.put(Piece::Rows, &payload))
+    writer.finish().map_or(Ok(()), |payload| reply.put(FrameKind::Rows, &payload))
 }
 
 /// Chunks of ranges, as many ranges in a frame as make it a usual one.
@@ -164,33 +163,33 @@ fn digest(
     for (i, range) in digests.iter().enumerate() {
         chunks += range.len();
         if chunks > USUAL / 16 || i + 1 == digests.len() {
-            reply.put(Piece::Chunks, &wire::encode_chunks(&digests[from..=i]))?;
+            reply.put(FrameKind::Chunks, &wire::encode_chunks(&digests[from..=i]))?;
             (from, chunks) = (i + 1, 0);
         }
     }
     Ok(())
 }
 
-fn of_kind(parts: &[Frame], kind: Piece) -> impl Iterator<Item = &Frame> {
+fn of_kind(parts: &[Frame], kind: FrameKind) -> impl Iterator<Item = &Frame> {
     parts.iter().filter(move |part| part.kind == kind)
 }
 
 fn ranges(parts: &[Frame]) -> Result<Vec<Range>> {
-    let part = of_kind(parts, Piece::Ranges).next().ok_or_else(strange)?;
+    let part = of_kind(parts, FrameKind::Ranges).next().ok_or_else(malformed)?;
     let ranges = wire::decode_ranges(&part.payload)?;
     let ascend =
         ranges.windows(2).all(|pair| pair[0].upto.is_some() && pair[0].upto <= pair[1].after);
-    if ascend { Ok(ranges) } else { Err(strange()) }
+    if ascend { Ok(ranges) } else { Err(malformed()) }
 }
 
 fn keys(parts: &[Frame]) -> Result<Vec<Key>> {
-    let part = of_kind(parts, Piece::Keys).next().ok_or_else(strange)?;
+    let part = of_kind(parts, FrameKind::Keys).next().ok_or_else(malformed)?;
     wire::decode_keys(&part.payload)
 }
 
 fn puts(parts: &[Frame]) -> Result<Vec<(Key, Row)>> {
     let mut puts = Vec::new();
-    for part in of_kind(parts, Piece::Rows) {
+    for part in of_kind(parts, FrameKind::Rows) {
         wire::decode_rows(&part.payload, |key, row| {
             puts.push((key.to_vec(), row.to_vec()));
             Ok(())

@@ -2,21 +2,20 @@
 //!
 //! ```text
 //! POST   /v1/gateway             Hello    a session begins: an endpoint of its own, on a thread of its own
-//! POST   /v1/gateway/SESSION     Call     what an endpoint can do; the answer streams
+//! POST   /v1/gateway/SESSION     Call     what an endpoint can do; the response streams
 //! DELETE /v1/gateway/SESSION              it ends, and its snapshot with it
 //! ```
 //!
 //! A node answers so below `/v1/databases/DB/gateway` for each of its databases, and at `/v1/gateway` for the
 //! default one. It is only read: its clients write it, so that every row is in some commit.
 //!
-//! Bodies are frames ([`crate::endpoint::wire`]). Whatever a call comes to is said in frames, too: the status
-//! says only whether it was let in. A session belongs to whoever began it, and ends when it idles; there are not
-//! many, for each may hold a snapshot that keeps a database from cleaning up. Where another copy of a database
-//! takes the place of the one that is read, the sessions of the old one end. Nobody waits for an answer that was
-//! given up: what was at work on it is interrupted, where its engine can be.
+//! Bodies are frames ([`crate::endpoint::wire`]). A call's outcome is a frame too; the status only says whether the
+//! call was admitted. A session belongs to the caller that began it, and expires when idle. Sessions are few, because
+//! each may hold a snapshot that blocks a database's cleanup. When a copy is replaced, its sessions end. If a client
+//! abandons a response, the call is interrupted where the engine allows it.
 //!
-//! Left out: fairness between sessions, and limits on what a call costs: whoever may ask for rows may ask for all
-//! of them, under any condition that SQL can say.
+//! Left out: fairness between sessions, and limits on a call's cost: a client that may read rows may read all of
+//! them, under any SQL condition.
 
 mod execute;
 mod sessions;
@@ -31,13 +30,13 @@ use hyper::StatusCode;
 
 use super::auth::audit::Audit;
 use super::http::body;
-use super::http::handler::Call;
+use super::http::handler::ApiRequest;
 use super::http::limits::HttpLimits;
-use super::http::reply::{self, Answer};
+use super::http::reply::{self, ApiResult};
 use crate::endpoint::Endpoint;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
-    Frame, FrameReader, FrameWriter, Hello, Kind as Piece, PROTOCOL, Welcome,
+    Frame, FrameReader, FrameWriter, Hello, Kind as FrameKind, PROTOCOL, Welcome,
 };
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
@@ -50,11 +49,11 @@ pub type Opener = dyn Fn(Access) -> Result<Box<dyn Endpoint>> + Send + Sync;
 const SESSIONS: usize = 16;
 /// How long a session may idle: the other side may be busy with its own.
 const IDLE: Duration = Duration::from_secs(600);
-/// How long a call may say nothing.
-const QUIET: Duration = Duration::from_secs(10);
+/// A silent call sends a `Waiting` frame this often.
+const HEARTBEAT: Duration = Duration::from_secs(10);
 const BYTES: &str = "application/octet-stream";
 
-/// An endpoint, and who uses it.
+/// An endpoint and its sessions.
 pub struct Gateway {
     open: Arc<Opener>,
     read_only: bool,
@@ -64,13 +63,13 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Serves what `open` opens; `read_only`: nobody may change it.
+    /// Serves the endpoint that `open` opens; `read_only` refuses sessions that write.
     pub fn new(open: Arc<Opener>, read_only: bool) -> Gateway {
         let generation = Box::new(|| 0);
         Gateway { open, read_only, generation, sessions: Sessions::new(SESSIONS, IDLE) }
     }
 
-    /// Serves this node's copy of a database; nobody may change it.
+    /// Serves this node's copy of a database, read-only.
     pub(super) fn of(database: &Database) -> Gateway {
         let (opened, asked) = (database.clone(), database.clone());
         let open = move |access| match access {
@@ -86,28 +85,29 @@ impl Gateway {
         self.sessions.expire(now, (self.generation)());
     }
 
-    /// Ends all of them.
     pub(super) fn clear(&self) {
         self.sessions.clear();
     }
 
-    /// Whoever asks, and the copy that is here while they do.
-    fn owner(&self, request: &Call) -> Owner {
+    fn owner(&self, request: &ApiRequest) -> Owner {
         Owner { principal: request.principal.clone(), generation: (self.generation)() }
     }
 
-    /// Ends a session.
-    pub(super) fn end(&self, session: &str, request: &Call) -> Answer {
+    pub(super) fn end(&self, session: &str, request: &ApiRequest) -> ApiResult {
         self.sessions.end(session, &self.owner(request));
         Ok(reply::full(StatusCode::NO_CONTENT, BYTES, ""))
     }
 
-    /// Begins a session.
-    pub(super) async fn begin(&self, limits: &HttpLimits, audit: &Audit, request: Call) -> Answer {
+    pub(super) async fn begin(
+        &self,
+        limits: &HttpLimits,
+        audit: &Audit,
+        request: ApiRequest,
+    ) -> ApiResult {
         let owner = self.owner(&request);
         let body = body::read(limits, &request.head.headers, request.body, 4 << 10).await?;
         let frames = frames(&body.bytes)?;
-        let hello: Hello = frames.first().and_then(parsed).ok_or_else(strange)?;
+        let hello: Hello = frames.first().and_then(parsed).ok_or_else(malformed)?;
         if hello.protocol != PROTOCOL {
             return Err(Error::invalid("GATEWAY_VERSION", "this gateway speaks another protocol")
                 .hint("both ends of the line must run the same version of syncline"));
@@ -121,17 +121,17 @@ impl Gateway {
             .hint("it was started with --read-only"));
         }
         let access = if hello.write { Access::Write } else { Access::Read };
-        sessions::may_begin(&request.principal, access)?;
+        sessions::authorize(&request.principal, access)?;
         let begun = self.sessions.begin(self.open.clone(), access, owner).await;
         if hello.write {
             let outcome = begun.as_ref().map_or_else(Error::code, |_| "ok");
-            audit.by(&request.principal, "gateway_write", None, outcome);
+            audit.record_by(&request.principal, "gateway_write", None, outcome);
         }
         let (session, engine) = begun?;
         let welcome = Welcome { protocol: PROTOCOL, session, engine };
         let (mut writer, mut answer) = (FrameWriter::default(), Vec::new());
         writer.put_json(&mut answer, &welcome)?;
-        writer.put(&mut answer, Piece::End, b"")?;
+        writer.put(&mut answer, FrameKind::End, b"")?;
         Ok(reply::full(StatusCode::OK, BYTES, answer))
     }
 
@@ -141,17 +141,18 @@ impl Gateway {
         limits: &HttpLimits,
         audit: &Audit,
         session: &str,
-        request: Call,
-    ) -> Answer {
+        request: ApiRequest,
+    ) -> ApiResult {
         let (most, owner) = (limits.body, self.owner(&request));
         let body = body::read(limits, &request.head.headers, request.body, most).await?;
         let frames = frames(&body.bytes)?;
         drop(body);
         let (audit, who) = (audit.clone(), request.principal.clone());
-        let told = Box::new(move |outcome: &str| audit.by(&who, "schema", None, outcome));
-        let answer = self.sessions.call(session, &owner, frames, told)?;
+        let audit_schema =
+            Box::new(move |outcome: &str| audit.record_by(&who, "schema", None, outcome));
+        let answer = self.sessions.call(session, &owner, frames, audit_schema)?;
         let pieces = stream::unfold(answer, |mut answer| async {
-            match tokio::time::timeout(QUIET, answer.pieces.recv()).await {
+            match tokio::time::timeout(HEARTBEAT, answer.pieces.recv()).await {
                 Ok(piece) => Some((piece?, answer)),
                 Err(_) => Some((waiting().into(), answer)),
             }
@@ -170,11 +171,11 @@ fn written_by_clients(database: &str) -> Error {
 /// Says that the call is still at work.
 fn waiting() -> Vec<u8> {
     let mut bytes = Vec::new();
-    FrameWriter::default().put(&mut bytes, Piece::Waiting, b"").expect("it is short");
+    FrameWriter::default().put(&mut bytes, FrameKind::Waiting, b"").expect("it is short");
     bytes
 }
 
-fn strange() -> Error {
+fn malformed() -> Error {
     Error::invalid("REQUEST_INVALID", "the body is not what a gateway takes")
         .hint("both ends of the line must run the same version of syncline")
 }
@@ -187,7 +188,7 @@ fn frames(bytes: &[u8]) -> Result<Vec<Frame>> {
     while let Some(frame) = reader.take().map_err(damaged)? {
         frames.push(frame);
     }
-    if reader.is_within_a_frame() { Err(strange()) } else { Ok(frames) }
+    if reader.is_within_a_frame() { Err(malformed()) } else { Ok(frames) }
 }
 
 /// It was damaged on its way here: the client may send it again.
@@ -196,5 +197,5 @@ fn damaged(error: Error) -> Error {
 }
 
 fn parsed<T: serde::de::DeserializeOwned>(frame: &Frame) -> Option<T> {
-    serde_json::from_slice(&frame.payload).ok().filter(|_| frame.kind == Piece::Json)
+    serde_json::from_slice(&frame.payload).ok().filter(|_| frame.kind == FrameKind::Json)
 }

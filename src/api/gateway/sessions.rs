@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc as answers, oneshot};
 
 use super::Opener;
-use super::execute::{self, Reply, Told};
+use super::execute::{self, Reply, SchemaAudit};
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::Principal;
 use crate::change::hex;
@@ -18,48 +18,46 @@ use crate::endpoint::wire::Frame;
 use crate::endpoint::{Endpoint, Engine, Interrupt};
 use crate::error::{Error, Result};
 
-/// Pieces of an answer that may wait for the line.
-const AHEAD: usize = 4;
+const QUEUED_CHUNKS: usize = 4;
 /// Calls that may wait for the one before; a client sends one at a time.
 const QUEUE: usize = 2;
 
-/// Who began a session, and on which copy of the database: for anybody else there is no such session.
+/// The caller that began a session, and the copy that it reads. The session is invisible to other callers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Owner {
     pub principal: Principal,
     pub generation: u64,
 }
 
-/// A call that waits for its turn.
-struct Waiting {
+struct QueuedCall {
     frames: Vec<Frame>,
     reply: Reply,
-    told: Box<Told>,
+    audit_schema: Box<SchemaAudit>,
 }
 
-struct Session {
+struct GatewaySession {
     owner: Owner,
     access: Access,
-    calls: mpsc::SyncSender<Waiting>,
+    calls: mpsc::SyncSender<QueuedCall>,
     /// Calls that wait or run.
     open: Arc<AtomicUsize>,
     used: Instant,
     interrupt: Arc<Interrupt>,
 }
 
-impl Drop for Session {
+impl Drop for GatewaySession {
     fn drop(&mut self) {
         (self.interrupt)();
     }
 }
 
-/// The answer to a call, as it comes. Whoever drops it before its end gives it up.
-pub(super) struct Asked {
+/// A call's streamed response. Dropping it early interrupts the call.
+pub(super) struct CallResponse {
     pub pieces: answers::Receiver<Bytes>,
     interrupt: Arc<Interrupt>,
 }
 
-impl Drop for Asked {
+impl Drop for CallResponse {
     fn drop(&mut self) {
         if !self.pieces.is_closed() {
             (self.interrupt)();
@@ -71,15 +69,15 @@ impl Drop for Asked {
 pub(super) struct Sessions {
     most: usize,
     idle: Duration,
-    by_name: Mutex<HashMap<String, Session>>,
-    /// Those that are being opened, too.
+    by_name: Mutex<HashMap<String, GatewaySession>>,
+    /// Includes sessions that are being opened.
     count: Arc<AtomicUsize>,
 }
 
-/// A session's place; it is free again once its thread has ended.
-struct Place(Arc<AtomicUsize>);
+/// Freed when the session's thread ends.
+struct SessionSlot(Arc<AtomicUsize>);
 
-impl Drop for Place {
+impl Drop for SessionSlot {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -90,7 +88,7 @@ impl Sessions {
         Sessions { most, idle, by_name: Mutex::default(), count: Arc::default() }
     }
 
-    fn by_name(&self) -> MutexGuard<'_, HashMap<String, Session>> {
+    fn by_name(&self) -> MutexGuard<'_, HashMap<String, GatewaySession>> {
         self.by_name.lock().expect("no panic while held")
     }
 
@@ -101,13 +99,13 @@ impl Sessions {
         access: Access,
         owner: Owner,
     ) -> Result<(String, Engine)> {
-        let place = self.place()?;
+        let slot = self.slot()?;
         let (opened, is_open) = oneshot::channel();
         let (calls, queue) = mpsc::sync_channel(QUEUE);
         let running = Arc::new(AtomicUsize::new(0));
         let (working, name) = (running.clone(), new_name()?);
         let work = move || {
-            let _place = place;
+            let _place = slot;
             match open(access) {
                 Err(error) => drop(opened.send(Err(error))),
                 Ok(endpoint) => {
@@ -123,37 +121,38 @@ impl Sessions {
         })?;
         let (engine, interrupt) = is_open.await.map_err(|_| died())??;
         let (used, interrupt) = (Instant::now(), Arc::new(interrupt));
-        let session = Session { owner, access, calls, open: running, used, interrupt };
+        let session = GatewaySession { owner, access, calls, open: running, used, interrupt };
         self.by_name().insert(name.clone(), session);
         Ok((name, engine))
     }
 
-    fn place(&self) -> Result<Place> {
-        let place = Place(self.count.clone());
+    fn slot(&self) -> Result<SessionSlot> {
+        let slot = SessionSlot(self.count.clone());
         if self.count.fetch_add(1, Ordering::Relaxed) < self.most {
-            return Ok(place);
+            return Ok(slot);
         }
         Err(Error::retry("SESSIONS_FULL", "all sessions of this gateway are taken")
             .hint("try again when another diff or sync has ended"))
     }
 
-    /// Hands a call to its session; the answer comes in pieces. `told` hears of tables that are made.
+    /// Queues a call for its session.
     pub fn call(
         &self,
         name: &str,
         owner: &Owner,
         frames: Vec<Frame>,
-        told: Box<Told>,
-    ) -> Result<Asked> {
+        audit_schema: Box<SchemaAudit>,
+    ) -> Result<CallResponse> {
         let mut by_name = self.by_name();
         let session = by_name.get_mut(name).filter(|session| session.owner == *owner);
         let session = session.ok_or_else(expired)?;
-        may_begin(&owner.principal, session.access)?;
+        authorize(&owner.principal, session.access)?;
         session.used = Instant::now();
-        let (pieces, answer) = answers::channel(AHEAD);
+        let (pieces, answer) = answers::channel(QUEUED_CHUNKS);
         session.open.fetch_add(1, Ordering::Relaxed);
-        match session.calls.try_send(Waiting { frames, reply: Reply::new(pieces), told }) {
-            Ok(()) => Ok(Asked { pieces: answer, interrupt: session.interrupt.clone() }),
+        match session.calls.try_send(QueuedCall { frames, reply: Reply::new(pieces), audit_schema })
+        {
+            Ok(()) => Ok(CallResponse { pieces: answer, interrupt: session.interrupt.clone() }),
             Err(mpsc::TrySendError::Full(_)) => {
                 session.open.fetch_sub(1, Ordering::Relaxed);
                 Err(Error::retry("SESSION_BUSY", "this session is at work for a call before")
@@ -166,7 +165,6 @@ impl Sessions {
         }
     }
 
-    /// Ends a session.
     pub fn end(&self, name: &str, owner: &Owner) {
         let mut by_name = self.by_name();
         if by_name.get(name).is_some_and(|session| session.owner == *owner) {
@@ -174,8 +172,7 @@ impl Sessions {
         }
     }
 
-    /// Ends those that have not been used for long, where a call that runs is use, and those of another copy
-    /// than this one.
+    /// Ends idle sessions, and those of a replaced copy. A running call counts as use.
     pub fn expire(&self, now: Instant, generation: u64) {
         self.by_name().retain(|_, session| {
             if session.open.load(Ordering::Relaxed) > 0 {
@@ -186,28 +183,28 @@ impl Sessions {
         });
     }
 
-    /// Ends all; what cannot be interrupted goes on until it says something.
+    /// Ends all sessions. A call that cannot be interrupted runs until its next output.
     pub fn clear(&self) {
         self.by_name().clear();
     }
 }
 
-/// Answers calls until the session is dropped. A panic ends it, and its answer breaks off.
+/// Answers calls until the session is dropped. A panic ends it, and its response breaks off.
 fn serve(
     mut endpoint: Box<dyn Endpoint>,
     access: Access,
-    queue: &mpsc::Receiver<Waiting>,
+    queue: &mpsc::Receiver<QueuedCall>,
     open: &AtomicUsize,
 ) {
-    while let Ok(Waiting { frames, reply, told }) = queue.recv() {
-        execute::answer(&mut *endpoint, access, &frames, reply, &*told);
+    while let Ok(QueuedCall { frames, reply, audit_schema }) = queue.recv() {
+        execute::answer(&mut *endpoint, access, &frames, reply, &*audit_schema);
         open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Whether somebody may have such a session. A sync may make tables, too; a database that is written here has no
-/// name. Asked at every call: a token that lost a scope has lost it for what it began, too.
-pub(super) fn may_begin(who: &Principal, access: Access) -> Result<()> {
+/// A writing session needs `ddl` on all databases: a sync may create tables, and a gateway's database has no name.
+/// Checked at every call, since a token may lose the scope.
+pub(super) fn authorize(who: &Principal, access: Access) -> Result<()> {
     match access == Access::Write && !who.everywhere().has(Scopes::DDL) {
         true => Err(who.denied(Scopes::DDL, Some("*"))),
         false => Ok(()),
@@ -224,7 +221,7 @@ fn expired() -> Error {
         .hint("run the same command again")
 }
 
-/// Nobody can guess it: whoever has it may go on with the session.
+/// A session's name is a secret, so it must be unguessable.
 fn new_name() -> Result<String> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|e| {

@@ -12,16 +12,15 @@
 //! {"type": "replication_index", "replication_index": null}
 //! ```
 //!
-//! The Rust and Python SDKs send each statement so. A batch that only reads, here, is answered while it
-//! runs ([`lines`](super::lines)): the first piece brings the answer's head, and the baton of the stream,
-//! which is in use until the last line. A small answer is there at once, and so is that of a batch that
-//! writes: it waits for its sync. What belongs to the writer goes there as a pipeline of one batch, and
-//! only its results are written anew.
+//! The Rust and Python SDKs send every statement this way. A local read-only batch is streamed while it runs
+//! ([`lines`](super::lines)). The first chunk carries the baton, but the stream is in use until the last line. Small
+//! results are sent at once, and so are those of a batch that writes, after its sync. A batch for the writer is
+//! forwarded as a pipeline, and its results are rewritten as lines.
 //!
 //! # What is left out
 //!
 //! Rows that the writer reads for us do not leave before the batch is done, nor do those of a batch that
-//! writes; the limits on answers are for them. Over HTTP an answer that has begun cannot become an error:
+//! writes; the limits on responses are for them. Over HTTP a response that has begun cannot become an error:
 //! from then on errors are lines.
 
 use bytes::Bytes;
@@ -34,33 +33,32 @@ use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use super::json::Json;
-use super::lines::Lines;
-use super::pipeline::{self, Open, base_url, belongs_to_writer, describe};
+use super::lines::CursorLines;
+use super::pipeline::{self, PipelineStream, base_url, belongs_to_writer, describe};
 use super::program::batch;
 use super::relayed::{self, or_null};
 use super::request::{self, Text, from_json};
-use super::stream::Holder;
-use super::streamed_batch::{Begun, Running, begin};
+use super::stream::StreamHolder;
+use super::streamed_batch::{BatchStart, Running, begin};
 use crate::api::http::body::read;
-use crate::api::http::handler::Call;
+use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers;
-use crate::api::http::reply::{self, Answer, Response};
+use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
 use crate::engine::{Database, Outcome};
 use crate::error::{Error, Result};
 
 const LINES: &str = "application/x-ndjson";
 
-/// What arrives.
 #[derive(Deserialize)]
-struct Cursor<'a> {
+struct CursorBody<'a> {
     #[serde(borrow, default)]
     baton: Option<Text<'a>>,
     #[serde(borrow)]
     batch: request::Batch<'a>,
 }
 
-/// The same as it came, for sending it on.
+/// The unparsed body, for forwarding.
 #[derive(Deserialize)]
 struct RawCursor<'a> {
     #[serde(borrow, default)]
@@ -70,93 +68,104 @@ struct RawCursor<'a> {
 }
 
 /// Answers `POST …/cursor`.
-pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
-    let Call { head, body, principal, .. } = call;
+pub(in crate::api) async fn answer(
+    node: &Node,
+    database: &Database,
+    call: ApiRequest,
+) -> ApiResult {
+    let ApiRequest { head, body, principal, .. } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let options = headers::options(&head.headers)?;
-    let cursor: Cursor<'_> = from_json(&body.bytes)?;
-    let mut open = match Open::of(node, database, &principal, cursor.baton.as_ref(), false) {
-        Err(error) if pipeline::is_lost(&head, &error) => {
-            return as_lines(node, pipeline::closed(1, &error));
-        }
-        open => open?,
-    };
+    let cursor: CursorBody<'_> = from_json(&body.bytes)?;
+    let mut open =
+        match PipelineStream::of(node, database, &principal, cursor.baton.as_ref(), false) {
+            Err(error) if pipeline::is_lost(&head, &error) => {
+                return as_lines(node, pipeline::closed(1, &error));
+            }
+            open => open?,
+        };
     let begun = if belongs_to_writer(database, &options, open.stream()) {
-        Begun::Elsewhere(open)
+        BatchStart::NeedsWriter(open)
     } else {
         match batch(Some(cursor.batch), &open.stream().texts) {
             Ok(program) => begin(node, database, open, program, options).await,
-            Err(error) => Begun::Over(open, Vec::new(), Err(error)),
+            Err(error) => BatchStart::Finished(open, Vec::new(), Err(error)),
         }
     };
-    let asked = Asked { node, database, head: &head };
+    let context = CursorContext { node, database, head: &head };
     match begun {
-        Begun::Over(open, early, ran) => return at_once(&asked, open, &early, ran),
-        Begun::Runs(first, rest, running) => return Ok(bit_by_bit(&asked, first, rest, running)),
+        BatchStart::Finished(open, early, ran) => return buffered(&context, open, &early, ran),
+        BatchStart::Streaming(first, rest, running) => {
+            return Ok(streamed(&context, first, rest, running));
+        }
         // The pipeline takes the stream again: nothing has run.
-        Begun::Elsewhere(open) => open.settle(false),
+        BatchStart::NeedsWriter(open) => open.release(false),
     }
     let response =
         pipeline::run(node, database, &head, &as_pipeline(&body.bytes)?, &principal).await?;
     as_lines(node, response)
 }
 
-/// Who was asked, and how.
-struct Asked<'a> {
+struct CursorContext<'a> {
     node: &'a Node,
     database: &'a Database,
     head: &'a Parts,
 }
 
-/// The answer of a batch that is over: all of it.
-fn at_once(asked: &Asked<'_>, open: Open, early: &[Bytes], ran: Result<Outcome>) -> Answer {
-    let limit = asked.database.options().limits.response_bytes;
+/// The complete response of a finished batch.
+fn buffered(
+    context: &CursorContext<'_>,
+    open: PipelineStream,
+    early: &[Bytes],
+    ran: Result<Outcome>,
+) -> ApiResult {
+    let limit = context.database.options().limits.response_bytes;
     let receipt = ran.as_ref().ok().and_then(|outcome| outcome.receipt);
-    let mut lines = asked.begun(open.keep(asked.node).as_deref());
-    early.iter().for_each(|piece| lines.json.bytes.extend_from_slice(piece));
+    let mut lines = context.first_line(open.keep(context.node).as_deref());
+    early.iter().for_each(|chunk| lines.json.bytes.extend_from_slice(chunk));
     let ran = lines.outcome(ran, limit);
     lines.tail(ran.err().as_ref());
     let bytes = lines.json.finish(receipt.is_some())?;
     let mut response = reply::full(StatusCode::OK, LINES, bytes);
-    describe(&mut response, asked.database, receipt);
+    describe(&mut response, context.database, receipt);
     Ok(response)
 }
 
-/// The answer of a batch that runs: its beginning, and the rest as it comes.
-fn bit_by_bit(
-    asked: &Asked<'_>,
+/// The response of a batch that is still running.
+fn streamed(
+    context: &CursorContext<'_>,
     first: Bytes,
-    pieces: mpsc::Receiver<Bytes>,
-    running: Running<Open>,
+    chunks: mpsc::Receiver<Bytes>,
+    running: Running<PipelineStream>,
 ) -> Response {
-    let place = asked.node.streams.reserve();
-    let lines = asked.begun(Some(&place.baton()));
+    let place = context.node.streams.reserve();
+    let lines = context.first_line(Some(&place.baton()));
     let begun = stream::iter([Bytes::from(lines.json.bytes), first]);
-    let rest = stream::unfold(pieces, |mut pieces| async {
-        pieces.recv().await.map(|piece| (piece, pieces))
+    let rest = stream::unfold(chunks, |mut chunks| async {
+        chunks.recv().await.map(|chunk| (chunk, chunks))
     });
-    // Not by the body: a client that has its rows may go away, and still come back with the baton. The
-    // run ends when nobody takes its pieces.
+    // A task returns the stream, since a client may drop the body after its rows and still use the baton. The batch
+    // stops when the receiver is dropped.
     let ended = tokio::spawn(async move {
         let (open, ran) = running.await;
         place.fill(open.into_stream());
         ran.err()
     });
     let end = async move {
-        let mut lines = Lines::default();
+        let mut lines = CursorLines::default();
         let closing = |_| Some(Error::unavailable("CLOSING", "this node is shutting down"));
         lines.tail(ended.await.unwrap_or_else(closing).as_ref());
         Bytes::from(lines.json.bytes)
     };
     let mut response = reply::stream(LINES, begun.chain(rest).chain(end.into_stream()).boxed());
-    describe(&mut response, asked.database, None);
+    describe(&mut response, context.database, None);
     response
 }
 
-impl Asked<'_> {
-    /// An answer's first line.
-    fn begun(&self, baton: Option<&str>) -> Lines {
-        let mut lines = Lines::counted(&self.node.limits.buffers);
+impl CursorContext<'_> {
+    /// A response's first line.
+    fn first_line(&self, baton: Option<&str>) -> CursorLines {
+        let mut lines = CursorLines::counted(&self.node.limits.buffers);
         let base = baton.and_then(|_| base_url(self.node, self.database, self.head));
         lines.head(baton, base.as_deref());
         lines
@@ -171,7 +180,7 @@ fn as_pipeline(body: &[u8]) -> Result<Vec<u8>> {
     Ok(json.bytes)
 }
 
-fn as_lines(node: &Node, response: Response) -> Answer {
+fn as_lines(node: &Node, response: Response) -> ApiResult {
     relayed::rewrite(response, |bytes, head| {
         head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(LINES));
         relayed::lines(bytes, &node.limits.buffers)

@@ -11,10 +11,9 @@ use crate::change::{Value, ValueRef};
 use crate::engine::{Description, ResultColumn, StatementResult, StepOutcome};
 use crate::error::{Error, Result};
 
-/// A JSON text in the making.
+/// A JSON writer.
 #[derive(Debug)]
 pub(super) struct Json {
-    /// What is written so far.
     pub bytes: Vec<u8>,
     /// Rows are no longer written beyond this many bytes.
     pub limit: usize,
@@ -33,24 +32,24 @@ impl Json {
         Json { share: buffers.share(), ..Json::default() }
     }
 
-    /// An answer of at most `limit` bytes; the same.
+    /// Like [`counted`](Self::counted), with at most `limit` bytes.
     pub fn limited(limit: usize, buffers: &Buffers) -> Self {
         Json { bytes: Vec::with_capacity(512), limit, share: buffers.share() }
     }
 
-    /// Holds the memory for what is written.
+    /// Reserves buffer memory for what is written.
     pub fn cover(&mut self) -> Result<()> {
         self.share.cover(self.bytes.len())
     }
 
-    /// The text; its memory is held until it has left. Where there is none for it, an answer that `must` be
-    /// given (something was written) leaves uncounted.
+    /// The text, which holds its memory until it is sent. A response that `must` be sent, because it reports a write,
+    /// goes uncounted if there is no memory.
     pub fn finish(mut self, must: bool) -> Result<Bytes> {
-        self.piece(0).or_else(|error| if must { Ok(self.bytes.into()) } else { Err(error) })
+        self.chunk(0).or_else(|error| if must { Ok(self.bytes.into()) } else { Err(error) })
     }
 
-    /// Takes what is written so far, for itself; what follows begins with room for `next` bytes.
-    pub fn piece(&mut self, next: usize) -> Result<Bytes> {
+    /// Splits off what is written, and continues with a capacity of `next` bytes.
+    pub fn chunk(&mut self, next: usize) -> Result<Bytes> {
         self.cover()?;
         let bytes = std::mem::replace(&mut self.bytes, Vec::with_capacity(next));
         Ok(self.share.take().holding(bytes))
@@ -162,7 +161,7 @@ impl Json {
         }
     }
 
-    /// Appends what a statement gave.
+    /// Appends a statement's result.
     pub fn result(&mut self, result: &StatementResult) -> &mut Self {
         self.raw(r#"{"cols":"#).columns(&result.columns).raw(r#","rows":"#);
         self.list(&result.rows, |json, row| {
@@ -224,7 +223,7 @@ impl Json {
     }
 }
 
-/// The error of an answer that grew beyond the limit.
+/// The error of a response that grew beyond the limit.
 pub(super) fn too_large(limit: usize) -> Error {
     Error::invalid(
         "RESPONSE_TOO_LARGE",

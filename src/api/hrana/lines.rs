@@ -1,12 +1,11 @@
-//! The lines of a cursor's answer, and the sink that sends them while their statement runs.
+//! The lines of a cursor's response, and the sink that sends them while their statement runs.
 //!
-//! Rows are written where the statement runs and leave in pieces: as soon as there is a good one, or
-//! some time has passed since the last. [`PIECES`] of them may be on their way; with the one in the
-//! making that is all the memory that a result takes, however long it is.
+//! Rows are encoded on the statement's thread, and sent when a chunk is full or some time has passed. A result of any
+//! length takes the memory of [`QUEUED_CHUNKS`] chunks plus the one being filled.
 //!
 //! # What is left out
 //!
-//! No clock runs between two rows: what a step gave waits for its next row, or its end.
+//! There is no timer between rows: buffered output waits for the next row or the end.
 
 use std::time::{Duration, Instant};
 
@@ -20,26 +19,22 @@ use crate::buffers::Buffers;
 use crate::engine::{Outcome, ResultColumn, Row, Sink, StatementResult, StepOutcome};
 use crate::error::{Error, Result};
 
-/// Pieces that may be on their way to a client.
-const PIECES: usize = 2;
-/// About what one of them holds.
-const PIECE: usize = 32 << 10;
-/// After so long a smaller one leaves.
-const SOON: Duration = Duration::from_millis(20);
+const QUEUED_CHUNKS: usize = 2;
+const CHUNK_BYTES: usize = 32 << 10;
+/// A partial chunk is sent after this long.
+const FLUSH_AFTER: Duration = Duration::from_millis(20);
 
-/// The lines of a cursor's answer.
 #[derive(Default)]
-pub(super) struct Lines {
-    /// What is written so far.
+pub(super) struct CursorLines {
     pub json: Json,
     /// The step whose rows come now.
     begun: Option<usize>,
 }
 
-impl Lines {
+impl CursorLines {
     /// Lines that count against the node's `buffers`.
-    pub fn counted(buffers: &Buffers) -> Lines {
-        Lines { json: Json::counted(buffers), begun: None }
+    pub fn counted(buffers: &Buffers) -> CursorLines {
+        CursorLines { json: Json::counted(buffers), begun: None }
     }
 
     /// The first line.
@@ -48,7 +43,7 @@ impl Lines {
         self.json.raw(r#","base_url":"#).optional(base_url).raw("}\n");
     }
 
-    /// What the steps of a batch gave that is over: at most `limit` bytes of it.
+    /// Writes the results of a finished batch, in at most `limit` bytes.
     pub fn outcome(&mut self, ran: Result<Outcome>, limit: usize) -> Result<()> {
         let mark = self.json.bytes.len();
         self.json.limit = limit.saturating_add(mark);
@@ -60,12 +55,12 @@ impl Lines {
         Ok(())
     }
 
-    /// What failed, if all of it did.
+    /// Writes an error of the whole batch.
     pub fn error(&mut self, error: &Error) {
         self.json.raw(r#"{"type":"error","error":"#).error(error).raw("}\n");
     }
 
-    /// The last one; before it what failed, if all of it did.
+    /// Writes the batch's error, if any, and the last line.
     pub fn tail(&mut self, error: Option<&Error>) {
         if let Some(error) = error {
             self.error(error);
@@ -101,7 +96,7 @@ impl Lines {
         Ok(())
     }
 
-    /// How a step ended; before it all of the step that is not there yet. A skipped one has no line.
+    /// Writes the rest of a step, and its outcome. A skipped step has no line.
     pub fn end(&mut self, step: usize, outcome: &StepOutcome) {
         match outcome {
             StepOutcome::Done(result) => self.done(step, result),
@@ -127,47 +122,50 @@ impl Lines {
     }
 }
 
-/// Sends lines to where an answer's body takes them.
-pub(super) struct Pipe {
-    lines: Lines,
-    pieces: mpsc::Sender<Bytes>,
+/// Sends lines to a response's body.
+pub(super) struct CursorSink {
+    lines: CursorLines,
+    chunks: mpsc::Sender<Bytes>,
     runtime: Handle,
-    /// When the last piece left.
+    /// When the last chunk was sent.
     left: Instant,
-    /// Bytes that left.
+    /// Bytes sent.
     taken: u64,
     steps: usize,
     /// Bytes that one row may take.
     limit: usize,
 }
 
-impl Pipe {
-    /// For the results of so many `steps`; where their pieces come out. Large ones count against the
-    /// node's `buffers`.
-    pub fn new(steps: usize, limit: usize, buffers: &Buffers) -> (Pipe, mpsc::Receiver<Bytes>) {
-        let (pieces, taken) = mpsc::channel(PIECES);
+impl CursorSink {
+    /// Returns the sink and the receiver of its chunks. Large chunks count against `buffers`.
+    pub fn new(
+        steps: usize,
+        limit: usize,
+        buffers: &Buffers,
+    ) -> (CursorSink, mpsc::Receiver<Bytes>) {
+        let (chunks, taken) = mpsc::channel(QUEUED_CHUNKS);
         let (runtime, left) = (Handle::current(), Instant::now());
-        let lines = Lines::counted(buffers);
-        (Pipe { lines, pieces, runtime, left, taken: 0, steps, limit }, taken)
+        let lines = CursorLines::counted(buffers);
+        (CursorSink { lines, chunks, runtime, left, taken: 0, steps, limit }, taken)
     }
 
     /// Sends what is written; false if there is no room.
     fn send(&mut self) -> Result<bool> {
-        match self.pieces.clone().try_reserve_owned() {
-            Ok(permit) => self.piece().map(|piece| permit.send(piece)).map(|_| true),
+        match self.chunks.clone().try_reserve_owned() {
+            Ok(permit) => self.chunk().map(|chunk| permit.send(chunk)).map(|_| true),
             Err(mpsc::error::TrySendError::Full(_)) => Ok(false),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(client_gone()),
         }
     }
 
-    fn piece(&mut self) -> Result<Bytes> {
+    fn chunk(&mut self) -> Result<Bytes> {
         self.left = Instant::now();
         self.taken += self.lines.json.bytes.len() as u64;
-        self.lines.json.piece(PIECE)
+        self.lines.json.chunk(CHUNK_BYTES)
     }
 }
 
-impl Sink for Pipe {
+impl Sink for CursorSink {
     fn row(&mut self, step: usize, row: &Row<'_>) -> Result<bool> {
         let mark = self.lines.json.bytes.len();
         self.lines.row(step, row)?;
@@ -177,23 +175,23 @@ impl Sink for Pipe {
             return Err(too_large(self.limit));
         }
         self.lines.json.cover()?;
-        let due = written >= PIECE || self.left.elapsed() >= SOON;
+        let due = written >= CHUNK_BYTES || self.left.elapsed() >= FLUSH_AFTER;
         Ok(due && !self.send()?)
     }
 
     fn end(&mut self, step: usize, outcome: &StepOutcome) -> Result<bool> {
-        if self.pieces.is_closed() {
+        if self.chunks.is_closed() {
             return Err(client_gone());
         }
         self.lines.end(step, outcome);
-        let due = self.lines.json.bytes.len() >= PIECE || step + 1 == self.steps;
+        let due = self.lines.json.bytes.len() >= CHUNK_BYTES || step + 1 == self.steps;
         Ok(due && !self.send()?)
     }
 
     fn wait(&mut self, at_most: Duration) -> Result<bool> {
-        let room = self.pieces.clone().reserve_owned();
+        let room = self.chunks.clone().reserve_owned();
         match self.runtime.block_on(async { tokio::time::timeout(at_most, room).await }) {
-            Ok(Ok(permit)) => self.piece().map(|piece| permit.send(piece)).map(|_| true),
+            Ok(Ok(permit)) => self.chunk().map(|chunk| permit.send(chunk)).map(|_| true),
             Ok(Err(_)) => Err(client_gone()),
             Err(_) => Ok(false),
         }
@@ -212,7 +210,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// A pipe that tells how much went into it.
-    struct Counting(Pipe, Arc<AtomicUsize>);
+    struct Counting(CursorSink, Arc<AtomicUsize>);
 
     impl Sink for Counting {
         fn row(&mut self, step: usize, row: &Row<'_>) -> Result<bool> {
@@ -257,22 +255,22 @@ mod tests {
     async fn a_statement_runs_no_further_than_its_client_reads() {
         let dir = tempfile::tempdir().unwrap();
         let database = Database::open(DatabaseOptions::writer(dir.path().join("a.db"))).unwrap();
-        let (pipe, mut pieces) = Pipe::new(1, 1 << 20, &Buffers::new(0));
+        let (pipe, mut chunks) = CursorSink::new(1, 1 << 20, &Buffers::new(0));
         let rows = Arc::new(AtomicUsize::new(0));
         let sink = Counting(pipe, rows.clone());
         let running = tokio::spawn(run(database.clone(), ENDLESS.to_owned(), sink));
 
-        let ahead = PIECES + 1;
-        let most = |pieces: usize| pieces * (PIECE / ROW + 1);
+        let ahead = QUEUED_CHUNKS + 1;
+        let most = |chunks: usize| chunks * (CHUNK_BYTES / ROW + 1);
         let begun = stands_still(&rows).await;
         assert!(begun <= most(ahead), "{begun} rows were made before any was taken");
         for taken in 1..=5 {
-            let piece = pieces.recv().await.unwrap();
-            assert!(piece.len() <= PIECE + ROW, "{}", piece.len());
+            let chunk = chunks.recv().await.unwrap();
+            assert!(chunk.len() <= CHUNK_BYTES + ROW, "{}", chunk.len());
             let made = stands_still(&rows).await;
             assert!(made <= most(ahead + taken), "{made} rows were made after {taken} pieces");
         }
-        drop(pieces);
+        drop(chunks);
         let ended = running.await.unwrap().unwrap_err();
         assert_eq!(ended.code(), "CLIENT_GONE");
         let made = rows.load(Ordering::Relaxed);
@@ -281,18 +279,18 @@ mod tests {
     }
 
     /// A database whose transactions last a second, with an endless statement on its way to a client that takes
-    /// `pieces` at a time, `after` so long, as often as it is said. How the statement ended, once it goes away.
-    async fn taken_in_bursts(pieces: usize, after: Duration, times: usize) -> &'static str {
+    /// `chunks` at a time, `after` so long, as often as it is said. How the statement ended, once it goes away.
+    async fn taken_in_bursts(chunks: usize, after: Duration, times: usize) -> &'static str {
         let dir = tempfile::tempdir().unwrap();
         let mut options = DatabaseOptions::writer(dir.path().join("a.db"));
         options.limits.total_transaction = Duration::from_secs(1);
         let database = Database::open(options).unwrap();
-        let (pipe, mut taken) = Pipe::new(1, 1 << 20, &Buffers::default());
+        let (pipe, mut taken) = CursorSink::new(1, 1 << 20, &Buffers::default());
         let sink = Counting(pipe, Arc::default());
         let running = tokio::spawn(run(database.clone(), ENDLESS.to_owned(), sink));
         for _ in 0..times {
             tokio::time::sleep(after).await;
-            for _ in 0..pieces {
+            for _ in 0..chunks {
                 let _ = taken.recv().await;
             }
         }

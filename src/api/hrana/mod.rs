@@ -12,13 +12,14 @@
 //! is an HTTP error. Both versions of the path speak the same here.
 //!
 //! [`socket`] speaks the same over a WebSocket, with many streams. [`cursor`] runs one batch whose results come as
-//! [`lines`] (`POST /v3/cursor`), while it runs if it reads; [`piped`] begins such a batch for both.
+//! [`lines`] (`POST /v3/cursor`), while it runs if it reads; [`streamed_batch`] begins such a batch for both.
 //!
 //! [`stateless`] runs one statement or one batch that is its own stream (`/v1/execute`, `/v1/batch`); [`statements`]
 //! does so in the form before that (`POST /`).
 //!
-//! [`request`] is what arrives, [`program`] turns it into the engine's terms, [`ask`] runs one request,
-//! [`json`] writes what leaves, [`stream`] keeps what outlives a request, [`pipeline`] runs it all, [`rest`]
+//! [`request`] is what arrives, [`program`] turns it into the engine's terms, [`operation`] runs one request,
+//! [`json`] writes what leaves, [`stream`] keeps what outlives a request, [`pipeline`] runs it all,
+//! [`forward_remaining`]
 //! sends the rest of a pipeline to the writer, and [`relayed`] rewrites what comes back for a cursor.
 //!
 //! # What is left out

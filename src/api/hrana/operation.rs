@@ -1,16 +1,15 @@
-//! What one request wants of a session, with its texts found and its arguments read.
+//! A request for a session, with its stored SQL resolved and its arguments parsed.
 
 use std::sync::Arc;
 
 use super::json::Json;
-use super::program::{Texts, batch, missing, statement};
-use super::request::{Request, Verb};
+use super::program::{StoredSql, batch, missing, statement};
+use super::request::{Request, RequestType};
 use crate::change::Position;
 use crate::engine::{Outcome, Program, RequestOptions, Session, StepOutcome};
 use crate::error::{Error, Result};
 
-/// What a session is asked for.
-pub(super) enum Ask {
+pub(super) enum Operation {
     Execute(Program),
     Batch(Program),
     Sequence(Arc<str>),
@@ -18,16 +17,18 @@ pub(super) enum Ask {
     GetAutocommit,
 }
 
-impl Ask {
-    /// Takes `request` apart; its stored texts are those in `texts` now.
-    pub fn of(request: Request<'_>, texts: &Texts) -> Result<Ask> {
+impl Operation {
+    /// Resolves stored SQL against the current `texts`.
+    pub fn of(request: Request<'_>, texts: &StoredSql) -> Result<Operation> {
         let text = || texts.resolve(request.sql.as_ref(), request.sql_id);
         Ok(match request.verb {
-            Verb::Execute => Ask::Execute(Program::single(statement(request.stmt, texts)?)),
-            Verb::Batch => Ask::Batch(batch(request.batch, texts)?),
-            Verb::Sequence => Ask::Sequence(text()?),
-            Verb::Describe => Ask::Describe(text()?),
-            Verb::GetAutocommit => Ask::GetAutocommit,
+            RequestType::Execute => {
+                Operation::Execute(Program::single(statement(request.stmt, texts)?))
+            }
+            RequestType::Batch => Operation::Batch(batch(request.batch, texts)?),
+            RequestType::Sequence => Operation::Sequence(text()?),
+            RequestType::Describe => Operation::Describe(text()?),
+            RequestType::GetAutocommit => Operation::GetAutocommit,
             _ => return Err(out_of_place()),
         })
     }
@@ -42,7 +43,7 @@ impl Ask {
         receipt: &mut Option<Position>,
     ) -> Result<()> {
         match self {
-            Ask::Execute(program) => {
+            Operation::Execute(program) => {
                 let mut outcome = seen(session.run(program, options).await?, receipt);
                 let step = outcome.steps.pop().ok_or_else(|| missing("stmt"))?;
                 out.raw(r#"{"type":"execute","result":"#);
@@ -53,22 +54,22 @@ impl Ask {
                 };
                 out.raw("}");
             }
-            Ask::Batch(program) => {
+            Operation::Batch(program) => {
                 let outcome = seen(session.run(program, options).await?, receipt);
                 out.raw(r#"{"type":"batch","result":"#).batch(&outcome.steps).raw("}");
             }
-            Ask::Sequence(sql) => {
+            Operation::Sequence(sql) => {
                 let outcome = seen(session.sequence(&sql, options).await?, receipt);
                 if let Some(StepOutcome::Failed(error)) = outcome.steps.into_iter().find(failed) {
                     return Err(error);
                 }
                 out.raw(r#"{"type":"sequence"}"#);
             }
-            Ask::Describe(sql) => {
+            Operation::Describe(sql) => {
                 let description = session.describe(&sql).await?;
                 out.raw(r#"{"type":"describe","result":"#).description(&description).raw("}");
             }
-            Ask::GetAutocommit => {
+            Operation::GetAutocommit => {
                 let is = session.is_autocommit();
                 out.raw(r#"{"type":"get_autocommit","is_autocommit":"#).put(&is).raw("}");
             }

@@ -4,25 +4,29 @@ use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap};
 use hyper::http::request::Parts;
 
-use super::forward_remaining::{Ran, Rest};
+use super::forward_remaining::{ForwardOutcome, RemainingRequests};
 use super::json::{Json, too_large};
-use super::operation::Ask;
-use super::request::{Pipeline, RawPipeline, Request, Text, Verb, from_json, parse};
-use super::stream::{Holder, Place, Stream, Taken, expired};
+use super::operation::Operation;
+use super::request::{Pipeline, RawPipeline, Request, RequestType, Text, from_json, parse};
+use super::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
 use crate::api::auth::guard::addressed_to_loopback;
 use crate::api::auth::principal::Principal;
 use crate::api::http::body::read;
-use crate::api::http::handler::Call;
+use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers::{self, FORWARDED, POSITION, RECEIPT, set_position, set_stale};
-use crate::api::http::reply::{self, Answer, Response};
+use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
 use crate::change::Position;
 use crate::engine::{Database, Remembered, RequestOptions, Role, Session};
 use crate::error::{Error, Kind, Result};
 
 /// Answers `POST …/pipeline`.
-pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
-    let Call { head, body, principal, .. } = call;
+pub(in crate::api) async fn answer(
+    node: &Node,
+    database: &Database,
+    call: ApiRequest,
+) -> ApiResult {
+    let ApiRequest { head, body, principal, .. } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     run(node, database, &head, &body.bytes, &principal).await
 }
@@ -34,23 +38,24 @@ pub(super) async fn run(
     head: &Parts,
     body: &[u8],
     principal: &Principal,
-) -> Answer {
+) -> ApiResult {
     let options = headers::options(&head.headers)?;
     let pipeline = parse(body)?;
     one_write_for_each_key(&pipeline, &options)?;
-    let closes = pipeline.requests.last().is_some_and(|last| last.verb == Verb::Close);
-    node.streams.answered(pipeline.baton.as_ref().map(|baton| &*baton.0)).await;
+    let closes = pipeline.requests.last().is_some_and(|last| last.verb == RequestType::Close);
+    node.streams.await_response(pipeline.baton.as_ref().map(|baton| &*baton.0)).await;
     let asked = pipeline.requests.len();
-    let mut open = match Open::of(node, database, principal, pipeline.baton.as_ref(), closes) {
-        Err(error) if is_lost(head, &error) => return Ok(closed(asked, &error)),
-        open => open?,
-    };
-    if let (Some(remembered), Place::Here(session)) =
+    let mut open =
+        match PipelineStream::of(node, database, principal, pipeline.baton.as_ref(), closes) {
+            Err(error) if is_lost(head, &error) => return Ok(closed(asked, &error)),
+            open => open?,
+        };
+    if let (Some(remembered), StreamLocation::Local(session)) =
         (&pipeline.remembered, &mut open.stream().place)
     {
         session.recall(remembered)?;
     }
-    let mut run = Run {
+    let mut run = PipelineRun {
         node,
         database,
         headers: &head.headers,
@@ -62,32 +67,32 @@ pub(super) async fn run(
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
         Ok(None) if closes => run.finish(head, None, None),
-        Ok(None) => match open.goes_back(&head.headers) {
+        Ok(None) => match open.hand_back(&head.headers) {
             None => run.finish(head, open.keep(node), None),
             back => run.finish(head, None, back),
         },
         Ok(Some(refusal)) => {
             let lost = refusal.status() == StatusCode::NOT_FOUND;
-            open.settle(lost);
+            open.release(lost);
             if lost && is_lost(head, &expired()) {
                 return Ok(closed(asked, &expired()));
             }
             Ok(*refusal)
         }
         Err(error) => {
-            open.settle(error.kind() == Kind::Unknown);
+            open.release(error.kind() == Kind::Unknown);
             Err(error)
         }
     }
 }
 
-/// Whether the stream is gone, and the client one of version 3. These drop a baton only when an answer has
+/// Whether the stream is gone, and the client one of version 3. These drop a baton only when a response has
 /// none: after a 404 they would send it for ever, and be of no use before they connect anew.
 pub(super) fn is_lost(head: &Parts, error: &Error) -> bool {
     error.code() == expired().code() && head.uri.path().contains("/v3/")
 }
 
-/// The answer of a stream that is gone: the error for each request, and no baton.
+/// The response of a stream that is gone: the error for each request, and no baton.
 pub(super) fn closed(requests: usize, error: &Error) -> Response {
     let mut out = Json::default();
     out.raw(r#"{"results":["#);
@@ -100,7 +105,9 @@ pub(super) fn closed(requests: usize, error: &Error) -> Response {
 
 /// A key is kept with one write: two in one pipeline could not be told apart when they come again.
 fn one_write_for_each_key(pipeline: &Pipeline<'_>, options: &RequestOptions) -> Result<()> {
-    let runs = |r: &&Request<'_>| matches!(r.verb, Verb::Execute | Verb::Batch | Verb::Sequence);
+    let runs = |r: &&Request<'_>| {
+        matches!(r.verb, RequestType::Execute | RequestType::Batch | RequestType::Sequence)
+    };
     if options.request.is_none() || pipeline.requests.iter().filter(runs).count() <= 1 {
         return Ok(());
     }
@@ -113,78 +120,79 @@ fn one_write_for_each_key(pipeline: &Pipeline<'_>, options: &RequestOptions) -> 
 
 /// The stream of a pipeline: its own, or one from the table.
 #[expect(clippy::large_enum_variant, reason = "one-shot streams, nearly all, stay off the heap")]
-pub(super) enum Open {
-    New(Stream),
-    Taken(Taken),
+pub(super) enum PipelineStream {
+    New(SqlStream),
+    StreamGuard(StreamGuard),
 }
 
-impl Holder for Open {
-    fn stream(&mut self) -> &mut Stream {
+impl StreamHolder for PipelineStream {
+    fn stream(&mut self) -> &mut SqlStream {
         match self {
-            Open::New(stream) => stream,
-            Open::Taken(taken) => taken.stream(),
+            PipelineStream::New(stream) => stream,
+            PipelineStream::StreamGuard(taken) => taken.stream(),
         }
     }
 }
 
-impl Open {
-    /// The stream that `baton` names, or a new one; does the request close it?
+impl PipelineStream {
+    /// The stream that `baton` names, or a new one. One that the request `closes` needs no slot.
     pub fn of(
         node: &Node,
         database: &Database,
         principal: &Principal,
         baton: Option<&Text<'_>>,
         closes: bool,
-    ) -> Result<Open> {
+    ) -> Result<PipelineStream> {
         if let Some(baton) = baton {
             let taken = node.streams.take(&baton.0, &database.options().name, principal)?;
-            return Ok(Open::Taken(taken));
+            return Ok(PipelineStream::StreamGuard(taken));
         }
         if !closes {
             node.streams.make_room()?;
         }
-        Ok(Open::New(node.streams.open(database, principal)?))
+        Ok(PipelineStream::New(node.streams.open(database, principal)?))
     }
 
-    /// What it remembers, if another node sent it on and nothing holds it here: it goes on there, and ends here.
-    fn goes_back(&mut self, headers: &HeaderMap) -> Option<Remembered> {
+    /// The session state to return to the forwarding node, if no transaction or stored SQL ties the stream to this
+    /// one.
+    fn hand_back(&mut self, headers: &HeaderMap) -> Option<Remembered> {
         let stream = self.stream();
-        let Place::Here(session) = &stream.place else { return None };
+        let StreamLocation::Local(session) = &stream.place else { return None };
         let is_free = session.is_autocommit() && stream.texts.is_empty();
         (is_free && headers.contains_key(FORWARDED)).then(|| session.remembered())
     }
 
     /// Keeps it for the next request, unless it has ended at the writer.
     pub fn keep(mut self, node: &Node) -> Option<String> {
-        if matches!(&self.stream().place, Place::Writer(remote) if remote.baton.is_empty()) {
+        if matches!(&self.stream().place, StreamLocation::Writer(remote) if remote.baton.is_empty())
+        {
             return None;
         }
         Some(match self {
-            Open::New(stream) => node.streams.keep(Box::new(stream)),
-            Open::Taken(taken) => taken.keep(),
+            PipelineStream::New(stream) => node.streams.keep(Box::new(stream)),
+            PipelineStream::StreamGuard(taken) => taken.keep(),
         })
     }
 
     /// After an HTTP error: the client has only its old baton, which stays good unless the stream is
     /// `lost`.
-    pub fn settle(self, lost: bool) {
+    pub fn release(self, lost: bool) {
         match self {
-            Open::Taken(taken) if !lost => taken.restore(),
+            PipelineStream::StreamGuard(taken) if !lost => taken.restore(),
             _ => {}
         }
     }
 
     /// The stream alone; its old baton, if there was one, is used up.
-    pub fn into_stream(self) -> Box<Stream> {
+    pub fn into_stream(self) -> Box<SqlStream> {
         match self {
-            Open::New(stream) => Box::new(stream),
-            Open::Taken(taken) => taken.into_stream(),
+            PipelineStream::New(stream) => Box::new(stream),
+            PipelineStream::StreamGuard(taken) => taken.into_stream(),
         }
     }
 }
 
-/// A pipeline that runs.
-struct Run<'a> {
+struct PipelineRun<'a> {
     node: &'a Node,
     database: &'a Database,
     headers: &'a HeaderMap,
@@ -194,13 +202,13 @@ struct Run<'a> {
     receipt: Option<Position>,
 }
 
-impl Run<'_> {
-    /// Runs all requests, here as long as the engine does not send us to the writer. Gives back the
-    /// writer's answer if it refused the whole.
+impl PipelineRun<'_> {
+    /// Runs the requests locally until one needs the writer, and forwards the rest. Returns the writer's response if
+    /// it refused them.
     async fn all(
         &mut self,
         requests: Vec<Request<'_>>,
-        stream: &mut Stream,
+        stream: &mut SqlStream,
     ) -> Result<Option<Box<Response>>> {
         self.out.raw(r#"{"results":["#);
         if belongs_to_writer(self.database, &self.options, stream) {
@@ -232,14 +240,18 @@ impl Run<'_> {
         Ok(None)
     }
 
-    async fn forward(&mut self, stream: &mut Stream, from: usize) -> Result<Option<Box<Response>>> {
+    async fn forward(
+        &mut self,
+        stream: &mut SqlStream,
+        from: usize,
+    ) -> Result<Option<Box<Response>>> {
         let requests = from_json::<RawPipeline<'_>>(self.body)?.requests;
         let requests = requests[from..].iter().map(|request| request.get()).collect();
         let texts = match &stream.place {
-            Place::Here(_) => stream.texts.all().collect(),
-            Place::Writer(_) => Vec::new(),
+            StreamLocation::Local(_) => stream.texts.all().collect(),
+            StreamLocation::Writer(_) => Vec::new(),
         };
-        let rest = Rest {
+        let rest = RemainingRequests {
             node: self.node,
             database: self.database,
             headers: self.headers,
@@ -248,27 +260,27 @@ impl Run<'_> {
             timeout: self.options.timeout,
         };
         match rest.run(stream, &mut self.out).await? {
-            Ran::Done(receipt) => {
+            ForwardOutcome::Done(receipt) => {
                 self.receipt = receipt.or(self.receipt);
                 Ok(None)
             }
-            Ran::Refused(response) => Ok(Some(response)),
+            ForwardOutcome::Refused(response) => Ok(Some(response)),
         }
     }
 
     /// Runs one request and writes its response, up to the last bracket.
-    async fn one(&mut self, request: Request<'_>, stream: &mut Stream) -> Result<()> {
-        let Place::Here(session) = &mut stream.place else {
+    async fn one(&mut self, request: Request<'_>, stream: &mut SqlStream) -> Result<()> {
+        let StreamLocation::Local(session) = &mut stream.place else {
             unreachable!("a stream at the writer is forwarded as a whole")
         };
         let texts = &mut stream.texts;
         match request.verb {
-            Verb::StoreSql | Verb::CloseSql => texts.keep(&request, &mut self.out)?,
-            Verb::Close => {
+            RequestType::StoreSql | RequestType::CloseSql => texts.keep(&request, &mut self.out)?,
+            RequestType::Close => {
                 self.out.raw(r#"{"type":"close"}"#);
             }
             _ => {
-                let ask = Ask::of(request, texts)?;
+                let ask = Operation::of(request, texts)?;
                 ask.run(session, &self.options, &mut self.out, &mut self.receipt).await?;
             }
         }
@@ -279,13 +291,12 @@ impl Run<'_> {
         if self.out.is_full() { Err(too_large(self.out.limit)) } else { self.out.cover() }
     }
 
-    /// The whole answer.
     fn finish(
         mut self,
         head: &Parts,
         baton: Option<String>,
         remembered: Option<Remembered>,
-    ) -> Answer {
+    ) -> ApiResult {
         self.out.raw(r#"],"baton":"#).optional(baton.as_deref());
         let base = baton.and_then(|_| base_url(self.node, self.database, head));
         self.out.raw(r#","base_url":"#).optional(base.as_deref());
@@ -300,29 +311,29 @@ impl Run<'_> {
     }
 }
 
-/// Whether nothing of a request may run here.
+/// Whether the whole request must be forwarded.
 pub(super) fn belongs_to_writer(
     database: &Database,
     options: &RequestOptions,
-    stream: &Stream,
+    stream: &SqlStream,
 ) -> bool {
     let asks = options.read.writer || options.read.linearizable;
     match &stream.place {
-        Place::Writer(_) => true,
+        StreamLocation::Writer(_) => true,
         // An open transaction goes on where its snapshot is.
-        Place::Here(session) => {
+        StreamLocation::Local(session) => {
             let begins = session.is_autocommit() && database.role() != Role::Writer;
-            begins && (asks || !shows_its_write(database, session))
+            begins && (asks || !has_last_write(database, session))
         }
     }
 }
 
 /// Whether this copy has the stream's last write. Until then it reads where it wrote.
-fn shows_its_write(database: &Database, session: &Session) -> bool {
+fn has_last_write(database: &Database, session: &Session) -> bool {
     session.receipt().is_none_or(|receipt| database.has(receipt))
 }
 
-/// Says in an answer's headers what it was read from, and what was written.
+/// Sets the position, receipt and staleness headers.
 pub(super) fn describe(response: &mut Response, database: &Database, receipt: Option<Position>) {
     let headers = response.headers_mut();
     set_position(headers, POSITION, database.position());

@@ -1,4 +1,4 @@
-//! From the protocol's statements to the engine's, and what is wrong with single requests.
+//! Converts the protocol's statements to the engine's, and validates single requests.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use base64::{Engine as _, alphabet};
 
 use super::json::Json;
 use super::request::{
-    Batch, Condition, Named, Request, Scalar, Stmt, Test, Text, Value, ValueKind, Verb,
-    no_step_before,
+    Batch, Condition, ConditionType, Named, Request, RequestType, Scalar, Stmt, Text, Value,
+    ValueKind, no_step_before,
 };
 use crate::change;
 use crate::engine::{Arguments, Condition as When, Program, Statement, Step};
@@ -33,23 +33,23 @@ const NODE_TEXTS: usize = 64 << 20;
 
 /// The texts that a stream stored under ids.
 #[derive(Debug)]
-pub(super) struct Texts {
+pub(super) struct StoredSql {
     by_id: HashMap<i32, Arc<str>>,
     bytes: usize,
     /// Bytes that all streams store.
     shared: Arc<AtomicUsize>,
 }
 
-impl Texts {
+impl StoredSql {
     /// None yet; `shared` counts those of all streams.
     pub fn new(shared: Arc<AtomicUsize>) -> Self {
-        Texts { by_id: HashMap::new(), bytes: 0, shared }
+        StoredSql { by_id: HashMap::new(), bytes: 0, shared }
     }
 
     /// Does what a `store_sql` or `close_sql` asks, and writes its response.
     pub fn keep(&mut self, request: &Request<'_>, out: &mut Json) -> Result<()> {
         let id = request.sql_id.ok_or_else(|| missing("sql_id"))?;
-        if request.verb == Verb::CloseSql {
+        if request.verb == RequestType::CloseSql {
             self.close(id);
             out.raw(r#"{"type":"close_sql"}"#);
             return Ok(());
@@ -60,7 +60,6 @@ impl Texts {
         Ok(())
     }
 
-    /// Keeps `sql` under `id`.
     fn store(&mut self, id: i32, sql: &str) -> Result<()> {
         if self.by_id.contains_key(&id) {
             return Err(Error::invalid("SQL_STORE_TWICE", format!("text {id} is stored already"))
@@ -90,23 +89,19 @@ impl Texts {
         }
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 
-    /// Forgets all.
     pub fn clear(&mut self) {
         self.by_id.clear();
         self.shared.fetch_sub(std::mem::take(&mut self.bytes), Ordering::Relaxed);
     }
 
-    /// The text under `id`.
     pub fn get(&self, id: i32) -> Option<Arc<str>> {
         self.by_id.get(&id).cloned()
     }
 
-    /// What is stored.
     pub fn all(&self) -> impl Iterator<Item = (i32, Arc<str>)> {
         self.by_id.iter().map(|(id, sql)| (*id, sql.clone()))
     }
@@ -130,14 +125,13 @@ impl Texts {
     }
 }
 
-impl Drop for Texts {
+impl Drop for StoredSql {
     fn drop(&mut self) {
         self.shared.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
-/// A statement of the engine.
-pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &Texts) -> Result<Statement> {
+pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &StoredSql) -> Result<Statement> {
     let stmt = stmt.ok_or_else(|| missing("stmt"))?;
     let sql = texts.resolve(stmt.sql.as_ref(), stmt.sql_id)?;
     let positional = stmt.args.unwrap_or_default();
@@ -159,8 +153,7 @@ pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &Texts) -> Result<Stateme
     Ok(Statement { sql, arguments, want_rows: stmt.want_rows.unwrap_or(true) })
 }
 
-/// A program of the engine.
-pub(super) fn batch(batch: Option<Batch<'_>>, texts: &Texts) -> Result<Program> {
+pub(super) fn batch(batch: Option<Batch<'_>>, texts: &StoredSql) -> Result<Program> {
     let batch = batch.ok_or_else(|| missing("batch"))?;
     let mut steps = Vec::with_capacity(batch.steps.len());
     for step in batch.steps {
@@ -180,15 +173,15 @@ fn condition(given: Condition, here: usize) -> Result<When> {
         conds.unwrap_or_default().into_iter().map(|c| condition(c, here)).collect()
     };
     Ok(match given.kind {
-        Test::Ok => When::Ok(step(given.step)?),
-        Test::Error => When::Error(step(given.step)?),
-        Test::Not => {
+        ConditionType::Ok => When::Ok(step(given.step)?),
+        ConditionType::Error => When::Error(step(given.step)?),
+        ConditionType::Not => {
             let inner = given.cond.ok_or_else(|| missing("cond"))?;
             When::Not(Box::new(condition(*inner, here)?))
         }
-        Test::And => When::And(all(given.conds)?),
-        Test::Or => When::Or(all(given.conds)?),
-        Test::IsAutocommit => When::IsAutocommit,
+        ConditionType::And => When::And(all(given.conds)?),
+        ConditionType::Or => When::Or(all(given.conds)?),
+        ConditionType::IsAutocommit => When::IsAutocommit,
     })
 }
 
@@ -196,7 +189,6 @@ fn pair(named: Named<'_>) -> Result<(String, change::Value)> {
     Ok((named.name.0.into_owned(), value(named.value)?))
 }
 
-/// A value of the engine.
 fn value(given: Value<'_>) -> Result<change::Value> {
     let wrong = |what: &str| Error::invalid("ARGS_INVALID", format!("an argument {what}"));
     Ok(match (given.kind, given.value) {
@@ -227,8 +219,8 @@ mod tests {
     use super::super::request::parse;
     use super::*;
 
-    fn texts() -> Texts {
-        Texts::new(Arc::default())
+    fn texts() -> StoredSql {
+        StoredSql::new(Arc::default())
     }
 
     fn of(stmt: &str) -> Result<Statement> {
@@ -330,7 +322,7 @@ mod tests {
     #[test]
     fn stored_texts_are_bounded_and_given_back() {
         let shared: Arc<AtomicUsize> = Arc::default();
-        let mut texts = Texts::new(shared.clone());
+        let mut texts = StoredSql::new(shared.clone());
         texts.store(1, "SELECT 1").unwrap();
         assert_eq!(texts.store(1, "SELECT 2").unwrap_err().code(), "SQL_STORE_TWICE");
         assert_eq!(&*texts.resolve(None, Some(1)).unwrap(), "SELECT 1");

@@ -1,4 +1,4 @@
-//! A batch that the writer ran for us: its result, as the lines of a cursor.
+//! Rewrites a pipeline's response, local or from the writer, for the protocol's other forms.
 
 use hyper::StatusCode;
 use hyper::http::response::Parts;
@@ -7,13 +7,12 @@ use serde_json::value::RawValue;
 
 use super::json::Json;
 use crate::api::http::headers::RECEIPT;
-use crate::api::http::reply::{Answer, Body, Response};
+use crate::api::http::reply::{ApiResult, Body, Response};
 use crate::buffers::Buffers;
 use crate::error::{Error, Kind, Result};
 
-/// What the pipeline answers.
 #[derive(Deserialize)]
-pub(super) struct Answered<'a> {
+pub(super) struct PipelineResponse<'a> {
     #[serde(borrow)]
     baton: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -25,10 +24,8 @@ pub(super) struct Answered<'a> {
 /// One result of a pipeline.
 #[derive(Deserialize)]
 pub(super) struct Relayed<'a> {
-    /// What it gave …
     #[serde(borrow, default)]
     pub response: Option<&'a RawValue>,
-    /// … or what went wrong.
     #[serde(borrow, default)]
     pub error: Option<&'a RawValue>,
 }
@@ -40,15 +37,15 @@ pub(super) struct WithResult<T> {
 }
 
 #[derive(Deserialize)]
-struct Steps<'a> {
+struct RawSteps<'a> {
     #[serde(borrow)]
-    step_results: Vec<Option<Step<'a>>>,
+    step_results: Vec<Option<RawStep<'a>>>,
     #[serde(borrow)]
     step_errors: Vec<Option<&'a RawValue>>,
 }
 
 #[derive(Deserialize)]
-struct Step<'a> {
+struct RawStep<'a> {
     #[serde(borrow)]
     cols: &'a RawValue,
     #[serde(borrow)]
@@ -64,9 +61,9 @@ pub(super) fn or_null(value: Option<&RawValue>) -> &str {
     value.map_or("null", RawValue::get)
 }
 
-/// All lines of the answer that a pipeline of one batch gave.
+/// All lines of the response that a pipeline of one batch gave.
 pub(super) fn lines(answer: &[u8], buffers: &Buffers) -> Result<Json> {
-    let answered: Answered<'_> = parse(answer)?;
+    let answered: PipelineResponse<'_> = parse(answer)?;
     let mut out = Json::counted(buffers);
     out.raw(r#"{"baton":"#).raw(or_null(answered.baton));
     out.raw(r#","base_url":"#).raw(or_null(answered.base_url)).raw("}\n");
@@ -79,21 +76,21 @@ pub(super) fn lines(answer: &[u8], buffers: &Buffers) -> Result<Json> {
 pub(super) fn rewrite(
     response: Response,
     write: impl FnOnce(&[u8], &mut Parts) -> Result<Json>,
-) -> Answer {
+) -> ApiResult {
     if response.status() != StatusCode::OK {
         return Ok(response);
     }
     let (mut head, body) = response.into_parts();
-    let Body::Full(Some(bytes)) = body else { return Err(not_ours("it is empty")) };
+    let Body::Full(Some(bytes)) = body else { return Err(malformed_response("it is empty")) };
     let json = write(&bytes, &mut head)?;
     drop(bytes);
     let bytes = json.finish(head.headers.contains_key(RECEIPT))?;
     Ok(Response::from_parts(head, Body::Full(Some(bytes))))
 }
 
-impl<'a> Answered<'a> {
+impl<'a> PipelineResponse<'a> {
     pub fn first(&self) -> Result<&Relayed<'a>> {
-        self.results.first().ok_or_else(|| not_ours("it has no result"))
+        self.results.first().ok_or_else(|| malformed_response("it has no result"))
     }
 }
 
@@ -101,7 +98,7 @@ impl<'a> Relayed<'a> {
     /// The response, or else the error, as JSON text.
     pub fn outcome(&self) -> Result<Result<&'a str, &'a str>> {
         let outcome = self.response.map(|r| Ok(r.get())).or(self.error.map(|e| Err(e.get())));
-        outcome.ok_or_else(|| not_ours("it says nothing"))
+        outcome.ok_or_else(|| malformed_response("it says nothing"))
     }
 
     /// Writes the lines of a batch's result.
@@ -110,7 +107,7 @@ impl<'a> Relayed<'a> {
             out.raw(r#"{"type":"error","error":"#).raw(error.get()).raw("}\n");
         }
         let Some(response) = self.response else { return Ok(()) };
-        let WithResult::<Steps<'_>> { result } = parse(response.get().as_bytes())?;
+        let WithResult::<RawSteps<'_>> { result } = parse(response.get().as_bytes())?;
         for (i, (result, error)) in result.step_results.iter().zip(&result.step_errors).enumerate()
         {
             step(out, i, result.as_ref(), *error);
@@ -120,10 +117,10 @@ impl<'a> Relayed<'a> {
 }
 
 pub(super) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T> {
-    serde_json::from_slice(json).map_err(|error| not_ours(&error.to_string()))
+    serde_json::from_slice(json).map_err(|error| malformed_response(&error.to_string()))
 }
 
-fn step(out: &mut Json, i: usize, result: Option<&Step<'_>>, error: Option<&RawValue>) {
+fn step(out: &mut Json, i: usize, result: Option<&RawStep<'_>>, error: Option<&RawValue>) {
     if let Some(result) = result {
         out.raw(r#"{"type":"step_begin","step":"#).put(&i);
         out.raw(r#","cols":"#).raw(result.cols.get()).raw("}\n");
@@ -139,7 +136,7 @@ fn step(out: &mut Json, i: usize, result: Option<&Step<'_>>, error: Option<&RawV
 }
 
 /// A bug, here or at a writer that is another program.
-pub(super) fn not_ours(what: &str) -> Error {
+pub(super) fn malformed_response(what: &str) -> Error {
     Error::new(
         Kind::Unknown,
         "OUTCOME_UNKNOWN",

@@ -20,25 +20,22 @@ pub(super) struct Pipeline<'a> {
     /// The stream to go on with; none opens one.
     #[serde(borrow, default)]
     pub baton: Option<Text<'a>>,
-    /// What the stream remembers that another node sends on.
+    /// Session state from a forwarding node.
     pub remembered: Option<Remembered>,
-    /// What to run.
     #[serde(borrow)]
     pub requests: Vec<Request<'a>>,
 }
 
-/// The same pipeline with its requests as they came, for sending them on.
+/// The unparsed requests, for forwarding.
 #[derive(Debug, Deserialize)]
 pub(super) struct RawPipeline<'a> {
-    /// One text for each.
     #[serde(borrow)]
     pub requests: Vec<&'a RawValue>,
 }
 
-/// What a request wants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Verb {
+pub(super) enum RequestType {
     /// Run one statement.
     Execute,
     /// Run statements under conditions.
@@ -67,12 +64,10 @@ pub(super) enum Verb {
     CloseCursor,
 }
 
-/// One request.
 #[derive(Debug, Deserialize)]
 pub(super) struct Request<'a> {
-    /// What it wants.
     #[serde(rename = "type")]
-    pub verb: Verb,
+    pub verb: RequestType,
     /// Of `execute`.
     #[serde(borrow, default)]
     pub stmt: Option<Stmt<'a>>,
@@ -92,7 +87,6 @@ pub(super) struct Request<'a> {
     pub max_count: Option<u32>,
 }
 
-/// One statement.
 #[derive(Debug, Deserialize)]
 pub(super) struct Stmt<'a> {
     /// Its text …
@@ -116,7 +110,6 @@ pub(super) struct Named<'a> {
     /// With or without `:`, `@`, `$`.
     #[serde(borrow)]
     pub name: Text<'a>,
-    /// What it stands for.
     #[serde(borrow)]
     pub value: Value<'a>,
 }
@@ -124,17 +117,13 @@ pub(super) struct Named<'a> {
 /// Statements under conditions.
 #[derive(Debug, Deserialize)]
 pub(super) struct Batch<'a> {
-    /// In order.
     #[serde(borrow)]
     pub steps: Vec<BatchStep<'a>>,
 }
 
-/// One of them.
 #[derive(Debug, Deserialize)]
 pub(super) struct BatchStep<'a> {
-    /// When it runs.
     pub condition: Option<Condition>,
-    /// What runs.
     #[serde(borrow)]
     pub stmt: Stmt<'a>,
 }
@@ -142,9 +131,8 @@ pub(super) struct BatchStep<'a> {
 /// When a step runs.
 #[derive(Debug, Deserialize)]
 pub(super) struct Condition {
-    /// Which condition it is.
     #[serde(rename = "type")]
-    pub kind: Test,
+    pub kind: ConditionType,
     /// Of `ok` and `error`.
     pub step: Option<usize>,
     /// Of `not`.
@@ -153,19 +141,15 @@ pub(super) struct Condition {
     pub conds: Option<Vec<Condition>>,
 }
 
-/// The conditions there are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Test {
+pub(super) enum ConditionType {
     /// The step ran and did not fail.
     Ok,
-    /// It did not.
+    /// The opposite of `Ok`.
     Error,
-    /// The opposite.
     Not,
-    /// All of them.
     And,
-    /// One of them.
     Or,
     /// No transaction is open.
     IsAutocommit,
@@ -174,7 +158,6 @@ pub(super) enum Test {
 /// A value with its type.
 #[derive(Debug, Deserialize)]
 pub(super) struct Value<'a> {
-    /// Which.
     #[serde(rename = "type")]
     pub kind: ValueKind,
     /// Of integers (a decimal string), floats (a number) and text.
@@ -192,30 +175,21 @@ impl Value<'_> {
     }
 }
 
-/// The types of values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum ValueKind {
-    /// NULL.
     Null,
-    /// 64 bits.
     Integer,
-    /// Double precision.
     Float,
-    /// UTF-8.
     Text,
-    /// Bytes.
     Blob,
 }
 
 /// A string or a number.
 #[derive(Debug, PartialEq)]
 pub(super) enum Scalar<'a> {
-    /// A string.
     Text(Cow<'a, str>),
-    /// A whole number.
     Integer(i64),
-    /// Any other number.
     Float(f64),
 }
 
@@ -263,7 +237,8 @@ impl<'de> Visitor<'de> for ScalarVisitor {
 pub(super) fn parse(body: &[u8]) -> Result<Pipeline<'_>> {
     let pipeline: Pipeline<'_> = from_json(body)?;
     let last = pipeline.requests.len().saturating_sub(1);
-    let early = pipeline.requests.iter().take(last).any(|request| request.verb == Verb::Close);
+    let early =
+        pipeline.requests.iter().take(last).any(|request| request.verb == RequestType::Close);
     if early {
         return Err(Error::invalid("CLOSE_NOT_LAST", "something follows `close` in the pipeline")
             .hint("send `close` as the last request"));
@@ -300,7 +275,6 @@ pub(super) fn no_step_before(here: usize) -> Error {
         .hint("steps are counted from 0, and conditions look back")
 }
 
-/// Parses JSON of ours.
 pub(super) fn from_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
         Error::invalid("JSON_INVALID", format!("this is not JSON as the protocol has it: {error}"))

@@ -15,18 +15,18 @@ use serde_json::value::RawValue;
 
 use super::json::Json;
 use super::pipeline;
-use super::relayed::{Answered, WithResult, parse, rewrite};
+use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::from_json;
 use crate::api::http::body::read;
-use crate::api::http::handler::Call;
-use crate::api::http::reply::{self, Answer, status, with_hint};
+use crate::api::http::handler::ApiRequest;
+use crate::api::http::reply::{self, ApiResult, status, with_hint};
 use crate::api::node::Node;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 
-/// What arrives: one of the two.
+/// Exactly one field is set.
 #[derive(Deserialize)]
-struct Asked<'a> {
+struct StatelessBody<'a> {
     #[serde(borrow, default)]
     stmt: Option<&'a RawValue>,
     #[serde(borrow, default)]
@@ -34,7 +34,11 @@ struct Asked<'a> {
 }
 
 /// Answers `POST …/v1/execute` and `…/v1/batch`.
-pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
+pub(in crate::api) async fn answer(
+    node: &Node,
+    database: &Database,
+    call: ApiRequest,
+) -> ApiResult {
     match run(node, database, call).await {
         Ok(response) => Ok(response),
         Err(error) => Ok(reply::json(
@@ -44,14 +48,14 @@ pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call)
     }
 }
 
-async fn run(node: &Node, database: &Database, call: Call) -> Answer {
-    let Call { head, body, principal, .. } = call;
+async fn run(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let ApiRequest { head, body, principal, .. } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let pipeline = as_pipeline(from_json(&body.bytes)?)?;
     let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
     rewrite(answered, |bytes, head| {
         let mut json = Json::counted(&node.limits.buffers);
-        match parse::<Answered<'_>>(bytes)?.first()?.outcome()? {
+        match parse::<PipelineResponse<'_>>(bytes)?.first()?.outcome()? {
             Ok(response) => {
                 let WithResult::<&RawValue> { result } = parse(response.as_bytes())?;
                 json.raw(r#"{"result":"#).raw(result.get()).raw("}");
@@ -65,7 +69,7 @@ async fn run(node: &Node, database: &Database, call: Call) -> Answer {
     })
 }
 
-fn as_pipeline(asked: Asked<'_>) -> Result<Vec<u8>> {
+fn as_pipeline(asked: StatelessBody<'_>) -> Result<Vec<u8>> {
     let mut json = Json::default();
     match (asked.stmt, asked.batch) {
         (Some(stmt), None) => json.raw(r#"{"requests":[{"type":"execute","stmt":"#).raw(stmt.get()),

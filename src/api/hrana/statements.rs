@@ -14,25 +14,24 @@ use serde_json::{Map, Value as Plain, json};
 
 use super::json::Json;
 use super::pipeline;
-use super::relayed::{Answered, WithResult, parse, rewrite};
+use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::{Scalar, Text, Value, from_json};
 use crate::api::http::body::read;
-use crate::api::http::handler::Call;
-use crate::api::http::reply::Answer;
+use crate::api::http::handler::ApiRequest;
+use crate::api::http::reply::ApiResult;
 use crate::api::node::Node;
 use crate::engine::Database;
 use crate::error::{Error, Result};
 use crate::store::sqlite::text;
 
-/// What arrives.
 #[derive(Deserialize)]
-struct Asked {
-    statements: Vec<Query>,
+struct StatementsBody {
+    statements: Vec<PlainStatement>,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Query {
+enum PlainStatement {
     Bare(String),
     With {
         q: String,
@@ -42,17 +41,17 @@ enum Query {
 }
 
 #[derive(Deserialize)]
-struct Steps<'a> {
+struct ParsedSteps<'a> {
     #[serde(borrow)]
-    step_results: Vec<Option<Done<'a>>>,
+    step_results: Vec<Option<ParsedStep<'a>>>,
     #[serde(borrow)]
-    step_errors: Vec<Option<Failed<'a>>>,
+    step_errors: Vec<Option<ParsedError<'a>>>,
 }
 
 #[derive(Deserialize)]
-struct Done<'a> {
+struct ParsedStep<'a> {
     #[serde(borrow)]
-    cols: Vec<Column<'a>>,
+    cols: Vec<ParsedColumn<'a>>,
     #[serde(borrow)]
     rows: Vec<Vec<Value<'a>>>,
     rows_read: u64,
@@ -62,29 +61,33 @@ struct Done<'a> {
 }
 
 #[derive(Deserialize)]
-struct Column<'a> {
+struct ParsedColumn<'a> {
     #[serde(borrow)]
     name: Text<'a>,
 }
 
 #[derive(Deserialize)]
-struct Failed<'a> {
+struct ParsedError<'a> {
     #[serde(borrow)]
     message: Text<'a>,
 }
 
 /// Answers `POST /`.
-pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call) -> Answer {
-    let Call { head, body, principal, .. } = call;
+pub(in crate::api) async fn answer(
+    node: &Node,
+    database: &Database,
+    call: ApiRequest,
+) -> ApiResult {
+    let ApiRequest { head, body, principal, .. } = call;
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
-    let asked: Asked = from_json(&body.bytes)?;
+    let asked: StatementsBody = from_json(&body.bytes)?;
     let transaction = asked.statements.len() > 1;
     let pipeline = as_pipeline(asked.statements)?;
     let answered = pipeline::run(node, database, &head, &pipeline, &principal).await?;
     rewrite(answered, |bytes, _| {
         let mut out = Json::counted(&node.limits.buffers);
         out.raw("[");
-        match parse::<Answered<'_>>(bytes)?.first()?.outcome()? {
+        match parse::<PipelineResponse<'_>>(bytes)?.first()?.outcome()? {
             Ok(response) => {
                 let WithResult { result } = parse(response.as_bytes())?;
                 results(&result, transaction, &mut out);
@@ -96,7 +99,7 @@ pub(in crate::api) async fn answer(node: &Node, database: &Database, call: Call)
     })
 }
 
-fn as_pipeline(statements: Vec<Query>) -> Result<Vec<u8>> {
+fn as_pipeline(statements: Vec<PlainStatement>) -> Result<Vec<u8>> {
     let several = statements.len() > 1;
     let mut steps = Vec::with_capacity(statements.len() + 3);
     if several {
@@ -119,10 +122,10 @@ fn as_pipeline(statements: Vec<Query>) -> Result<Vec<u8>> {
     Ok(json!({"requests": requests}).to_string().into_bytes())
 }
 
-fn statement(query: Query) -> Result<Plain> {
+fn statement(query: PlainStatement) -> Result<Plain> {
     let (sql, params) = match query {
-        Query::Bare(sql) => (sql, Plain::Null),
-        Query::With { q, params } => (q, params),
+        PlainStatement::Bare(sql) => (sql, Plain::Null),
+        PlainStatement::With { q, params } => (q, params),
     };
     if text::control(&sql).is_some() {
         return Err(Error::invalid(
@@ -165,7 +168,7 @@ fn argument(value: Plain) -> Result<Plain> {
 }
 
 /// What each statement gave, up to the first that failed; BEGIN and COMMIT count only if they did.
-fn results(steps: &Steps<'_>, transaction: bool, out: &mut Json) {
+fn results(steps: &ParsedSteps<'_>, transaction: bool, out: &mut Json) {
     let last = steps.step_results.len();
     let own = if transaction { 1..last.saturating_sub(2) } else { 0..last };
     let both = steps.step_results.iter().zip(&steps.step_errors);
@@ -178,11 +181,11 @@ fn results(steps: &Steps<'_>, transaction: bool, out: &mut Json) {
     }
 }
 
-fn failed(error: &Failed<'_>, out: &mut Json) {
+fn failed(error: &ParsedError<'_>, out: &mut Json) {
     out.comma().raw(r#"{"error":"#).put(&*error.message.0).raw("}");
 }
 
-fn done(result: &Done<'_>, out: &mut Json) {
+fn done(result: &ParsedStep<'_>, out: &mut Json) {
     out.comma().raw(r#"{"results":{"columns":["#);
     for column in &result.cols {
         out.comma().put(&*column.name.0);

@@ -6,16 +6,15 @@
 //!                              ╰─ dropped (the caller went away): ended, rolled back
 //! ```
 //!
-//! A cursor's answer tells its baton in its first line: the stream comes back under it when the last row
-//! is made, or when the caller went away from it, and who asks with it a moment too early waits.
+//! A cursor's response names its baton in the first line. The stream returns under it after the last row, or when the
+//! client disconnects; a request that uses the baton slightly too early waits.
 //!
 //! A baton is 128 random bits, another one after every request, so that it cannot be guessed and an
 //! overheard one is soon worthless; it is good only for the caller and the database it was given
 //! for. Most pipelines close their stream themselves and never come here.
 //!
-//! There is room for a bounded number. Clients of some SDKs leave streams open after each query, so
-//! when the room is used up the stream that idled longest outside any transaction makes place; only
-//! if all are in transactions, or in use, is a new one refused.
+//! The number of streams is bounded. Some SDKs leave a stream open after each query, so a full table evicts the
+//! longest idle stream outside a transaction. A new stream is refused only if all are in use or in transactions.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::AtomicUsize;
@@ -24,16 +23,15 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
-use super::program::Texts;
-use crate::api::auth::principal::{Asking, Principal};
+use super::program::StoredSql;
+use crate::api::auth::principal::{Principal, SqlCaller};
 use crate::engine::{Database, Rights, Session};
 use crate::error::{Error, Kind, Result};
 
 /// Where a stream's session lives.
 #[expect(clippy::large_enum_variant, reason = "nearly all streams are here, and stay off the heap")]
-pub(super) enum Place {
-    /// On this node.
-    Here(Session),
+pub(super) enum StreamLocation {
+    Local(Session),
     /// On the writer, and we pass it on.
     Writer(Remote),
 }
@@ -48,35 +46,32 @@ pub(super) struct Remote {
 }
 
 /// A client's stream.
-pub(in crate::api) struct Stream {
+pub(in crate::api) struct SqlStream {
     database: String,
     principal: Principal,
-    /// Where it lives.
-    pub(super) place: Place,
-    /// The texts it stored.
-    pub(super) texts: Texts,
+    pub(super) place: StreamLocation,
+    pub(super) texts: StoredSql,
 }
 
-impl Stream {
-    /// Its caller, with what it shows and may do now: it may have lost scopes since, or renewed its token.
+impl SqlStream {
+    /// Updates the caller, which may have lost scopes or renewed its token.
     pub(super) fn renew(&mut self, principal: &Principal) -> Result<()> {
         if self.principal != *principal {
             return Err(expired());
         }
         let rights = principal.rights(&self.database)?;
-        self.lend(principal, rights);
+        self.set_caller(principal, rights);
         Ok(())
     }
 
-    fn lend(&mut self, principal: &Principal, rights: Rights) {
-        if let Place::Here(session) = &mut self.place {
+    fn set_caller(&mut self, principal: &Principal, rights: Rights) {
+        if let StreamLocation::Local(session) = &mut self.place {
             let (principal, database) = (principal.clone(), self.database.clone());
-            session.set_caller(rights, Arc::new(Asking { principal, database }));
+            session.set_caller(rights, Arc::new(SqlCaller { principal, database }));
         }
         self.principal = principal.clone();
     }
 
-    /// Whose it is.
     pub(super) fn principal(&self) -> &Principal {
         &self.principal
     }
@@ -84,67 +79,60 @@ impl Stream {
     /// Whether it can be ended without undoing anything.
     fn is_disposable(&self) -> bool {
         match &self.place {
-            Place::Here(session) => session.is_autocommit(),
-            Place::Writer(_) => false,
+            StreamLocation::Local(session) => session.is_autocommit(),
+            StreamLocation::Writer(_) => false,
         }
     }
 }
 
-/// How long a request waits for the answer before it on its stream.
-const ANSWERED: Duration = Duration::from_secs(1);
+/// How long a request waits for the response before it on its stream.
+const RESPONSE_WAIT: Duration = Duration::from_secs(1);
 
 enum Slot {
     InUse,
-    /// In use by an answer that has told this baton already, and will be over.
+    /// In use by a running response that has already sent this baton.
     Answering,
-    /// Until then, if nobody takes it.
-    Idle(Box<Stream>, Instant),
+    /// With its expiry time.
+    Idle(Box<SqlStream>, Instant),
 }
 
 #[derive(Default)]
-struct Table {
+struct StreamTable {
     slots: HashMap<u128, Slot>,
-    /// In the order in which they expire. What was taken since stays until then, also if it came back.
+    /// In order of expiry. Entries of streams that were used since are skipped lazily.
     order: VecDeque<(Instant, u128)>,
 }
 
 /// All open streams of a node.
 pub(in crate::api) struct Streams {
-    table: Mutex<Table>,
-    /// A place was filled.
+    table: Mutex<StreamTable>,
+    /// Signals that a slot was filled.
     filled: Notify,
     idle: Duration,
-    most: usize,
+    max: usize,
     texts: Arc<AtomicUsize>,
 }
 
 impl Streams {
-    /// Room for `most` streams that idle at most `idle`.
-    pub fn new(most: usize, idle: Duration) -> Self {
-        Streams {
-            table: Mutex::default(),
-            filled: Notify::new(),
-            idle,
-            most,
-            texts: Arc::default(),
-        }
+    pub fn new(max: usize, idle: Duration) -> Self {
+        Streams { table: Mutex::default(), filled: Notify::new(), idle, max, texts: Arc::default() }
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, StreamTable> {
         self.table.lock().expect("no panic while held")
     }
 
     /// A new stream of `principal`, not yet in the table.
-    pub(super) fn open(&self, database: &Database, principal: &Principal) -> Result<Stream> {
+    pub(super) fn open(&self, database: &Database, principal: &Principal) -> Result<SqlStream> {
         let name = &database.options().name;
         let rights = principal.rights(name)?;
-        let mut stream = Stream {
+        let mut stream = SqlStream {
             database: name.clone(),
             principal: principal.clone(),
-            place: Place::Here(database.session()),
+            place: StreamLocation::Local(database.session()),
             texts: self.texts(),
         };
-        stream.lend(principal, rights);
+        stream.set_caller(principal, rights);
         Ok(stream)
     }
 
@@ -152,7 +140,7 @@ impl Streams {
     pub(super) fn make_room(&self) -> Result<()> {
         let evicted = {
             let mut table = self.table();
-            if table.slots.len() < self.most {
+            if table.slots.len() < self.max {
                 return Ok(());
             }
             table.evict()
@@ -169,7 +157,7 @@ impl Streams {
         self: &Arc<Self>,
         database: &Database,
         principal: &Principal,
-    ) -> Result<Taken> {
+    ) -> Result<StreamGuard> {
         self.make_room()?;
         let mut taken = self.reserve();
         taken.stream = Some(Box::new(self.open(database, principal)?));
@@ -177,27 +165,27 @@ impl Streams {
     }
 
     /// Nothing stored yet; counted with what all streams store.
-    pub(super) fn texts(&self) -> Texts {
-        Texts::new(self.texts.clone())
+    pub(super) fn texts(&self) -> StoredSql {
+        StoredSql::new(self.texts.clone())
     }
 
     /// Keeps a new stream; returns its baton.
-    pub(super) fn keep(&self, stream: Box<Stream>) -> String {
+    pub(super) fn keep(&self, stream: Box<SqlStream>) -> String {
         let baton = random();
         self.table().put(baton, stream, Instant::now() + self.idle);
         format!("{baton:032x}")
     }
 
-    /// A place for a stream that is in use until its answer is over, and has its next baton now.
-    pub(super) fn reserve(self: &Arc<Self>) -> Taken {
+    /// Reserves a slot and a baton for a stream whose response is still running.
+    pub(super) fn reserve(self: &Arc<Self>) -> StreamGuard {
         let key = random();
         self.table().slots.insert(key, Slot::Answering);
-        Taken { streams: self.clone(), key, stream: None }
+        StreamGuard { streams: self.clone(), key, stream: None }
     }
 
-    /// Waits a moment for the answer that told `baton`, if it is not over: the Rust and Python SDKs use a
+    /// Waits a moment for the response that told `baton`, if it is not over: the Rust and Python SDKs use a
     /// baton as soon as they have the last row, and some leave before.
-    pub(super) async fn answered(&self, baton: Option<&str>) {
+    pub(super) async fn await_response(&self, baton: Option<&str>) {
         let Some(key) = baton.and_then(parse) else { return };
         let over = async {
             loop {
@@ -208,7 +196,7 @@ impl Streams {
                 filled.await;
             }
         };
-        let _ = tokio::time::timeout(ANSWERED, over).await;
+        let _ = tokio::time::timeout(RESPONSE_WAIT, over).await;
     }
 
     /// Takes the stream that `baton` names for `principal`'s use of `database`.
@@ -217,7 +205,7 @@ impl Streams {
         baton: &str,
         database: &str,
         principal: &Principal,
-    ) -> Result<Taken> {
+    ) -> Result<StreamGuard> {
         let rights = principal.rights(database)?;
         let key = parse(baton).ok_or_else(expired)?;
         let mut table = self.table();
@@ -241,12 +229,11 @@ impl Streams {
         let Slot::Idle(mut stream, _) = std::mem::replace(slot, Slot::InUse) else {
             unreachable!()
         };
-        // The caller may have lost some since.
-        stream.lend(principal, rights);
-        Ok(Taken { streams: self.clone(), key, stream: Some(stream) })
+        // The caller may have lost scopes.
+        stream.set_caller(principal, rights);
+        Ok(StreamGuard { streams: self.clone(), key, stream: Some(stream) })
     }
 
-    /// How many are open.
     pub fn count(&self) -> usize {
         self.table().slots.len()
     }
@@ -263,8 +250,8 @@ impl Streams {
     }
 }
 
-impl Table {
-    fn put(&mut self, key: u128, stream: Box<Stream>, deadline: Instant) {
+impl StreamTable {
+    fn put(&mut self, key: u128, stream: Box<SqlStream>, deadline: Instant) {
         self.slots.insert(key, Slot::Idle(stream, deadline));
         self.order.push_back((deadline, key));
         if self.order.len() > 2 * self.slots.len() + 64 {
@@ -274,8 +261,9 @@ impl Table {
     }
 
     /// The stream that idled longest outside any transaction.
-    fn evict(&mut self) -> Option<Box<Stream>> {
-        let disposable = |place: &&_| idle(&self.slots, place).is_some_and(Stream::is_disposable);
+    fn evict(&mut self) -> Option<Box<SqlStream>> {
+        let disposable =
+            |place: &&_| idle(&self.slots, place).is_some_and(SqlStream::is_disposable);
         let (_, key) = self.order.iter().find(disposable)?;
         match self.slots.remove(key) {
             Some(Slot::Idle(stream, _)) => Some(stream),
@@ -299,7 +287,7 @@ impl Table {
 fn idle<'a>(
     slots: &'a HashMap<u128, Slot>,
     (deadline, key): &(Instant, u128),
-) -> Option<&'a Stream> {
+) -> Option<&'a SqlStream> {
     match slots.get(key) {
         Some(Slot::Idle(stream, until)) if until == deadline => Some(stream),
         _ => None,
@@ -307,32 +295,30 @@ fn idle<'a>(
 }
 
 /// What a stream is held by while it is in use.
-pub(super) trait Holder: Send + 'static {
-    /// The stream.
-    fn stream(&mut self) -> &mut Stream;
+pub(super) trait StreamHolder: Send + 'static {
+    fn stream(&mut self) -> &mut SqlStream;
 }
 
-/// A stream in use. Dropped without more, it is ended.
-pub(super) struct Taken {
+/// A stream in use. Dropping the guard ends the stream.
+pub(super) struct StreamGuard {
     streams: Arc<Streams>,
     key: u128,
-    stream: Option<Box<Stream>>,
+    stream: Option<Box<SqlStream>>,
 }
 
-impl Holder for Taken {
-    fn stream(&mut self) -> &mut Stream {
+impl StreamHolder for StreamGuard {
+    fn stream(&mut self) -> &mut SqlStream {
         self.stream.as_mut().expect("held until it is given back")
     }
 }
 
-impl Taken {
-    /// The stream, to look at.
-    pub fn look(&self) -> &Stream {
+impl StreamGuard {
+    pub fn peek(&self) -> &SqlStream {
         self.stream.as_ref().expect("held until it is given back")
     }
 
     /// The stream without its baton, which names nothing any more.
-    pub fn into_stream(mut self) -> Box<Stream> {
+    pub fn into_stream(mut self) -> Box<SqlStream> {
         self.stream.take().expect("held until it is given back")
     }
 
@@ -353,14 +339,14 @@ impl Taken {
         self.fill(stream);
     }
 
-    /// Puts a stream into the place.
-    pub fn fill(self, stream: Box<Stream>) {
+    /// Puts a stream into the reserved slot.
+    pub fn fill(self, stream: Box<SqlStream>) {
         self.streams.table().put(self.key, stream, Instant::now() + self.streams.idle);
         self.streams.filled.notify_waiters();
     }
 }
 
-impl Drop for Taken {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         let mut table = self.streams.table();
         if matches!(table.slots.get(&self.key), Some(Slot::InUse | Slot::Answering)) {
@@ -369,7 +355,6 @@ impl Drop for Taken {
     }
 }
 
-/// 128 bits that nobody can guess.
 fn random() -> u128 {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("the operating system has randomness");
@@ -396,10 +381,10 @@ mod tests {
     fn a_stream_that_was_given_back_idles_anew() {
         let streams = Arc::new(Streams::new(1, Duration::from_secs(10)));
         let principal = Principal::anyone();
-        let place = Place::Writer(Remote { url: String::new(), baton: String::new() });
+        let place = StreamLocation::Writer(Remote { url: String::new(), baton: String::new() });
         let database = "main".to_owned();
         let stream =
-            Stream { database, principal: principal.clone(), place, texts: streams.texts() };
+            SqlStream { database, principal: principal.clone(), place, texts: streams.texts() };
         let baton = streams.keep(Box::new(stream));
         let take = || streams.take(&baton, "main", &principal);
         let last_deadline = || streams.table().order.back().unwrap().0;

@@ -1,63 +1,61 @@
-//! A batch that runs here, and whose results leave while it runs.
+//! A local batch whose results are streamed while it runs.
 //!
-//! Whoever begins one gets a small answer as a whole; of a longer one the first piece, and the rest as it comes.
+//! The caller gets a small result whole, and a larger one chunk by chunk.
 
-use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::lines::Pipe;
-use super::stream::{Holder, Place};
+use super::lines::CursorSink;
+use super::stream::{StreamHolder, StreamLocation};
 use crate::api::node::Node;
 use crate::engine::{Database, Outcome, Program, RequestOptions};
 use crate::error::Result;
 
-/// A batch on its way, with what holds its stream.
+/// A running batch, which returns its stream's holder.
 pub(super) type Running<H> = Pin<Box<dyn Future<Output = (H, Result<Outcome>)> + Send>>;
 
-/// How a batch begins.
-pub(super) enum Begun<H> {
-    /// It is over; before its outcome come the lines that left already.
-    Over(H, Vec<Bytes>, Result<Outcome>),
-    /// It runs: its first lines, and where the others come out. It ends when nobody takes them.
-    Runs(Bytes, mpsc::Receiver<Bytes>, Running<H>),
-    /// It belongs to the writer: nothing of it has run.
-    Elsewhere(H),
+pub(super) enum BatchStart<H> {
+    /// The chunks that were already produced, and the outcome.
+    Finished(H, Vec<Bytes>, Result<Outcome>),
+    /// The first chunk and the receiver of the others. Dropping the receiver stops the batch.
+    Streaming(Bytes, mpsc::Receiver<Bytes>, Running<H>),
+    /// Nothing has run.
+    NeedsWriter(H),
 }
 
 /// Begins `program` on the stream that `holder` holds, which is here.
-pub(super) async fn begin<H: Holder>(
+pub(super) async fn begin<H: StreamHolder>(
     node: &Node,
     database: &Database,
     holder: H,
     program: Program,
     options: RequestOptions,
-) -> Begun<H> {
+) -> BatchStart<H> {
     let limit = database.options().limits.response_bytes;
-    let (pipe, mut pieces) = Pipe::new(program.steps.len(), limit, &node.limits.buffers);
+    let (pipe, mut chunks) = CursorSink::new(program.steps.len(), limit, &node.limits.buffers);
     let mut running: Running<H> = Box::pin(run(holder, program, options, pipe));
     tokio::select! {
         biased;
         (holder, ran) = &mut running => match ran {
-            Err(error) if error.code() == "NOT_WRITER" => Begun::Elsewhere(holder),
+            Err(error) if error.code() == "NOT_WRITER" => BatchStart::NeedsWriter(holder),
             ran => {
-                let early = std::iter::from_fn(|| pieces.try_recv().ok()).collect();
-                Begun::Over(holder, early, ran)
+                let early = std::iter::from_fn(|| chunks.try_recv().ok()).collect();
+                BatchStart::Finished(holder, early, ran)
             }
         },
-        Some(first) = pieces.recv() => Begun::Runs(first, pieces, running),
+        Some(first) = chunks.recv() => BatchStart::Streaming(first, chunks, running),
     }
 }
 
-async fn run<H: Holder>(
+async fn run<H: StreamHolder>(
     mut holder: H,
     program: Program,
     options: RequestOptions,
-    pipe: Pipe,
+    pipe: CursorSink,
 ) -> (H, Result<Outcome>) {
-    let Place::Here(session) = &mut holder.stream().place else {
+    let StreamLocation::Local(session) = &mut holder.stream().place else {
         unreachable!("a stream at the writer is forwarded as a whole")
     };
     let ran = session.run_into(program, &options, Some(Box::new(pipe))).await;

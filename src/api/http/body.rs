@@ -11,13 +11,12 @@ use super::limits::HttpLimits;
 use crate::buffers::{Buffers, SMALL, Share};
 use crate::error::{Error, Kind, Result};
 
-/// How long the rest of a refused body is read, and up to how many times the size that is taken.
+/// Limits on discarding a refused body: a time, and a multiple of the size limit.
 const LINGER: Duration = Duration::from_secs(2);
 const LINGER_TIMES: usize = 4;
 
 /// A body with its share of the node's buffers, which is given back when this is dropped.
 pub(crate) struct Buffered {
-    /// All of it.
     pub bytes: Bytes,
     _share: Share,
 }
@@ -41,25 +40,25 @@ pub(crate) async fn read(
         Err(Error::retry("BODY_TIMEOUT", "the request's body did not arrive in time"))
     });
     if read.is_err() {
-        let _ = tokio::time::timeout(LINGER, pass_over(&mut body, LINGER_TIMES * most)).await;
+        let _ = tokio::time::timeout(LINGER, discard(&mut body, LINGER_TIMES * most)).await;
     }
     read
 }
 
-/// Reads what is left of a body that nobody wants, up to `most` bytes. Most clients read no answer before they
-/// have sent all, and a connection that is closed meanwhile takes the answer with it.
-async fn pass_over(body: &mut Incoming, most: usize) {
+/// Discards up to `most` bytes of a refused body. Most clients send everything before they read, and would lose the
+/// response if the connection closed first.
+async fn discard(body: &mut Incoming, most: usize) {
     let mut passed = 0;
     while passed <= most
-        && let Ok(Some(piece)) = piece(body).await
+        && let Ok(Some(chunk)) = chunk(body).await
     {
-        passed += piece.len();
+        passed += chunk.len();
     }
 }
 
 async fn collect(buffers: &Buffers, body: &mut Incoming, most: usize) -> Result<Buffered> {
     let mut share = buffers.share();
-    let Some(first) = piece(body).await? else {
+    let Some(first) = chunk(body).await? else {
         return Ok(Buffered { bytes: Bytes::new(), _share: share });
     };
     if body.is_end_stream() && first.len() <= SMALL.min(most) {
@@ -71,15 +70,15 @@ async fn collect(buffers: &Buffers, body: &mut Incoming, most: usize) -> Result<
             return Err(too_large(most));
         }
         share.cover(bytes.len())?;
-        match piece(body).await? {
-            Some(piece) => bytes.extend_from_slice(&piece),
+        match chunk(body).await? {
+            Some(chunk) => bytes.extend_from_slice(&chunk),
             None => return Ok(Buffered { bytes: bytes.freeze(), _share: share }),
         }
     }
 }
 
 /// The next bytes of a body; trailers are passed over.
-async fn piece(body: &mut Incoming) -> Result<Option<Bytes>> {
+async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             Error::invalid("BODY_TRUNCATED", "the request's body broke off").source(error)

@@ -1,16 +1,13 @@
-//! Connections: how many, how long, and how they end.
+//! The node's connection slots, and the eviction of idle connections.
 //!
 //! ```text
-//!              accept ──▶ admitted ──▶ idle ⇄ busy ──▶ closed
-//!                            │           ╰─ one that did nothing for long makes room when all places
-//!                            │              are taken: ten thousand idle sockets shut nobody out
-//!                            ╰─ all places taken and all busy: 503, closed
+//! accept ──▶ admitted ──▶ idle ⇄ busy ──▶ closed
 //! ```
 //!
-//! Whoever is to make room keeps its socket until it has gone: it is forgotten then, and not before.
+//! When all slots are taken, an idle connection is evicted, so that idle sockets cannot lock clients out. If all are
+//! busy, the new connection gets a 503.
 //!
-//! At shutdown an idle connection closes at once and a busy one after its answer. One that was upgraded
-//! keeps its place, its watched socket and its part in the end: it goes on in the same task.
+//! An evicted connection stays in the table until its socket is closed.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::net::IpAddr;
@@ -21,28 +18,27 @@ use std::time::Instant;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
-/// Idle since never: a request is being answered.
+/// The value of `idle_since` while a request is being served.
 const BUSY: u64 = u64::MAX;
-/// So many may be on their way out, above the limit: each still has its socket.
-const LEAVING: usize = 128;
+/// Evicted connections that may still have their socket, above the limit.
+const MAX_CLOSING: usize = 128;
 
-/// One connection, as the others see it.
-pub(crate) struct Connection {
+pub(crate) struct ClientConnection {
     id: u64,
     /// Milliseconds since the server began, or [`BUSY`].
     idle_since: AtomicU64,
     began: Instant,
-    /// Tells the connection's task to look at its stage, or to make room.
-    call: Notify,
+    /// Signals an eviction or a change of the server's stage.
+    notify: Notify,
     /// The address it came in on.
     pub local: Option<IpAddr>,
-    /// What it goes on as when its last request is answered.
+    /// What the task runs after the last HTTP request.
     upgraded: Mutex<Option<BoxFuture<'static, ()>>>,
     /// The address it came from.
     pub peer: Option<IpAddr>,
 }
 
-impl Connection {
+impl ClientConnection {
     fn now(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
     }
@@ -53,15 +49,15 @@ impl Connection {
         Busy(self.clone())
     }
 
-    /// Goes on as `future` once the request that asked for it is answered, or once nobody waits for that. It keeps its place among the
-    /// connections meanwhile, and has to look when it is [`called`](Self::called).
-    pub fn go_on_as(&self, future: BoxFuture<'static, ()>) {
+    /// Runs `future` after the HTTP exchange has ended or the client has disconnected. The connection keeps its slot
+    /// meanwhile, and `future` must react to [`notified`](Self::notified).
+    pub fn continue_as(&self, future: BoxFuture<'static, ()>) {
         *self.upgraded.lock().expect("no panic while held") = Some(future);
     }
 
-    /// Waits until it is to look at the stage, or to make room.
-    pub async fn called(&self) {
-        self.call.notified().await;
+    /// Waits for an eviction or a change of the server's stage.
+    pub async fn notified(&self) {
+        self.notify.notified().await;
     }
 
     pub fn take_continuation(&self) -> Option<BoxFuture<'static, ()>> {
@@ -73,8 +69,8 @@ impl Connection {
     }
 }
 
-/// A request is being answered, or its answer still streams.
-pub(crate) struct Busy(Arc<Connection>);
+/// A request is being answered, or its response still streams.
+pub(crate) struct Busy(Arc<ClientConnection>);
 
 impl Drop for Busy {
     fn drop(&mut self) {
@@ -85,46 +81,49 @@ impl Drop for Busy {
 /// All connections of a node.
 pub(crate) struct Connections {
     began: Instant,
-    most: usize,
-    open: Mutex<Open>,
+    max: usize,
+    open: Mutex<ConnectionTable>,
 }
 
-/// Those that are open, and the order in which they are looked at when one must go.
+/// The open connections and their eviction order.
 #[derive(Default)]
-struct Open {
+struct ConnectionTable {
     last_id: u64,
-    by_id: HashMap<u64, Arc<Connection>>,
-    /// Those of them that were called to make room.
+    by_id: HashMap<u64, Arc<ClientConnection>>,
+    /// Evicted, but not closed yet.
     leaving: HashSet<u64>,
-    /// The others' ids, with what `idle_since` was when each was put there; closed ones stay until they are met.
+    /// The other ids, each with its `idle_since` when it was queued. Closed ones are removed lazily.
     queue: VecDeque<(u64, u64)>,
 }
 
 impl Connections {
-    /// Room for `most`.
-    pub fn new(most: usize) -> Self {
-        Connections { began: Instant::now(), most: most.max(1), open: Mutex::default() }
+    pub fn new(max: usize) -> Self {
+        Connections { began: Instant::now(), max: max.max(1), open: Mutex::default() }
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn open(&self) -> MutexGuard<'_, ConnectionTable> {
         self.open.lock().expect("no panic while held")
     }
 
-    /// Takes a place, from an idle one if need be; none if all are busy.
-    pub fn admit(&self, local: Option<IpAddr>, peer: Option<IpAddr>) -> Option<Arc<Connection>> {
+    /// Takes a slot, evicting an idle connection if needed; `None` if all are busy.
+    pub fn admit(
+        &self,
+        local: Option<IpAddr>,
+        peer: Option<IpAddr>,
+    ) -> Option<Arc<ClientConnection>> {
         let mut open = self.open();
-        while open.by_id.len() - open.leaving.len() >= self.most {
-            if open.leaving.len() >= LEAVING || !open.evict() {
+        while open.by_id.len() - open.leaving.len() >= self.max {
+            if open.leaving.len() >= MAX_CLOSING || !open.evict() {
                 return None;
             }
         }
         let now = self.began.elapsed().as_millis() as u64;
         open.last_id += 1;
-        let connection = Arc::new(Connection {
+        let connection = Arc::new(ClientConnection {
             id: open.last_id,
             idle_since: AtomicU64::new(now),
             began: self.began,
-            call: Notify::new(),
+            notify: Notify::new(),
             local,
             upgraded: Mutex::default(),
             peer,
@@ -134,14 +133,14 @@ impl Connections {
         Some(connection)
     }
 
-    /// Takes its place from an idle connection; false if all are busy.
+    /// Evicts an idle connection; false if all are busy.
     pub fn make_room(&self) -> bool {
         self.open().evict()
     }
 
-    /// Whether `connection`, which was called while the node serves, has to go. One that became busy on the way stays,
-    /// above the limit until somebody else comes.
-    pub fn gives_way(&self, connection: &Connection) -> bool {
+    /// Whether an evicted connection must close. One that became busy meanwhile stays, above the limit, until the
+    /// next client connects.
+    pub fn must_close(&self, connection: &ClientConnection) -> bool {
         if !connection.is_busy() {
             return true;
         }
@@ -152,33 +151,31 @@ impl Connections {
         false
     }
 
-    pub fn leave(&self, connection: &Connection) {
+    pub fn leave(&self, connection: &ClientConnection) {
         let mut open = self.open();
         open.by_id.remove(&connection.id);
         open.leaving.remove(&connection.id);
         if open.queue.len() > 2 * open.by_id.len() + 64 {
-            let Open { by_id, queue, .. } = &mut *open;
+            let ConnectionTable { by_id, queue, .. } = &mut *open;
             queue.retain(|(id, _)| by_id.contains_key(id));
         }
     }
 
-    /// How many are open.
     pub fn count(&self) -> usize {
         self.open().by_id.len()
     }
 
-    /// Makes every connection look at the stage.
-    pub fn call_all(&self) {
+    /// Tells every connection that the stage has changed.
+    pub fn notify_all(&self) {
         for connection in self.open().by_id.values() {
-            connection.call.notify_one();
+            connection.notify.notify_one();
         }
     }
 }
 
-impl Open {
-    /// Calls the first that did nothing since it was looked at last; whoever did gets another turn.
-    /// In the mean this costs a step or two, where a search for the one that idled longest would
-    /// look at all of them while somebody floods us.
+impl ConnectionTable {
+    /// Second-chance eviction: notifies the first connection that has idled since it was queued. This takes a step or
+    /// two on average; searching for the longest idle one would scan all of them during a flood.
     fn evict(&mut self) -> bool {
         for _ in 0..2 * self.queue.len() {
             let Some((id, seen)) = self.queue.pop_front() else { return false };
@@ -188,7 +185,7 @@ impl Open {
                 self.queue.push_back((id, idle_since));
                 continue;
             }
-            connection.call.notify_one();
+            connection.notify.notify_one();
             self.leaving.insert(id);
             return true;
         }
@@ -196,9 +193,8 @@ impl Open {
     }
 }
 
-/// How far a server's life has got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum ServerStage {
     /// Accepting.
     Serving,
     /// Answering what was accepted.
@@ -237,7 +233,7 @@ mod tests {
         let connections = Connections::new(1);
         let admit = || connections.admit(None, None);
         let first = admit().unwrap();
-        for _ in 0..LEAVING {
+        for _ in 0..MAX_CLOSING {
             admit().unwrap();
         }
         assert!(admit().is_none());
@@ -252,10 +248,10 @@ mod tests {
         let first = connections.admit(None, None).unwrap();
         let second = connections.admit(None, None).unwrap();
         let busy = first.busy();
-        let is_called = |one: &Connection| one.called().now_or_never().is_some();
-        assert!(is_called(&first) && !connections.gives_way(&first));
+        let is_called = |one: &ClientConnection| one.notified().now_or_never().is_some();
+        assert!(is_called(&first) && !connections.must_close(&first));
         assert_eq!(connections.count(), 2);
-        connections.call_all();
+        connections.notify_all();
         assert!(is_called(&first), "to look at the stage");
 
         drop(busy);

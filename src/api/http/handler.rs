@@ -5,21 +5,17 @@ use std::sync::Arc;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 
-use super::connection::Connection;
+use super::connection::ClientConnection;
 use crate::api::auth::principal::Principal;
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 
-/// A request that was let in.
-pub(crate) struct Call {
-    /// Its head.
+/// An authorized request whose body is not read yet.
+pub(crate) struct ApiRequest {
     pub head: Parts,
-    /// Its body, not yet read.
     pub body: Incoming,
-    /// Who sent it.
     pub principal: Principal,
-    /// What it came in on.
-    pub connection: Arc<Connection>,
+    pub connection: Arc<ClientConnection>,
 }
 
 /// The error of a request that met a bug.
@@ -40,7 +36,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     })
 }
 
-/// Nobody reads this error: it ends the work for a client that went away.
+/// Stops the work for a client that has disconnected.
 pub(crate) fn client_gone() -> Error {
     Error::new(Kind::Invalid, "CLIENT_GONE", "the client closed the stream")
 }

@@ -1,4 +1,4 @@
-//! What a request's headers ask for, and what an answer's headers tell.
+//! Syncline's request and response headers.
 //!
 //! ```text
 //! Syncline-Read: any | writer | linearizable | after=RECEIPT | max-stale=2s     (several with `,`)
@@ -17,7 +17,6 @@ use crate::change::{Position, RequestId};
 use crate::engine::{RequestOptions, duration};
 use crate::error::{Error, Result};
 
-/// The reads that are allowed.
 pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");
 /// Raised or lowered acknowledgement.
 pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-acknowledge");
@@ -25,7 +24,6 @@ pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-ack
 pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("syncline-timeout");
 /// The client's own id of a write.
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-/// The receipt of a write.
 pub(crate) const RECEIPT: HeaderName = HeaderName::from_static("syncline-receipt");
 /// Where the answering copy stands.
 pub(crate) const POSITION: HeaderName = HeaderName::from_static("syncline-position");
@@ -36,7 +34,6 @@ pub(crate) const STALE_MS: HeaderName = HeaderName::from_static("syncline-stale-
 /// The node that forwarded a request: it goes no further.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("syncline-forwarded");
 
-/// Reads the options of a request.
 pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
     let mut options = RequestOptions::default();
     if let Some(text) = text(headers, &READ)? {
@@ -83,13 +80,11 @@ fn request_id(key: &str) -> Result<RequestId> {
     Ok(RequestId { client: client.to_owned(), sequence })
 }
 
-/// Tells in `headers` where a copy stands.
 pub(crate) fn set_position(headers: &mut HeaderMap, name: HeaderName, position: Position) {
     let text = Bytes::from(position.to_string());
     headers.insert(name, HeaderValue::from_maybe_shared(text).expect("digits and dots"));
 }
 
-/// Tells in `headers` how old a copy may be.
 pub(crate) fn set_stale(headers: &mut HeaderMap, stale: Duration) {
     headers.insert(STALE_MS, HeaderValue::from(stale.as_millis() as u64));
 }

@@ -21,7 +21,7 @@ pub struct HttpLimits {
     pub head_timeout: Duration,
     /// How long a body may take.
     pub body_timeout: Duration,
-    /// How long a client may take nothing of an answer.
+    /// How long a client may take nothing of a response.
     pub stall_timeout: Duration,
     /// After a forwarded write: how long the own copy may take to show it.
     pub forward_wait: Duration,

@@ -5,17 +5,16 @@ use crate::engine::READ_FILES;
 /// Kept for writing, logs and connections to other nodes.
 const RESERVE: usize = 128;
 
-/// Raises the limit on open files as far as the system lets us, and says how many connections fit beside so many
-/// databases.
+/// Raises the limit on open files as far as allowed, and returns how many connections fit beside the databases.
 ///
-/// The usual soft limit of 1,024 is far below what a server may hold. Without this, a few hundred
-/// idle connections would make every further one fail at `accept`, before it could be given a place.
+/// With the usual soft limit of 1,024, a few hundred idle connections would make `accept` fail before any could be
+/// evicted.
 pub(crate) fn connections_that_fit(databases: usize) -> usize {
     beside(databases, raised_limit().unwrap_or(1024))
 }
 
-/// Connections that leave each database the files that its reads may need: else they fail where many wait for slow
-/// clients. A quarter is for connections all the same: many databases are hardly all read so at a time.
+/// Reserves the files that each database's reads may need while they wait for slow clients. Connections always get a
+/// quarter, since many databases are rarely all under such load at once.
 fn beside(databases: usize, files: usize) -> usize {
     files.saturating_sub(RESERVE + databases * READ_FILES).max(files / 4)
 }

@@ -12,7 +12,7 @@ pub(crate) fn query<'a>(uri: &'a Uri, key: &str) -> Option<Cow<'a, str>> {
     pairs.into_iter().find(|(name, _)| *name == key).map(|(_, value)| decode(value))
 }
 
-/// Undoes percent-encoding; what is no encoding stays as it is.
+/// Undoes percent-encoding, and leaves invalid escapes as they are.
 fn decode(text: &str) -> Cow<'_, str> {
     if !text.contains(['%', '+']) {
         return Cow::Borrowed(text);
@@ -33,7 +33,7 @@ fn decode(text: &str) -> Cow<'_, str> {
     Cow::Owned(String::from_utf8_lossy(&out).into_owned())
 }
 
-/// Whether `key` is given as a yes.
+/// A boolean parameter; false if it is absent.
 pub(crate) fn flag(uri: &Uri, key: &str) -> Result<bool> {
     match query(uri, key).as_deref() {
         None | Some("false" | "0" | "no") => Ok(false),

@@ -1,4 +1,4 @@
-//! Answers: bodies, JSON, and the one place where an error becomes an HTTP status.
+//! Responses, and the one place where an error becomes an HTTP status.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -13,11 +13,9 @@ use serde_json::json;
 
 use crate::error::{Error, Kind};
 
-/// What is sent behind the head of an answer.
 pub(crate) enum Body {
-    /// All of it, at once.
     Full(Option<Bytes>),
-    /// Pieces, as they come; each is flushed.
+    /// Each chunk is flushed as it comes.
     Stream(BoxStream<'static, Bytes>),
 }
 
@@ -32,7 +30,7 @@ impl hyper::body::Body for Body {
         match self.get_mut() {
             Body::Full(bytes) => Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b)))),
             Body::Stream(stream) => {
-                stream.as_mut().poll_next(context).map(|piece| piece.map(|b| Ok(Frame::data(b))))
+                stream.as_mut().poll_next(context).map(|chunk| chunk.map(|b| Ok(Frame::data(b))))
             }
         }
     }
@@ -49,13 +47,11 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// An answer.
 pub(crate) type Response = hyper::Response<Body>;
 
-/// What a handler gives back; an error becomes an answer in [`error`].
-pub(crate) type Answer = Result<Response, Error>;
+/// [`error`] turns an error into a response.
+pub(crate) type ApiResult = Result<Response, Error>;
 
-/// An answer of `bytes`.
 pub(crate) fn full(status: StatusCode, kind: &'static str, bytes: impl Into<Bytes>) -> Response {
     let bytes = bytes.into();
     let mut response = Response::new(Body::Full((!bytes.is_empty()).then_some(bytes)));
@@ -64,14 +60,12 @@ pub(crate) fn full(status: StatusCode, kind: &'static str, bytes: impl Into<Byte
     response
 }
 
-/// An answer of one JSON object.
 pub(crate) fn json(status: StatusCode, value: &serde_json::Value) -> Response {
     full(status, "application/json", value.to_string())
 }
 
-/// An answer that goes on.
-pub(crate) fn stream(kind: &'static str, pieces: BoxStream<'static, Bytes>) -> Response {
-    let mut response = Response::new(Body::Stream(pieces));
+pub(crate) fn stream(kind: &'static str, chunks: BoxStream<'static, Bytes>) -> Response {
+    let mut response = Response::new(Body::Stream(chunks));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
@@ -86,7 +80,6 @@ pub(crate) fn error_body(error: &Error) -> serde_json::Value {
     })
 }
 
-/// What is known of an error.
 pub(crate) fn error_object(error: &Error) -> serde_json::Value {
     json!({
         "code": error.code(),
@@ -104,7 +97,6 @@ pub(crate) fn with_hint(error: &Error) -> String {
     }
 }
 
-/// An error as an answer.
 pub(crate) fn error(error: &Error) -> Response {
     let mut response = json(status(error), &error_body(error));
     let wait = match error.code() {
@@ -152,7 +144,6 @@ pub(crate) fn status(error: &Error) -> StatusCode {
     }
 }
 
-/// No such path.
 pub(crate) fn not_found(path: &str) -> Error {
     Error::invalid("NOT_FOUND", format!("there is nothing at {path}"))
         .hint(
@@ -161,7 +152,6 @@ pub(crate) fn not_found(path: &str) -> Error {
         )
 }
 
-/// A protocol that is not spoken here.
 pub(crate) fn not_implemented(what: &str, hint: &str) -> Error {
     Error::invalid("NOT_IMPLEMENTED", what).hint(hint)
 }

@@ -1,11 +1,10 @@
-//! Every request that is answered, and what it needs: one table.
+//! The table of all routes and their permissions.
 //!
-//! A request is recognised by its door, its method and its path, before anybody looks at who sent it. Then the
-//! choke point ([`route`](super::route)) asks for what its row needs, and only then is it answered. What stands
-//! in no row is answered to nobody: not even that there is nothing, unless a token is shown.
+//! A request is matched by listener, method and path before it is authenticated. [`dispatch`](crate::api::dispatch)
+//! then enforces the row's permission. Even a 404 needs a token.
 //!
-//! To add a request: a variant of [`What`], a row in [`TABLE`] with its [`Need`], and an arm in `route::rarely`;
-//! `tests/http_access.rs` fails until the row is in its table, too.
+//! To add a route: a variant of [`Route`], a row in [`ROUTES`] with its [`Permission`], and an arm in
+//! `dispatch_cold`. `tests/http_access.rs` fails until its own table has the row, too.
 //!
 //! ```text
 //! /{db}?/v3/pipeline      `{db}?`: a database's name, or nothing for the default one
@@ -13,48 +12,52 @@
 //! …/held/{item}           `{item}`: anything
 //! ```
 
-use hyper::Method;
-
 use crate::api::auth::grants::Scopes;
 use crate::api::names::RESERVED;
+use Method::{Delete, Get, Post, Upgrade};
 
-/// How a request comes.
+/// Which listener a request came in on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Listener {
+    /// `listen`.
+    Clients,
+    /// `admin_listen`.
+    Operators,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
     /// `GET`, and `HEAD`.
     Get,
-    /// `POST`.
     Post,
-    /// `DELETE`.
     Delete,
     /// `GET`, to go on as a WebSocket.
     Upgrade,
 }
 
-impl Way {
-    fn of(method: &Method, upgrade: bool) -> Option<Way> {
-        match *method {
-            Method::GET if upgrade => Some(Way::Upgrade),
-            Method::GET | Method::HEAD => Some(Way::Get),
-            Method::POST => Some(Way::Post),
-            Method::DELETE => Some(Way::Delete),
+impl Method {
+    fn of(http_method: &hyper::Method, upgrade: bool) -> Option<Method> {
+        match *http_method {
+            hyper::Method::GET if upgrade => Some(Method::Upgrade),
+            hyper::Method::GET | hyper::Method::HEAD => Some(Method::Get),
+            hyper::Method::POST => Some(Method::Post),
+            hyper::Method::DELETE => Some(Method::Delete),
             _ => None,
         }
     }
 
-    /// As the method is called.
     pub fn as_str(self) -> &'static str {
         match self {
-            Way::Get | Way::Upgrade => "GET",
-            Way::Post => "POST",
-            Way::Delete => "DELETE",
+            Method::Get | Method::Upgrade => "GET",
+            Method::Post => "POST",
+            Method::Delete => "DELETE",
         }
     }
 }
 
-/// What is asked for.
+/// The variants' names are metric labels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Route {
     Health,
     Ready,
     Version,
@@ -89,29 +92,28 @@ pub(crate) enum What {
     Query,
 }
 
-impl What {
-    /// The name under which it is written down, if it is.
+impl Route {
+    /// The event's name in the audit log, if the route is audited.
     pub fn audited(self) -> Option<&'static str> {
         match self {
-            What::Replay => Some("replay"),
-            What::HeldReplay => Some("held_replay"),
-            What::HeldDiscard => Some("held_discard"),
-            What::Verify => Some("verify"),
-            What::Promote => Some("promote"),
-            What::Resolve => Some("resolve"),
+            Route::Replay => Some("replay"),
+            Route::HeldReplay => Some("held_replay"),
+            Route::HeldDiscard => Some("held_discard"),
+            Route::Verify => Some("verify"),
+            Route::Promote => Some("promote"),
+            Route::Resolve => Some("resolve"),
             _ => None,
         }
     }
 }
 
-/// What whoever asks must show.
+/// What the caller needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// Nothing.
-    Nothing,
-    /// Any token that comes in.
+pub(crate) enum Permission {
+    Public,
+    /// Any valid token.
     Token,
-    /// A token, which may be shown later: nothing is answered before.
+    /// A token, which may come later in a WebSocket's `hello`.
     Hello,
     /// One of these scopes on the database that is asked for.
     On(Scopes),
@@ -119,140 +121,142 @@ pub(crate) enum Need {
     Everywhere(Scopes),
 }
 
-/// A request that is answered.
-pub(crate) struct Row {
-    /// Where.
-    pub doors: &'static [Door],
-    /// How.
-    pub way: Way,
-    /// Its path.
+pub(crate) struct RouteSpec {
+    pub listeners: &'static [Listener],
+    pub method: Method,
     pub path: &'static str,
-    /// What it asks for.
-    pub what: What,
-    /// What it needs.
-    pub need: Need,
+    pub route: Route,
+    pub permission: Permission,
 }
 
-const fn row(doors: &'static [Door], way: Way, path: &'static str, what: What, need: Need) -> Row {
-    Row { doors, way, path, what, need }
+const fn row(
+    listeners: &'static [Listener],
+    method: Method,
+    path: &'static str,
+    route: Route,
+    permission: Permission,
+) -> RouteSpec {
+    RouteSpec { listeners, method, path, route, permission }
 }
 
-const CLIENTS: &[Door] = &[Door::Clients];
-const OPERATORS: &[Door] = &[Door::Operators];
-const BOTH: &[Door] = &[Door::Clients, Door::Operators];
-const READ: Need = Need::On(Scopes::READ);
-const SEE: Need = Need::On(Scopes::READ.or(Scopes::REPLICATE));
-const REPLICATE: Need = Need::On(Scopes::REPLICATE);
-const ADMIN: Need = Need::On(Scopes::ADMIN);
-const WATCH: Need = Need::Everywhere(Scopes::READ.or(Scopes::REPLICATE));
+const CLIENTS: &[Listener] = &[Listener::Clients];
+const OPERATORS: &[Listener] = &[Listener::Operators];
+const BOTH: &[Listener] = &[Listener::Clients, Listener::Operators];
+const READ: Permission = Permission::On(Scopes::READ);
+const SEE: Permission = Permission::On(Scopes::READ.or(Scopes::REPLICATE));
+const REPLICATE: Permission = Permission::On(Scopes::REPLICATE);
+const ADMIN: Permission = Permission::On(Scopes::ADMIN);
+const WATCH: Permission = Permission::Everywhere(Scopes::READ.or(Scopes::REPLICATE));
 
-/// All of them. A pipeline that may only read is let in here, and its SQL is judged by the engine.
+/// Pipelines need only `read` here, because the engine authorizes their SQL.
 #[rustfmt::skip]
-pub(crate) const TABLE: &[Row] = &[
-    row(BOTH,      Way::Get,    "/health",                                 What::Health,       Need::Nothing),
-    row(BOTH,      Way::Get,    "/ready",                                  What::Ready,        Need::Token),
-    row(BOTH,      Way::Get,    "/version",                                What::Version,      Need::Token),
-    row(CLIENTS,   Way::Get,    "/{db}?",                                  What::Greeting,     READ),
-    row(CLIENTS,   Way::Get,    "/{db}?/v2",                               What::Greeting,     READ),
-    row(CLIENTS,   Way::Get,    "/{db}?/v3",                               What::Greeting,     READ),
-    row(CLIENTS,   Way::Post,   "/{db}?/v2/pipeline",                      What::Pipeline,     READ),
-    row(CLIENTS,   Way::Post,   "/{db}?/v3/pipeline",                      What::Pipeline,     READ),
-    row(CLIENTS,   Way::Post,   "/{db}?/v3/cursor",                        What::Cursor,       READ),
-    row(CLIENTS,   Way::Post,   "/{db}?/v1/execute",                       What::Stateless,    READ),
-    row(CLIENTS,   Way::Post,   "/{db}?/v1/batch",                         What::Stateless,    READ),
-    row(CLIENTS,   Way::Post,   "/{db}?",                                  What::Statements,   READ),
-    row(CLIENTS,   Way::Upgrade, "/{db}?",                                 What::Socket,       Need::Hello),
-    row(CLIENTS,   Way::Get,    "/v1/databases/{db}/position",             What::Position,     SEE),
-    row(CLIENTS,   Way::Get,    "/v1/databases/{db}/receipts/{item}",      What::Receipt,      SEE),
-    row(CLIENTS,   Way::Get,    "/v1/databases/{db}/changes",              What::Changes,      REPLICATE),
-    row(CLIENTS,   Way::Get,    "/v1/databases/{db}/snapshot",             What::Snapshot,     REPLICATE),
-    row(CLIENTS,   Way::Get,    "/v1/databases/{db}/wake",                 What::Wake,         REPLICATE),
-    row(CLIENTS,   Way::Post,   "/v1/databases/{db}/readers",              What::Readers,      REPLICATE),
-    row(CLIENTS,   Way::Post,   "/v1/databases/{db}/replay",               What::Replay,       ADMIN),
-    row(CLIENTS,   Way::Post,   "/v1/gateway",                             What::SessionBegin, REPLICATE),
-    row(CLIENTS,   Way::Post,   "/v1/gateway/{item}",                      What::SessionCall,  REPLICATE),
-    row(CLIENTS,   Way::Delete, "/v1/gateway/{item}",                      What::SessionEnd,   REPLICATE),
-    row(CLIENTS,   Way::Post,   "/v1/databases/{db}/gateway",              What::SessionBegin, REPLICATE),
-    row(CLIENTS,   Way::Post,   "/v1/databases/{db}/gateway/{item}",       What::SessionCall,  REPLICATE),
-    row(CLIENTS,   Way::Delete, "/v1/databases/{db}/gateway/{item}",       What::SessionEnd,   REPLICATE),
-    row(OPERATORS, Way::Get,    "/metrics",                                What::Metrics,      WATCH),
-    row(OPERATORS, Way::Get,    "/v1/status",                              What::Status,       Need::Token),
-    row(OPERATORS, Way::Get,    "/v1/databases/{db}/held",                 What::HeldList,     ADMIN),
-    row(OPERATORS, Way::Get,    "/v1/databases/{db}/held/{item}",          What::HeldShow,     ADMIN),
-    row(OPERATORS, Way::Delete, "/v1/databases/{db}/held/{item}",          What::HeldDiscard,  ADMIN),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/held/{item}/discard",  What::HeldDiscard,  ADMIN),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/held/{item}/replay",   What::HeldReplay,   ADMIN),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/verify",               What::Verify,       ADMIN),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/promote",              What::Promote,      ADMIN),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/resolve",              What::Resolve,      ADMIN),
-    row(OPERATORS, Way::Get,    "/",                                       What::Console,      Need::Nothing),
-    row(OPERATORS, Way::Get,    "/console/{item}",                         What::Console,      Need::Nothing),
-    row(OPERATORS, Way::Get,    "/v1/databases/{db}/history",              What::History,      SEE),
-    row(OPERATORS, Way::Get,    "/v1/databases/{db}/compare",              What::Compare,      SEE),
-    row(OPERATORS, Way::Post,   "/v1/databases/{db}/query",                What::Query,        READ),
+pub(crate) const ROUTES: &[RouteSpec] = &[
+    row(BOTH,      Get,     "/health",                                Route::Health,       Permission::Public),
+    row(BOTH,      Get,     "/ready",                                 Route::Ready,        Permission::Token),
+    row(BOTH,      Get,     "/version",                               Route::Version,      Permission::Token),
+    row(CLIENTS,   Get,     "/{db}?",                                 Route::Greeting,     READ),
+    row(CLIENTS,   Get,     "/{db}?/v2",                              Route::Greeting,     READ),
+    row(CLIENTS,   Get,     "/{db}?/v3",                              Route::Greeting,     READ),
+    row(CLIENTS,   Post,    "/{db}?/v2/pipeline",                     Route::Pipeline,     READ),
+    row(CLIENTS,   Post,    "/{db}?/v3/pipeline",                     Route::Pipeline,     READ),
+    row(CLIENTS,   Post,    "/{db}?/v3/cursor",                       Route::Cursor,       READ),
+    row(CLIENTS,   Post,    "/{db}?/v1/execute",                      Route::Stateless,    READ),
+    row(CLIENTS,   Post,    "/{db}?/v1/batch",                        Route::Stateless,    READ),
+    row(CLIENTS,   Post,    "/{db}?",                                 Route::Statements,   READ),
+    row(CLIENTS,   Upgrade, "/{db}?",                                 Route::Socket,       Permission::Hello),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/position",            Route::Position,     SEE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/receipts/{item}",     Route::Receipt,      SEE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/changes",             Route::Changes,      REPLICATE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/snapshot",            Route::Snapshot,     REPLICATE),
+    row(CLIENTS,   Get,     "/v1/databases/{db}/wake",                Route::Wake,         REPLICATE),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/readers",             Route::Readers,      REPLICATE),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/replay",              Route::Replay,       ADMIN),
+    row(CLIENTS,   Post,    "/v1/gateway",                            Route::SessionBegin, REPLICATE),
+    row(CLIENTS,   Post,    "/v1/gateway/{item}",                     Route::SessionCall,  REPLICATE),
+    row(CLIENTS,   Delete,  "/v1/gateway/{item}",                     Route::SessionEnd,   REPLICATE),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/gateway",             Route::SessionBegin, REPLICATE),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/gateway/{item}",      Route::SessionCall,  REPLICATE),
+    row(CLIENTS,   Delete,  "/v1/databases/{db}/gateway/{item}",      Route::SessionEnd,   REPLICATE),
+    row(OPERATORS, Get,     "/metrics",                               Route::Metrics,      WATCH),
+    row(OPERATORS, Get,     "/v1/status",                             Route::Status,       Permission::Token),
+    row(OPERATORS, Get,     "/v1/databases/{db}/held",                Route::HeldList,     ADMIN),
+    row(OPERATORS, Get,     "/v1/databases/{db}/held/{item}",         Route::HeldShow,     ADMIN),
+    row(OPERATORS, Delete,  "/v1/databases/{db}/held/{item}",         Route::HeldDiscard,  ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/held/{item}/discard", Route::HeldDiscard,  ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/held/{item}/replay",  Route::HeldReplay,   ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/verify",              Route::Verify,       ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/promote",             Route::Promote,      ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/resolve",             Route::Resolve,      ADMIN),
+    row(OPERATORS, Get,     "/",                                      Route::Console,      Permission::Public),
+    row(OPERATORS, Get,     "/console/{item}",                        Route::Console,      Permission::Public),
+    row(OPERATORS, Get,     "/v1/databases/{db}/history",             Route::History,      SEE),
+    row(OPERATORS, Get,     "/v1/databases/{db}/compare",             Route::Compare,      SEE),
+    row(OPERATORS, Post,    "/v1/databases/{db}/query",               Route::Query,        READ),
 ];
 
-/// Every request that is answered: its door, its method (or `UPGRADE`), and the pattern of its path.
+/// Every route: its listener, its method (or `UPGRADE`), and its path pattern.
 pub fn routes() -> Vec<(&'static str, &'static str, &'static str)> {
-    let name = |door: &Door| match door {
-        Door::Clients => "clients",
-        Door::Operators => "operators",
+    let name = |listener: &Listener| match listener {
+        Listener::Clients => "clients",
+        Listener::Operators => "operators",
     };
-    let of = |row: &'static Row| {
-        let way = if row.way == Way::Upgrade { "UPGRADE" } else { row.way.as_str() };
-        row.doors.iter().map(move |door| (name(door), way, row.path))
+    let of = |row: &'static RouteSpec| {
+        let method = if row.method == Method::Upgrade { "UPGRADE" } else { row.method.as_str() };
+        row.listeners.iter().map(move |listener| (name(listener), method, row.path))
     };
-    TABLE.iter().flat_map(of).collect()
+    ROUTES.iter().flat_map(of).collect()
 }
 
-/// A request that was recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Route<'a> {
-    /// What it asks for.
-    pub what: What,
-    /// What it needs.
-    pub need: Need,
+pub(crate) struct MatchedRoute<'a> {
+    pub route: Route,
+    pub permission: Permission,
     /// The database that its path names.
     pub database: Option<&'a str>,
     /// What else its path names.
     pub item: &'a str,
 }
 
-/// What a request was recognised as.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Found<'a> {
-    /// One that is answered.
-    Route(Route<'a>),
-    /// A path that takes another method: this one.
-    Takes(Way),
-    /// None of ours.
-    Nothing,
+pub(crate) enum RouteLookup<'a> {
+    Matched(MatchedRoute<'a>),
+    /// The path exists, but with this method.
+    WrongMethod(Method),
+    NotFound,
 }
 
-impl Found<'_> {
-    /// What is asked for, if that is answered.
-    pub fn what(&self) -> Option<What> {
+impl RouteLookup<'_> {
+    pub fn route(&self) -> Option<Route> {
         match self {
-            Found::Route(route) => Some(route.what),
-            Found::Takes(_) | Found::Nothing => None,
+            RouteLookup::Matched(matched) => Some(matched.route),
+            RouteLookup::WrongMethod(_) | RouteLookup::NotFound => None,
         }
     }
 }
 
-/// Recognises a request, which may be one for an `upgrade`.
-pub(crate) fn find<'a>(door: Door, method: &Method, path: &'a str, upgrade: bool) -> Found<'a> {
-    let way = Way::of(method, upgrade);
+/// Matches a request; `upgrade` says whether it asks for a WebSocket.
+pub(crate) fn find<'a>(
+    listener: Listener,
+    http_method: &hyper::Method,
+    path: &'a str,
+    upgrade: bool,
+) -> RouteLookup<'a> {
+    let method = Method::of(http_method, upgrade);
     // Nearly all requests: no need to take the path apart.
-    if let ("/v2/pipeline" | "/v3/pipeline", Some(Way::Post), Door::Clients) = (path, way, door) {
-        return Found::Route(Route { what: What::Pipeline, need: READ, database: None, item: "" });
+    if let ("/v2/pipeline" | "/v3/pipeline", Some(Method::Post), Listener::Clients) =
+        (path, method, listener)
+    {
+        let (route, permission) = (Route::Pipeline, READ);
+        return RouteLookup::Matched(MatchedRoute { route, permission, database: None, item: "" });
     }
-    let mut takes = Found::Nothing;
-    for row in TABLE.iter().filter(|row| row.doors.contains(&door)) {
+    let mut takes = RouteLookup::NotFound;
+    for row in ROUTES.iter().filter(|row| row.listeners.contains(&listener)) {
         let Some((database, item)) = matches(row.path, path) else { continue };
-        if way == Some(row.way) {
-            return Found::Route(Route { what: row.what, need: row.need, database, item });
+        if method == Some(row.method) {
+            let RouteSpec { route, permission, .. } = *row;
+            return RouteLookup::Matched(MatchedRoute { route, permission, database, item });
         }
-        takes = Found::Takes(row.way);
+        takes = RouteLookup::WrongMethod(row.method);
     }
     takes
 }
@@ -279,68 +283,82 @@ fn matches<'a>(pattern: &str, path: &'a str) -> Option<(Option<&'a str>, &'a str
     given.next().is_none().then_some((database, item))
 }
 
-/// Which listener a request came in on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Door {
-    /// `listen`.
-    Clients,
-    /// `admin_listen`.
-    Operators,
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn found(door: Door, method: Method, path: &str) -> Option<(What, Option<&str>, &str)> {
-        match find(door, &method, path, false) {
-            Found::Route(route) => Some((route.what, route.database, route.item)),
+    fn found(
+        listener: Listener,
+        http_method: hyper::Method,
+        path: &str,
+    ) -> Option<(Route, Option<&str>, &str)> {
+        match find(listener, &http_method, path, false) {
+            RouteLookup::Matched(matched) => Some((matched.route, matched.database, matched.item)),
             _ => None,
         }
     }
 
     #[test]
     fn a_path_is_recognised_with_what_it_names() {
-        let post = |path| found(Door::Clients, Method::POST, path);
-        assert_eq!(post("/v3/pipeline"), Some((What::Pipeline, None, "")));
-        assert_eq!(post("/orders/v3/cursor"), Some((What::Cursor, Some("orders"), "")));
-        assert_eq!(post("//orders//v3/cursor/"), Some((What::Cursor, Some("orders"), "")));
-        let get = |path| found(Door::Clients, Method::GET, path);
-        assert_eq!(get("/"), Some((What::Greeting, None, "")));
-        assert_eq!(get("/v2"), Some((What::Greeting, None, "")));
-        assert_eq!(get("/orders"), Some((What::Greeting, Some("orders"), "")));
+        let post = |path| found(Listener::Clients, hyper::Method::POST, path);
+        assert_eq!(post("/v3/pipeline"), Some((Route::Pipeline, None, "")));
+        assert_eq!(post("/orders/v3/cursor"), Some((Route::Cursor, Some("orders"), "")));
+        assert_eq!(post("//orders//v3/cursor/"), Some((Route::Cursor, Some("orders"), "")));
+        let get = |path| found(Listener::Clients, hyper::Method::GET, path);
+        assert_eq!(get("/"), Some((Route::Greeting, None, "")));
+        assert_eq!(get("/v2"), Some((Route::Greeting, None, "")));
+        assert_eq!(get("/orders"), Some((Route::Greeting, Some("orders"), "")));
         assert_eq!(
             get("/v1/databases/a/receipts/7.1.x"),
-            Some((What::Receipt, Some("a"), "7.1.x"))
+            Some((Route::Receipt, Some("a"), "7.1.x"))
         );
-        assert_eq!(found(Door::Operators, Method::HEAD, "/health"), Some((What::Health, None, "")));
+        assert_eq!(
+            found(Listener::Operators, hyper::Method::HEAD, "/health"),
+            Some((Route::Health, None, ""))
+        );
     }
 
     #[test]
     fn what_belongs_to_the_other_door_is_nothing() {
-        assert_eq!(find(Door::Clients, &Method::GET, "/metrics/x", false), Found::Nothing);
         assert_eq!(
-            find(Door::Clients, &Method::POST, "/v1/databases/a/promote", false),
-            Found::Nothing
+            find(Listener::Clients, &hyper::Method::GET, "/metrics/x", false),
+            RouteLookup::NotFound
         );
-        assert_eq!(find(Door::Operators, &Method::POST, "/v3/pipeline", false), Found::Nothing);
         assert_eq!(
-            find(Door::Clients, &Method::GET, "/v3/pipeline", false),
-            Found::Takes(Way::Post)
+            find(Listener::Clients, &hyper::Method::POST, "/v1/databases/a/promote", false),
+            RouteLookup::NotFound
         );
-        assert_eq!(find(Door::Clients, &Method::PATCH, "/health", false), Found::Takes(Way::Get));
-        assert_eq!(find(Door::Clients, &Method::POST, "/v3/pipeline/x", false), Found::Nothing);
+        assert_eq!(
+            find(Listener::Operators, &hyper::Method::POST, "/v3/pipeline", false),
+            RouteLookup::NotFound
+        );
+        assert_eq!(
+            find(Listener::Clients, &hyper::Method::GET, "/v3/pipeline", false),
+            RouteLookup::WrongMethod(Method::Post)
+        );
+        assert_eq!(
+            find(Listener::Clients, &hyper::Method::PATCH, "/health", false),
+            RouteLookup::WrongMethod(Method::Get)
+        );
+        assert_eq!(
+            find(Listener::Clients, &hyper::Method::POST, "/v3/pipeline/x", false),
+            RouteLookup::NotFound
+        );
     }
 
     /// The way past the table must lead to the same place.
     #[test]
     fn the_short_cut_needs_what_its_row_needs() {
         for path in ["/v2/pipeline", "/v3/pipeline"] {
-            let Found::Route(short) = find(Door::Clients, &Method::POST, path, false) else {
+            let RouteLookup::Matched(short) =
+                find(Listener::Clients, &hyper::Method::POST, path, false)
+            else {
                 panic!()
             };
             let long = format!("{path}/");
-            let Found::Route(long) = find(Door::Clients, &Method::POST, &long, false) else {
+            let RouteLookup::Matched(long) =
+                find(Listener::Clients, &hyper::Method::POST, &long, false)
+            else {
                 panic!()
             };
             assert_eq!(short, long);
@@ -349,11 +367,11 @@ mod tests {
 
     #[test]
     fn no_two_rows_answer_the_same() {
-        for (i, a) in TABLE.iter().enumerate() {
-            for b in &TABLE[i + 1..] {
-                let is_same = a.way == b.way && a.path == b.path;
+        for (i, a) in ROUTES.iter().enumerate() {
+            for b in &ROUTES[i + 1..] {
+                let is_same = a.method == b.method && a.path == b.path;
                 assert!(
-                    !is_same || a.doors.iter().all(|door| !b.doors.contains(door)),
+                    !is_same || a.listeners.iter().all(|listener| !b.listeners.contains(listener)),
                     "{}",
                     a.path
                 );

@@ -1,9 +1,8 @@
-//! A socket that gives up on a peer that stopped taking what it is sent.
+//! A write timeout for sockets whose peer has stopped reading.
 //!
 //! Answers wait in memory until the peer reads them. Slow senders are bounded by the timeouts of
 //! head and body; this is the same for slow receivers.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -12,18 +11,17 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-/// A stream whose writes fail when none of them gets anywhere for `patience`.
-pub(crate) struct Stall<S> {
+/// A stream whose writes fail after `timeout` without progress.
+pub(crate) struct WriteTimeout<S> {
     stream: S,
-    patience: Duration,
+    timeout: Duration,
     /// Armed while a write waits.
     waiting: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Stall<S> {
-    /// Watches `stream`.
-    pub fn new(stream: S, patience: Duration) -> Self {
-        Stall { stream, patience, waiting: None }
+impl<S> WriteTimeout<S> {
+    pub fn new(stream: S, timeout: Duration) -> Self {
+        WriteTimeout { stream, timeout, waiting: None }
     }
 
     /// Passes a finished write on; times one that waits.
@@ -36,16 +34,16 @@ impl<S> Stall<S> {
             self.waiting = None;
             return written;
         }
-        let patience = self.patience;
+        let timeout = self.timeout;
         let timer = self
             .waiting
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(Instant::now() + patience)));
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(Instant::now() + timeout)));
         ready!(timer.as_mut().poll(context));
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the peer takes nothing")))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Stall<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteTimeout<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -55,7 +53,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Stall<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Stall<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -97,7 +95,7 @@ mod tests {
     #[tokio::test]
     async fn a_peer_that_takes_nothing_is_given_up() {
         let (ours, mut theirs) = tokio::io::duplex(4);
-        let mut stall = Stall::new(ours, Duration::from_millis(20));
+        let mut stall = WriteTimeout::new(ours, Duration::from_millis(20));
         stall.write_all(b"1234").await.unwrap();
         let begun = Instant::now();
         let error = stall.write_all(b"5").await.unwrap_err();

@@ -1,10 +1,9 @@
-//! TLS at the door, from a certificate and its key in files.
+//! TLS termination, with a certificate and key from files.
 //!
-//! The files are looked at every half second, and read again when one is another: new connections get the new
-//! certificate, open ones keep theirs. A pair that does not fit (one was written, the other not yet) leaves
-//! everything as it was, and says so in the log.
+//! The files are checked every half second and reloaded when one changes. Open connections keep their certificate. A
+//! mismatched pair (only one file is written yet) is logged, and the previous one stays in use.
 //!
-//! Left out: certificates of clients. Who comes in is told by tokens.
+//! Left out: client certificates. Tokens authenticate clients.
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,39 +14,38 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
 
-use crate::api::watched_files::{self, Watched};
+use crate::api::watched_files::{self, WatchedFiles};
 use crate::error::{Error, Result};
 
-/// Ends TLS for connections; clones share what they know.
+/// Terminates TLS; clones share the certificate.
 #[derive(Clone)]
-pub struct Tls(Arc<Inner>);
+pub struct Tls(Arc<TlsState>);
 
-struct Inner {
-    files: Watched,
+struct TlsState {
+    files: WatchedFiles,
     config: RwLock<Arc<ServerConfig>>,
 }
 
 impl Tls {
     /// With the certificate chain and the key in these PEM files.
     pub fn from_files(chain: &Path, key: &Path) -> Result<Tls> {
-        let files = Watched::new(vec![chain.to_owned(), key.to_owned()]);
+        let files = WatchedFiles::new(vec![chain.to_owned(), key.to_owned()]);
         let config = RwLock::new(config(chain, key)?);
-        Ok(Tls(Arc::new(Inner { files, config })))
+        Ok(Tls(Arc::new(TlsState { files, config })))
     }
 
-    /// For one connection.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         self.0.config.read().unwrap_or_else(PoisonError::into_inner).clone().into()
     }
 
-    /// Reads the files again, if one is another than before.
+    /// Reloads the files if one changed.
     pub(crate) fn refresh(&self) {
-        self.0.files.refresh(|| self.read_again()).iter().for_each(told);
+        self.0.files.refresh(|| self.read_again()).iter().for_each(log_reload);
     }
 
     /// Reads the files again.
     pub fn reload(&self) {
-        told(&self.read_again());
+        log_reload(&self.read_again());
     }
 
     fn read_again(&self) -> Result<()> {
@@ -58,7 +56,7 @@ impl Tls {
     }
 }
 
-fn told(read: &Result<()>) {
+fn log_reload(read: &Result<()>) {
     match read {
         Ok(()) => tracing::info!("the certificate was read again"),
         Err(error) => {
@@ -70,7 +68,7 @@ fn told(read: &Result<()>) {
 fn config(chain: &Path, key: &Path) -> Result<Arc<ServerConfig>> {
     let read = |file: &Path| {
         watched_files::read(file)
-            .map_err(|e| unusable(file, &e).hint(watched_files::next_step(&e, HOW)))
+            .map_err(|e| unusable(file, &e).hint(watched_files::next_step(&e, HINT)))
     };
     let chain_of = CertificateDer::pem_slice_iter(&read(chain)?).collect::<Result<Vec<_>, _>>();
     let certificates = chain_of.map_err(|e| unusable(chain, &e))?;
@@ -84,8 +82,8 @@ fn config(chain: &Path, key: &Path) -> Result<Arc<ServerConfig>> {
     Ok(Arc::new(config))
 }
 
-const HOW: &str = "tls.cert names the certificate chain and tls.key its private key, both in PEM";
+const HINT: &str = "tls.cert names the certificate chain and tls.key its private key, both in PEM";
 
 fn unusable(file: &Path, why: &dyn std::fmt::Display) -> Error {
-    Error::invalid("TLS_FILES", format!("{} cannot be used: {why}", file.display())).hint(HOW)
+    Error::invalid("TLS_FILES", format!("{} cannot be used: {why}", file.display())).hint(HINT)
 }

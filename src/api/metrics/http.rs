@@ -1,4 +1,4 @@
-//! Metrics of requests. Handles of those that are answered with 200 are looked up once: nearly all are.
+//! Request metrics. The handles for status 200, by far the most common, are cached.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -6,47 +6,47 @@ use std::time::Duration;
 use hyper::StatusCode;
 use metrics::{Counter, Histogram, counter, histogram};
 
-use crate::api::http::routes::{TABLE, What};
+use crate::api::http::routes::{ROUTES, Route};
 use crate::error::{Error, Result};
 
-/// What is counted of requests of one kind, from the first of them on: most nodes never see most kinds.
-struct Route {
+/// A route's series, registered on first use: most nodes never see most routes.
+struct RouteMetrics {
     name: String,
     handles: OnceLock<(Counter, Histogram)>,
 }
 
-impl Route {
-    fn new(name: String) -> Route {
-        Route { name, handles: OnceLock::new() }
+impl RouteMetrics {
+    fn new(name: String) -> RouteMetrics {
+        RouteMetrics { name, handles: OnceLock::new() }
     }
 
-    /// Of those that were answered with 200, and of the time they all took.
+    /// The counter of status 200, and the latency histogram.
     fn handles(&self) -> &(Counter, Histogram) {
         self.handles.get_or_init(|| {
-            let route = self.name.as_str();
-            let seconds = histogram!("syncline_http_request_seconds", "route" => route.to_owned());
-            let ok = counter!("syncline_http_requests_total", "route" => route.to_owned(), "status" => "200");
+            let series = self.name.as_str();
+            let seconds = histogram!("syncline_http_request_seconds", "route" => series.to_owned());
+            let ok = counter!("syncline_http_requests_total", "route" => series.to_owned(), "status" => "200");
             (ok, seconds)
         })
     }
 }
 
-/// Those of each kind, by its number; the last is for what is none of ours.
-fn routes() -> &'static [Route] {
-    static ROUTES: OnceLock<Vec<Route>> = OnceLock::new();
-    ROUTES.get_or_init(|| {
-        let most = TABLE.iter().map(|row| row.what as usize).max().unwrap_or(0);
-        let named = |number| TABLE.iter().find(|row| row.what as usize == number);
+/// Indexed by route; the last entry is for unmatched requests.
+fn routes() -> &'static [RouteMetrics] {
+    static ALL: OnceLock<Vec<RouteMetrics>> = OnceLock::new();
+    ALL.get_or_init(|| {
+        let most = ROUTES.iter().map(|row| row.route as usize).max().unwrap_or(0);
+        let named = |number| ROUTES.iter().find(|row| row.route as usize == number);
         let names =
-            (0..=most).map(|number| named(number).map_or("none".into(), |row| name(row.what)));
-        names.chain(["none".into()]).map(Route::new).collect()
+            (0..=most).map(|number| named(number).map_or("none".into(), |row| name(row.route)));
+        names.chain(["none".into()]).map(RouteMetrics::new).collect()
     })
 }
 
 /// The label of a kind: its name in the program, in lower case (`session_begin`).
-fn name(what: What) -> String {
+fn name(route: Route) -> String {
     let mut name = String::new();
-    for c in format!("{what:?}").chars() {
+    for c in format!("{route:?}").chars() {
         if c.is_uppercase() && !name.is_empty() {
             name.push('_');
         }
@@ -55,35 +55,34 @@ fn name(what: What) -> String {
     name
 }
 
-fn of(what: Option<What>) -> &'static Route {
+fn metrics_of(route: Option<Route>) -> &'static RouteMetrics {
     let routes = routes();
-    &routes[what.map_or(routes.len() - 1, |what| what as usize)]
+    &routes[route.map_or(routes.len() - 1, |route| route as usize)]
 }
 
-/// The label of what was asked for.
-pub(in crate::api) fn route(what: Option<What>) -> &'static str {
-    &of(what).name
+pub(in crate::api) fn route_label(route: Option<Route>) -> &'static str {
+    &metrics_of(route).name
 }
 
-/// Makes the series that are watched, so that they are there before the first request comes.
-pub(super) fn begin() {
-    of(Some(What::Pipeline)).handles();
+/// Registers the monitored series before the first request.
+pub(super) fn register() {
+    metrics_of(Some(Route::Pipeline)).handles();
     for outcome in ["answered", "unreachable", "unknown"] {
         counter!("syncline_forwarded_total", "outcome" => outcome).increment(0);
     }
-    // Nobody sees a series grow that begins with its first event.
+    // Prometheus sees no increase in a series that starts with its first event.
     refused_times("INTERNAL", 0);
 }
 
-/// A request was answered, or its answer began.
-pub(in crate::api) fn answered(what: Option<What>, status: StatusCode, took: Duration) {
-    let route = of(what);
-    let (ok, seconds) = route.handles();
+/// A request was answered, or its response began.
+pub(in crate::api) fn answered(route: Option<Route>, status: StatusCode, took: Duration) {
+    let series = metrics_of(route);
+    let (ok, seconds) = series.handles();
     seconds.record(took.as_secs_f64());
     if status == StatusCode::OK {
         return ok.increment(1);
     }
-    let (name, status) = (route.name.as_str(), status.as_str().to_owned());
+    let (name, status) = (series.name.as_str(), status.as_str().to_owned());
     counter!("syncline_http_requests_total", "route" => name, "status" => status).increment(1);
 }
 
@@ -112,11 +111,11 @@ mod tests {
 
     #[test]
     fn every_kind_of_request_has_its_label() {
-        assert_eq!(route(Some(What::Pipeline)), "pipeline");
-        assert_eq!(route(Some(What::SessionBegin)), "session_begin");
-        assert_eq!(route(None), "none");
-        for row in TABLE {
-            assert_eq!(route(Some(row.what)), name(row.what), "{}", row.path);
+        assert_eq!(route_label(Some(Route::Pipeline)), "pipeline");
+        assert_eq!(route_label(Some(Route::SessionBegin)), "session_begin");
+        assert_eq!(route_label(None), "none");
+        for row in ROUTES {
+            assert_eq!(route_label(Some(row.route)), name(row.route), "{}", row.path);
         }
     }
 }

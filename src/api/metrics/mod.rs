@@ -1,25 +1,25 @@
 //! `GET /metrics`: Prometheus text.
 //!
-//! The engine records what happens as it happens (histograms and counters, through the `metrics`
-//! macros); what can be asked for is asked for when somebody looks.
+//! The engine records counters and histograms as events happen, through the `metrics` macros. Gauges are read at each
+//! scrape.
 //!
 //! ```text
 //! engine ── counters, histograms ──▶ recorder ──┐
 //! HTTP   ── counters, histograms ──▶    ▲       ├──▶ text
 //!                                       │       │
-//! status, vitals, process ── asked when somebody looks
+//! status, vitals, process ── read at each scrape
 //! ```
 //!
-//! [`table`] lists every one of them; the page of the reference is made of it, and a test holds it against
-//! what nodes really answer. Nothing that comes from outside becomes a label, but for the names of readers:
-//! those come and go, so they are no series of the recorder's (which forgets none), and are written here.
+//! [`table`] lists every metric. The reference page is generated from it, and a test compares it with real nodes.
+//! Readers' names are the only labels that come from outside. They come and go, and the recorder never forgets a
+//! series, so they are rendered here.
 //!
 //! Left out: histograms of each statement's time (a request's is there), and pushing to a gateway.
 
 mod http;
 mod table;
 
-pub(super) use http::{answered, forwarded, refused, route};
+pub(super) use http::{answered, forwarded, refused, route_label};
 pub use table::metrics_reference;
 
 use std::cmp::Reverse;
@@ -32,7 +32,7 @@ use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 use super::http::handler::blocking;
-use super::http::reply::{self, Answer};
+use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::Timestamp;
 use crate::engine::{Database, OpenTransactions, Role, State, Status, Vitals};
@@ -51,9 +51,8 @@ const SIZES: [f64; 12] =
 /// How often recorded samples are folded into their buckets.
 const FOLD_EVERY: Duration = Duration::from_secs(1);
 /// So many readers of a database have series of their own.
-const MOST_READERS: usize = 100;
+const MAX_READERS: usize = 100;
 
-/// What records, and since when.
 struct Recorder {
     prometheus: PrometheusHandle,
     process: metrics_process::Collector,
@@ -73,7 +72,7 @@ fn recorder() -> Option<&'static Recorder> {
             .map_err(|error| tracing::debug!(%error, "metrics are recorded elsewhere"))
             .ok()?;
         table::describe();
-        http::begin();
+        http::register();
         let process = metrics_process::Collector::default();
         Some(Recorder { prometheus, process, began: Instant::now() })
     };
@@ -88,7 +87,7 @@ pub fn record_metrics() {
     recorder();
 }
 
-/// Folds samples for as long as it is polled: they would pile up until somebody looks.
+/// Folds samples into buckets while it is polled; they would pile up between scrapes.
 pub(super) async fn fold() {
     let Some(recorder) = recorder() else { return std::future::pending().await };
     let mut tick = tokio::time::interval(FOLD_EVERY);
@@ -99,7 +98,7 @@ pub(super) async fn fold() {
 }
 
 /// Answers with everything recorded.
-pub(super) async fn render(node: &Node) -> Answer {
+pub(super) async fn render(node: &Node) -> ApiResult {
     let recorder = recorder().ok_or_else(|| {
         Error::new(
             Kind::Unavailable,
@@ -116,7 +115,7 @@ pub(super) async fn render(node: &Node) -> Answer {
     }
     observe_node(node, recorder);
     let mut text = recorder.prometheus.render();
-    tell_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
+    render_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))
 }
@@ -191,13 +190,13 @@ fn yes(is: bool) -> f64 {
     f64::from(u8::from(is))
 }
 
-/// The readers that writers have heard of: where each stands, and when that was.
-fn tell_readers<'a>(text: &mut String, statuses: impl Iterator<Item = (&'a Status, Timestamp)>) {
+/// Each known reader's lag, and the time since its last report.
+fn render_readers<'a>(text: &mut String, statuses: impl Iterator<Item = (&'a Status, Timestamp)>) {
     let (mut lags, mut seen) = (String::new(), String::new());
     for (status, now) in statuses {
         let mut readers: Vec<_> = status.readers.iter().collect();
         readers.sort_by_key(|reader| Reverse(reader.behind));
-        for reader in readers.into_iter().take(MOST_READERS) {
+        for reader in readers.into_iter().take(MAX_READERS) {
             let labels =
                 format!("{{database=\"{}\",reader=\"{}\"}}", status.name, escaped(&reader.node));
             let behind = reader.behind;
@@ -263,7 +262,7 @@ mod tests {
         observe(&status);
         observe(&Status { name: "loading".into(), stale: None, ..status.clone() });
         let mut text = recorder.prometheus.render();
-        tell_readers(&mut text, [(&status, Timestamp(5_000_000))].into_iter());
+        render_readers(&mut text, [(&status, Timestamp(5_000_000))].into_iter());
         for line in [
             r#"syncline_position_version{database="m"} 40"#,
             r#"syncline_verified_version{database="m"} 39"#,

@@ -2,35 +2,26 @@
 
 use std::fmt::Write;
 
-use Kind::{Counter, Gauge, Histogram};
+use MetricKind::{Counter, Gauge, Histogram};
 use metrics::{describe_counter, describe_gauge, describe_histogram};
 
-/// What a metric does over time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Only grows, from the start of the process.
+pub(super) enum MetricKind {
     Counter,
-    /// Goes up and down.
     Gauge,
-    /// How many were at most as large as each of some bounds.
     Histogram,
 }
 
-/// One metric.
 pub(super) struct Metric {
-    /// Its name.
     pub name: &'static str,
-    /// What it does over time.
-    pub kind: Kind,
-    /// The labels of each of its series.
+    pub kind: MetricKind,
     pub labels: &'static [&'static str],
-    /// What it says, as a sentence.
     pub help: &'static str,
 }
 
 const fn metric(
     name: &'static str,
-    kind: Kind,
+    kind: MetricKind,
     labels: &'static [&'static str],
     help: &'static str,
 ) -> Metric {
@@ -130,7 +121,6 @@ pub(super) fn describe() {
     }
 }
 
-/// What `name` says.
 pub(super) fn help(name: &str) -> &'static str {
     METRICS.iter().find(|metric| metric.name == name).map_or("", |metric| metric.help)
 }

@@ -137,7 +137,7 @@ fn asked(url: &str) -> Result<(Vec<Vec<Chunk>>, Vec<Key>, u64)> {
     Ok((digest, keys, bytes))
 }
 
-/// Every byte of a short talk is changed once, and the line is cut at each: there is an error, or the answer that
+/// Every byte of a short talk is changed once, and the line is cut at each: there is an error, or the response that
 /// there is without harm. Some bytes may be other ones, as those of the date.
 #[test]
 fn a_bad_line_is_an_error_and_never_a_wrong_answer() {

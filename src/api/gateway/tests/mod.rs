@@ -74,7 +74,7 @@ fn over(path: &Path) -> Opener {
     Arc::new(move |access| Ok(Box::new(SqliteEndpoint::open(&path, access)?)))
 }
 
-/// Whoever says nothing for half a second is gone, so that tests of broken lines end soon.
+/// A client that is silent for half a second is dropped, so that tests of broken connections end soon.
 fn server(opener: Opener, read_only: bool) -> Server {
     let limits = HttpLimits {
         head_timeout: std::time::Duration::from_millis(500),

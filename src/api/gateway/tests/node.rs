@@ -139,7 +139,7 @@ fn a_snapshot_stays_while_clients_write() {
     assert_eq!(texts(&mut endpoint, &plan), ["one", "new"]);
 }
 
-/// A plan comes from whoever asks: it may name any table, and its condition is any SQL.
+/// A plan comes from the client: it may name any table, and its condition is any SQL.
 #[test]
 fn what_is_asked_sees_what_clients_see() {
     let directory = tempfile::tempdir().unwrap();
@@ -280,7 +280,7 @@ fn a_snapshot_that_ended_holds_no_checkpoint_back() {
     });
 }
 
-/// A condition that never ends keeps neither its thread nor its snapshot once nobody waits for it.
+/// A condition that never ends keeps neither its thread nor its snapshot once its client has left.
 #[test]
 fn what_nobody_waits_for_is_interrupted() {
     let directory = tempfile::tempdir().unwrap();
@@ -310,7 +310,7 @@ fn what_nobody_waits_for_is_interrupted() {
     let mut reader = FrameReader::default();
     reader.push(&answer.expect("the call before has ended").unwrap());
     assert_eq!(reader.take().unwrap().unwrap().kind, Piece::Json);
-    // Whoever ends a session ends what it is at.
+    // Ending a session interrupts its call.
     let endless = ask(&Call::Digest { plan, bits: 64 });
     std::thread::sleep(Duration::from_millis(50));
     sessions.end(&name, &owner);

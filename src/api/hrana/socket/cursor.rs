@@ -1,27 +1,25 @@
-//! A cursor: what a batch gives, taken in portions.
+//! A cursor: a batch's results, fetched in portions.
 //!
-//! The batch runs as that of `POST /v3/cursor` does, and no further ahead than its client takes; while the
-//! cursor is open, the stream's session runs with it. What the writer ran for us, or what writes, is there as a
-//! whole.
+//! The batch runs like that of `POST /v3/cursor`, only as fast as the client fetches, and holds the stream's session
+//! meanwhile. Results of forwarded or writing batches are buffered whole.
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::execute::Caller;
+use super::execute::SocketCaller;
 use crate::api::hrana::json::Json;
-use crate::api::hrana::lines::Lines;
-use crate::api::hrana::stream::{Place, Taken};
-use crate::api::hrana::streamed_batch::{self, Begun, Running};
+use crate::api::hrana::lines::CursorLines;
+use crate::api::hrana::stream::{StreamGuard, StreamLocation};
+use crate::api::hrana::streamed_batch::{self, BatchStart, Running};
 use crate::engine::{Outcome, Program};
 use crate::error::Result;
 
 /// A portion has no more bytes than this, whatever was asked for (but at least a row).
 const PORTION: usize = 1 << 20;
 
-/// What a batch gives.
-pub(super) struct Cursor {
+pub(super) struct SocketCursor {
     /// The batch, until all of it is read.
-    running: Option<(Running<Taken>, mpsc::Receiver<Bytes>)>,
+    running: Option<(Running<StreamGuard>, mpsc::Receiver<Bytes>)>,
     /// Lines that were not taken yet.
     lines: Bytes,
     /// Nothing is lost if it is stopped.
@@ -29,40 +27,45 @@ pub(super) struct Cursor {
     limit: usize,
 }
 
-impl Cursor {
-    /// Begins `program` on a stream that is here, which comes back if it does not run with the cursor. No cursor
-    /// for what belongs to the writer: nothing of it has run.
+impl SocketCursor {
+    /// Starts `program` on a local stream, and returns the stream unless the batch still runs. Returns no cursor if
+    /// the batch needs the writer; nothing has run then.
     pub async fn begin(
-        caller: &Caller,
-        taken: Taken,
+        caller: &SocketCaller,
+        taken: StreamGuard,
         program: Program,
-    ) -> (Option<Cursor>, Option<Taken>) {
+    ) -> (Option<SocketCursor>, Option<StreamGuard>) {
         let limit = caller.database.options().limits.response_bytes;
         let may_stop = program.steps.len() == 1 && is_autocommit(&taken);
-        let mut cursor = Cursor { running: None, lines: Bytes::new(), may_stop, limit };
+        let mut cursor = SocketCursor { running: None, lines: Bytes::new(), may_stop, limit };
         let (node, database, options) = (&caller.node, &caller.database, caller.options.clone());
         match streamed_batch::begin(node, database, taken, program, options).await {
-            Begun::Over(taken, early, ran) => {
+            BatchStart::Finished(taken, early, ran) => {
                 cursor.finish(caller, early, ran);
                 (Some(cursor), Some(taken))
             }
-            Begun::Runs(first, rest, running) => {
+            BatchStart::Streaming(first, rest, running) => {
                 (cursor.lines, cursor.running) = (first, Some((running, rest)));
                 (Some(cursor), None)
             }
-            Begun::Elsewhere(taken) => (None, Some(taken)),
+            BatchStart::NeedsWriter(taken) => (None, Some(taken)),
         }
     }
 
     /// A cursor on what the writer gave.
-    pub fn relayed(caller: &Caller, lines: Json) -> Result<Cursor> {
+    pub fn relayed(caller: &SocketCaller, lines: Json) -> Result<SocketCursor> {
         let limit = caller.database.options().limits.response_bytes;
         let lines = lines.finish(true)?;
-        Ok(Cursor { running: None, lines, may_stop: true, limit })
+        Ok(SocketCursor { running: None, lines, may_stop: true, limit })
     }
 
     /// Writes at most `most` entries; gives the stream back when the batch is over.
-    pub async fn fetch(&mut self, caller: &Caller, most: u32, out: &mut Json) -> Option<Taken> {
+    pub async fn fetch(
+        &mut self,
+        caller: &SocketCaller,
+        most: u32,
+        out: &mut Json,
+    ) -> Option<StreamGuard> {
         out.raw(r#"{"type":"fetch_cursor","entries":["#);
         let begin = out.bytes.len();
         let mut back = None;
@@ -92,10 +95,10 @@ impl Cursor {
     }
 
     /// Waits for more lines, or the end.
-    async fn advance(&mut self, caller: &Caller) -> Option<Taken> {
-        let (running, pieces) = self.running.as_mut()?;
-        if let Some(piece) = pieces.recv().await {
-            self.lines = piece;
+    async fn advance(&mut self, caller: &SocketCaller) -> Option<StreamGuard> {
+        let (running, chunks) = self.running.as_mut()?;
+        if let Some(chunk) = chunks.recv().await {
+            self.lines = chunk;
             return None;
         }
         let (taken, ran) = running.await;
@@ -105,33 +108,33 @@ impl Cursor {
     }
 
     /// Takes over what is left of a batch that is over.
-    fn finish(&mut self, caller: &Caller, early: Vec<Bytes>, ran: Result<Outcome>) {
+    fn finish(&mut self, caller: &SocketCaller, early: Vec<Bytes>, ran: Result<Outcome>) {
         let must = ran.as_ref().is_ok_and(|outcome| outcome.receipt.is_some());
-        let mut lines = Lines::counted(&caller.node.limits.buffers);
-        early.iter().for_each(|piece| lines.json.bytes.extend_from_slice(piece));
+        let mut lines = CursorLines::counted(&caller.node.limits.buffers);
+        early.iter().for_each(|chunk| lines.json.bytes.extend_from_slice(chunk));
         if let Err(error) = lines.outcome(ran, self.limit) {
             lines.error(&error);
         }
         self.lines = lines.json.finish(must).unwrap_or_else(|error| {
-            let mut lines = Lines::default();
+            let mut lines = CursorLines::default();
             lines.error(&error);
             lines.json.bytes.into()
         });
     }
 
-    /// Ends it; the stream goes on where its batch ended. One that only reads is stopped; another runs to its
-    /// end, or the client's transaction would be gone without a word.
-    pub async fn close(mut self) -> Option<Taken> {
-        let (running, mut pieces) = self.running.take()?;
+    /// Closes the cursor and returns the stream. A single read is stopped; any other batch runs to its end, or the
+    /// client would silently lose its transaction.
+    pub async fn close(mut self) -> Option<StreamGuard> {
+        let (running, mut chunks) = self.running.take()?;
         if self.may_stop {
-            drop(pieces);
+            drop(chunks);
         } else {
-            while pieces.recv().await.is_some() {}
+            while chunks.recv().await.is_some() {}
         }
         Some(running.await.0)
     }
 }
 
-fn is_autocommit(taken: &Taken) -> bool {
-    matches!(&taken.look().place, Place::Here(session) if session.is_autocommit())
+fn is_autocommit(taken: &StreamGuard) -> bool {
+    matches!(&taken.peek().place, StreamLocation::Local(session) if session.is_autocommit())
 }

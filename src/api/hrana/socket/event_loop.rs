@@ -1,4 +1,4 @@
-//! The conversation over one WebSocket.
+//! The event loop of one WebSocket.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,122 +11,120 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-use super::execute::{Body, Caller, Job, Start, Turned, Work, turn};
-use super::message::{Kind, Said, Version, hello, response_error, response_ok};
-use super::queues::Lanes;
-use super::transport::{Farewell, Heard, Wire};
-use crate::api::auth::guard::TRUST;
-use crate::api::hrana::operation::Ask;
-use crate::api::hrana::program::{Texts, batch, missing};
-use crate::api::hrana::request::{Request, Text, Verb};
-use crate::api::http::connection::{Busy, Connection, Stage};
+use super::execute::{
+    Completed, QueuedRequest, SocketCaller, Start, StreamAction, StreamState, execute,
+};
+use super::message::{
+    ClientMessage, HranaVersion, MessageType, hello, response_error, response_ok,
+};
+use super::queues::StreamQueues;
+use super::transport::{CloseReason, Received, Transport};
+use crate::api::auth::guard::REAUTHORIZE_EVERY;
+use crate::api::hrana::operation::Operation;
+use crate::api::hrana::program::{StoredSql, batch, missing};
+use crate::api::hrana::request::{Request, RequestType, Text};
+use crate::api::http::connection::{Busy, ClientConnection, ServerStage};
 use crate::api::node::Node;
 use crate::buffers::{Buffers, Share};
 use crate::engine::RequestOptions;
-use crate::error::{Error, Kind as Class, Result};
+use crate::error::{Error, Kind, Result};
 
-/// A client that was not heard of for so long is asked whether it is there; after twice as long it is not.
+/// A client that is silent for this long is pinged; after twice as long it is dropped.
 const PING: Duration = Duration::from_secs(30);
-/// How often streams are looked after that hold something.
-const LOOK: Duration = Duration::from_millis(500);
-/// How long a client may take until it has said a good `hello`.
-const UNKNOWN: Duration = Duration::from_secs(10);
-/// How long a client may take to say goodbye.
-const GOODBYE: Duration = Duration::from_secs(2);
+const MAINTAIN_EVERY: Duration = Duration::from_millis(500);
+/// How long a client may take to authenticate.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the closing handshake may take.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One connection's conversation.
-pub(super) struct Talk {
-    pub wire: Wire,
-    pub version: Version,
+pub(super) struct EventLoop {
+    pub transport: Transport,
+    pub version: HranaVersion,
     pub node: Arc<Node>,
     /// The database's name in the path, if it has one there.
     pub name: Option<String>,
-    /// What came with the upgrade: the headers that go with what is forwarded, and what they say.
+    /// The upgrade's headers, which go with forwarded requests.
     pub headers: HeaderMap,
     pub options: RequestOptions,
-    /// The token that was shown.
     pub token: Option<String>,
-    /// Who asks; nobody before a good `hello`.
-    pub caller: Option<Arc<Caller>>,
-    pub connection: Arc<Connection>,
-    pub texts: Texts,
-    pub state: State,
+    /// `None` until the client has authenticated.
+    pub caller: Option<Arc<SocketCaller>>,
+    pub connection: Arc<ClientConnection>,
+    pub texts: StoredSql,
+    pub state: LoopState,
 }
 
-/// What is under way.
-pub(super) struct State {
-    lanes: Lanes,
-    running: FuturesUnordered<BoxFuture<'static, (Turned, Bytes)>>,
+pub(super) struct LoopState {
+    queues: StreamQueues,
+    running: FuturesUnordered<BoxFuture<'static, (Completed, Bytes)>>,
     busy: Option<Busy>,
     greeted: bool,
-    heard: Instant,
-    /// When the client was asked whether it is there, if it has said nothing since.
+    received: Instant,
+    /// When the unanswered ping was sent.
     pinged: Option<Instant>,
-    /// When streams were last looked after.
-    looked: Instant,
+    maintained: Instant,
     draining: bool,
-    /// The last words, if the connection does not end with the node.
-    farewell: Option<Farewell>,
-    /// When it was last found out who asks; since when nobody knows, if nobody does.
+    /// Why the connection drains, unless the node is shutting down.
+    close_reason: Option<CloseReason>,
+    /// When the token was last checked, or since when the client is unauthenticated.
     identified: Instant,
 }
 
-impl Default for State {
+impl Default for LoopState {
     fn default() -> Self {
-        State {
-            lanes: Lanes::default(),
+        LoopState {
+            queues: StreamQueues::default(),
             running: FuturesUnordered::new(),
             busy: None,
             greeted: false,
-            heard: Instant::now(),
+            received: Instant::now(),
             pinged: None,
-            looked: Instant::now(),
+            maintained: Instant::now(),
             draining: false,
-            farewell: None,
+            close_reason: None,
             identified: Instant::now(),
         }
     }
 }
 
-/// It goes on, or it is over: with these words, or without any if nobody listens.
-type Next<T = ()> = Result<T, Option<Farewell>>;
+/// An error closes the connection: with a reason, or without one if the client is gone.
+type Next<T = ()> = Result<T, Option<CloseReason>>;
 
-impl Talk {
-    /// Speaks until the end.
+impl EventLoop {
     pub async fn run(mut self) {
-        let Err(farewell) = self.speak().await;
-        let State { lanes, .. } = self.state;
+        let Err(close_reason) = self.serve().await;
+        let LoopState { queues, .. } = self.state;
         if let Some(caller) = &self.caller {
-            let end = |mut body: Body| async move { body.end(caller).await };
-            join_all(lanes.into_bodies().map(end)).await;
+            let end = |mut body: StreamState| async move { body.end(caller).await };
+            join_all(queues.into_streams().map(end)).await;
         }
-        if let Some(farewell) = farewell {
-            let _ = tokio::time::timeout(GOODBYE, self.wire.close(farewell)).await;
+        if let Some(close_reason) = close_reason {
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.transport.close(close_reason)).await;
         }
     }
 
-    async fn speak(&mut self) -> Next<std::convert::Infallible> {
-        self.look_at_stage()?;
+    async fn serve(&mut self) -> Next<std::convert::Infallible> {
+        self.check_stage()?;
         loop {
-            self.look()?;
-            self.mark();
-            if self.connection.called().now_or_never().is_some() {
-                self.called()?;
+            self.maintain()?;
+            self.update_busy();
+            if self.connection.notified().now_or_never().is_some() {
+                self.notified()?;
             }
-            while let Some(Some(turned)) = self.state.running.next().now_or_never() {
-                self.answered(turned);
+            while let Some(Some(completed)) = self.state.running.next().now_or_never() {
+                self.answered(completed);
             }
-            if self.listens()
-                && let Some(heard) = self.wire.hear().now_or_never()
+            if self.can_receive()
+                && let Some(received) = self.transport.receive().now_or_never()
             {
-                self.hear(heard)?;
+                self.receive(received)?;
                 continue;
             }
-            if self.wire.is_unflushed() {
+            if self.transport.is_unflushed() {
                 self.flush().await?;
             }
-            if self.state.draining && self.state.lanes.is_done() {
-                return Err(Some(self.state.farewell.take().unwrap_or_else(away)));
+            if self.state.draining && self.state.queues.is_done() {
+                return Err(Some(self.state.close_reason.take().unwrap_or_else(shutting_down)));
             }
             self.wait().await?;
         }
@@ -134,154 +132,153 @@ impl Talk {
 
     /// Waits until something happens.
     async fn wait(&mut self) -> Next {
-        let (listens, next_look) = (self.listens(), self.next_look());
+        let (can_receive, next_maintenance) = (self.can_receive(), self.next_maintenance());
         tokio::select! {
             biased;
-            () = self.connection.called() => self.called(),
-            Some(turned) = self.state.running.next() => {
-                self.answered(turned);
+            () = self.connection.notified() => self.notified(),
+            Some(completed) = self.state.running.next() => {
+                self.answered(completed);
                 Ok(())
             }
-            heard = self.wire.hear(), if listens => self.hear(heard),
-            () = tokio::time::sleep_until(next_look.into()) => match listens {
-                true => self.ask_for_life(Instant::now()),
+            received = self.transport.receive(), if can_receive => self.receive(received),
+            () = tokio::time::sleep_until(next_maintenance.into()) => match can_receive {
+                true => self.ping_if_silent(Instant::now()),
                 false => Ok(()),
             },
         }
     }
 
-    /// When to look again whatever happens until then: what others do must not put it off.
-    fn next_look(&self) -> Instant {
-        let State { lanes, looked, .. } = &self.state;
-        match lanes.is_quiet() && self.caller.is_some() && self.listens() {
+    /// An absolute deadline, so that traffic cannot postpone it.
+    fn next_maintenance(&self) -> Instant {
+        let LoopState { queues, maintained, .. } = &self.state;
+        match queues.is_quiet() && self.caller.is_some() && self.can_receive() {
             true => self.silent_since() + PING,
-            false => *looked + LOOK,
+            false => *maintained + MAINTAIN_EVERY,
         }
     }
 
     fn silent_since(&self) -> Instant {
-        self.state.pinged.unwrap_or(self.state.heard)
+        self.state.pinged.unwrap_or(self.state.received)
     }
 
-    /// Whether more may come in.
-    fn listens(&self) -> bool {
-        let State { lanes, draining, .. } = &self.state;
-        !draining && lanes.has_room(self.node.limits.body)
+    fn can_receive(&self) -> bool {
+        let LoopState { queues, draining, .. } = &self.state;
+        !draining && queues.has_room(self.node.limits.body)
     }
 
-    /// Tells the others whether this connection could go.
-    fn mark(&mut self) {
-        match (self.state.lanes.is_busy(), &self.state.busy) {
+    /// Marks the connection as busy or as evictable.
+    fn update_busy(&mut self) {
+        match (self.state.queues.is_busy(), &self.state.busy) {
             (true, None) => self.state.busy = Some(self.connection.busy()),
             (false, Some(_)) => self.state.busy = None,
             _ => {}
         }
     }
 
-    fn called(&mut self) -> Next {
-        self.look_at_stage()?;
-        match self.state.draining || !self.node.connections.gives_way(&self.connection) {
+    fn notified(&mut self) -> Next {
+        self.check_stage()?;
+        match self.state.draining || !self.node.connections.must_close(&self.connection) {
             true => Ok(()),
-            false => Err(Some(Farewell::new(
+            false => Err(Some(CloseReason::new(
                 CloseCode::Again,
                 "CONNECTIONS_FULL: an idle connection made room for another",
             ))),
         }
     }
 
-    fn look_at_stage(&mut self) -> Next {
+    fn check_stage(&mut self) -> Next {
         match *self.node.stage.borrow() {
-            Stage::Serving => {}
-            Stage::Draining => self.state.draining = true,
-            Stage::Ended => return Err(Some(away())),
+            ServerStage::Serving => {}
+            ServerStage::Draining => self.state.draining = true,
+            ServerStage::Ended => return Err(Some(shutting_down())),
         }
         Ok(())
     }
 
-    /// Sends what is to be said, unless the end comes first.
+    /// Sends the queued messages, while maintenance and shutdown go on.
     async fn flush(&mut self) -> Next {
         loop {
-            let next_look = self.state.looked + LOOK;
+            let next_maintenance = self.state.maintained + MAINTAIN_EVERY;
             tokio::select! {
                 biased;
-                flushed = self.wire.flush() => return flushed.map_err(|()| None),
-                () = self.connection.called() => self.called()?,
-                () = tokio::time::sleep_until(next_look.into()) => self.look()?,
+                flushed = self.transport.flush() => return flushed.map_err(|()| None),
+                () = self.connection.notified() => self.notified()?,
+                () = tokio::time::sleep_until(next_maintenance.into()) => self.maintain()?,
             }
         }
     }
 
-    /// Looks after streams, and whether it is known who asks, unless it did so a moment ago.
-    fn look(&mut self) -> Next {
+    /// Expires idle streams and enforces the `hello` timeout, at most every [`MAINTAIN_EVERY`].
+    fn maintain(&mut self) -> Next {
         let now = Instant::now();
-        if now.duration_since(self.state.looked) < LOOK {
+        if now.duration_since(self.state.maintained) < MAINTAIN_EVERY {
             return Ok(());
         }
-        self.state.looked = now;
+        self.state.maintained = now;
         let idle = self.node.limits.stream_idle;
-        let quiet = self.state.lanes.expire(idle, now);
+        let quiet = self.state.queues.expire(idle, now);
         if let Some(caller) = self.caller.clone() {
             for key in quiet {
-                let start = self.state.lanes.push(key, Work::touch(caller.clone()));
+                let start = self.state.queues.push(key, QueuedRequest::touch(caller.clone()));
                 self.start(start);
             }
         }
-        let patience = self.node.limits.head_timeout.min(UNKNOWN);
-        if self.caller.is_none() && now.duration_since(self.state.identified) >= patience {
+        let timeout = self.node.limits.head_timeout.min(HELLO_TIMEOUT);
+        if self.caller.is_none() && now.duration_since(self.state.identified) >= timeout {
             let why = "AUTH_REQUIRED: no good hello came in time";
-            return Err(Some(Farewell::new(CloseCode::Policy, why)));
+            return Err(Some(CloseReason::new(CloseCode::Policy, why)));
         }
         Ok(())
     }
 
-    /// Asks a client that was silent whether it is there; the end, if it was asked.
-    fn ask_for_life(&mut self, now: Instant) -> Next {
+    /// Pings a silent client, and closes the connection if the last ping went unanswered.
+    fn ping_if_silent(&mut self, now: Instant) -> Next {
         if now.duration_since(self.silent_since()) < PING {
             return Ok(());
         }
         if self.state.pinged.replace(now).is_some() {
             return Err(None);
         }
-        self.wire.ping();
+        self.transport.ping();
         Ok(())
     }
 
-    fn answered(&mut self, (turned, answer): (Turned, Bytes)) {
-        if turned.asked {
-            self.wire.say(answer);
+    fn answered(&mut self, (completed, answer): (Completed, Bytes)) {
+        if completed.asked {
+            self.transport.send(answer);
         }
-        let start = self.state.lanes.done(turned, Instant::now());
+        let start = self.state.queues.done(completed, Instant::now());
         self.start(start);
     }
 
     fn start(&mut self, start: Option<Start>) {
         if let Some(start) = start {
-            self.state.running.push(turn(start).boxed());
+            self.state.running.push(execute(start).boxed());
         }
     }
 
-    fn hear(&mut self, heard: Heard) -> Next {
-        (self.state.heard, self.state.pinged) = (Instant::now(), None);
-        let (text, share) = match heard {
-            Heard::Text(text, share) => (text, share),
-            Heard::Life => return Ok(()),
-            Heard::End(farewell) => return Err(farewell),
+    fn receive(&mut self, received: Received) -> Next {
+        (self.state.received, self.state.pinged) = (Instant::now(), None);
+        let (text, share) = match received {
+            Received::Text(text, share) => (text, share),
+            Received::Keepalive => return Ok(()),
+            Received::End(close_reason) => return Err(close_reason),
         };
-        let said = Said::parse(&text).map_err(|error| {
+        let message = ClientMessage::parse(&text).map_err(|error| {
             let reason = format!("{}: {}", error.code(), error.message());
-            Some(Farewell::new(CloseCode::Protocol, reason))
+            Some(CloseReason::new(CloseCode::Protocol, reason))
         })?;
-        if said.kind == Kind::Hello {
-            let greeted = self.hello(said.jwt.as_ref());
-            self.wire.say(hello(&greeted));
+        if message.kind == MessageType::Hello {
+            let greeted = self.hello(message.jwt.as_ref());
+            self.transport.send(hello(&greeted));
             if let Err(error) = greeted {
                 // As the protocol has it: the connection ends when what was asked before is answered.
                 let why = format!("{}: {}", error.code(), error.message());
                 self.state.draining = true;
-                self.state.farewell = Some(Farewell::new(CloseCode::Policy, why));
+                self.state.close_reason = Some(CloseReason::new(CloseCode::Policy, why));
             }
-        } else if let Err(error) = self.request(&said, &text, share) {
-            self.wire.say(response_error(said.request_id, &error));
+        } else if let Err(error) = self.request(&message, &text, share) {
+            self.transport.send(response_error(message.request_id, &error));
         }
         Ok(())
     }
@@ -298,52 +295,58 @@ impl Talk {
         self.identify()
     }
 
-    /// Finds out who asks, and whether they may ask anything of this database.
+    /// Authenticates the client, and checks that it may use this database.
     pub fn identify(&mut self) -> Result<()> {
         let principal = self.node.guard.login(self.token.as_deref(), self.connection.peer)?;
-        let database = self.node.named_for_sql(self.name.as_deref(), &principal)?.clone();
+        let database = self.node.database_for_sql(self.name.as_deref(), &principal)?.clone();
         let mut headers = self.headers.clone();
         if let Some(shown) = principal.authorization() {
             headers.insert(AUTHORIZATION, shown.clone());
         }
         let (node, options) = (self.node.clone(), self.options.clone());
-        self.caller = Some(Arc::new(Caller { node, database, headers, options, principal }));
+        self.caller = Some(Arc::new(SocketCaller { node, database, headers, options, principal }));
         self.state.identified = Instant::now();
-        self.wire.trust(self.node.limits.body);
+        self.transport.trust(self.node.limits.body);
         Ok(())
     }
 
-    /// The caller, whose token may have been revoked since it was shown, or be over.
-    fn caller(&mut self) -> Result<&Arc<Caller>> {
-        if self.caller.is_some() && self.state.identified.elapsed() >= TRUST {
+    /// The caller, reauthenticated if due: its token may have been revoked or have expired.
+    fn caller(&mut self) -> Result<&Arc<SocketCaller>> {
+        if self.caller.is_some() && self.state.identified.elapsed() >= REAUTHORIZE_EVERY {
             let again = self.identify();
             if again.is_err() {
                 (self.caller, self.state.identified) = (None, Instant::now());
             }
             again?;
         }
-        self.caller.as_ref().ok_or_else(unknown)
+        self.caller.as_ref().ok_or_else(hello_required)
     }
 
-    fn request(&mut self, said: &Said<'_>, text: &Utf8Bytes, share: Share) -> Result<()> {
+    fn request(
+        &mut self,
+        message: &ClientMessage<'_>,
+        text: &Utf8Bytes,
+        share: Share,
+    ) -> Result<()> {
         let caller = self.caller()?.clone();
-        let request = said.request()?;
+        let request = message.request()?;
         self.version.has(request.verb)?;
-        let id = said.request_id;
+        let id = message.request_id;
         match request.verb {
-            Verb::OpenStream => self.open_stream(id, &request),
-            Verb::StoreSql | Verb::CloseSql => {
+            RequestType::OpenStream => self.open_stream(id, &request),
+            RequestType::StoreSql | RequestType::CloseSql => {
                 let mut out = response_ok(id, usize::MAX, &Buffers::default());
                 self.texts.keep(&request, &mut out)?;
-                self.wire.say(out.raw("}").bytes.split_off(0).into());
+                self.transport.send(out.raw("}").bytes.split_off(0).into());
                 Ok(())
             }
             _ => {
                 let texts = self.named(&request);
                 let (key, job) = self.job(request)?;
                 let text = text.clone();
-                let work = Work { caller, request_id: id, job, text, texts, _share: share };
-                let start = self.state.lanes.push(key, work);
+                let work =
+                    QueuedRequest { caller, request_id: id, job, text, texts, _share: share };
+                let start = self.state.queues.push(key, work);
                 self.start(start);
                 Ok(())
             }
@@ -352,36 +355,41 @@ impl Talk {
 
     fn open_stream(&mut self, id: i32, request: &Request<'_>) -> Result<()> {
         let stream = request.stream_id.ok_or_else(|| missing("stream_id"))?;
-        self.state.lanes.admits(stream)?;
-        let Caller { node, database, principal, .. } = &**self.caller()?;
+        self.state.queues.admits(stream)?;
+        let SocketCaller { node, database, principal, .. } = &**self.caller()?;
         let taken = node.streams.enter(database, principal)?;
-        self.state.lanes.open(stream, taken, Instant::now());
+        self.state.queues.open(stream, taken, Instant::now());
         let mut out = response_ok(id, usize::MAX, &Buffers::default());
         out.raw(r#"{"type":"open_stream"}}"#);
-        self.wire.say(out.bytes.into());
+        self.transport.send(out.bytes.into());
         Ok(())
     }
 
-    /// What a request wants, and of which stream. Stored texts are those of now, whatever the client does with
-    /// them before its turn comes.
-    fn job(&mut self, request: Request<'_>) -> Result<(u64, Job)> {
-        let lanes = &mut self.state.lanes;
+    /// A request's stream and action. Stored SQL is resolved now, since the client may change it before the request
+    /// runs.
+    fn job(&mut self, request: Request<'_>) -> Result<(u64, StreamAction)> {
+        let queues = &mut self.state.queues;
         let stream = || request.stream_id.ok_or_else(|| missing("stream_id"));
         let cursor = || request.cursor_id.ok_or_else(|| missing("cursor_id"));
         Ok(match request.verb {
-            Verb::CloseStream => (lanes.close(stream()?)?, Job::CloseStream),
-            Verb::FetchCursor => {
+            RequestType::CloseStream => (queues.close(stream()?)?, StreamAction::CloseStream),
+            RequestType::FetchCursor => {
                 let most = request.max_count.ok_or_else(|| missing("max_count"))?;
-                (lanes.cursor(cursor()?)?, Job::FetchCursor(most))
+                (queues.cursor(cursor()?)?, StreamAction::FetchCursor(most))
             }
-            Verb::CloseCursor => (lanes.close_cursor(cursor()?)?, Job::CloseCursor),
-            Verb::OpenCursor => {
-                let (key, id) = (lanes.stream(stream()?)?, cursor()?);
+            RequestType::CloseCursor => {
+                (queues.close_cursor(cursor()?)?, StreamAction::CloseCursor)
+            }
+            RequestType::OpenCursor => {
+                let (key, id) = (queues.stream(stream()?)?, cursor()?);
                 let program = batch(request.batch, &self.texts)?;
-                lanes.open_cursor(id, key)?;
-                (key, Job::OpenCursor(program))
+                queues.open_cursor(id, key)?;
+                (key, StreamAction::OpenCursor(program))
             }
-            _ => (lanes.stream(stream()?)?, Job::Ask(Ask::of(request, &self.texts)?)),
+            _ => (
+                queues.stream(stream()?)?,
+                StreamAction::Operation(Operation::of(request, &self.texts)?),
+            ),
         })
     }
 
@@ -396,13 +404,11 @@ impl Talk {
     }
 }
 
-/// The error of a request that came before it was clear whose it is.
-fn unknown() -> Error {
-    Error::new(Class::Forbidden, "AUTH_REQUIRED", "a good `hello` comes first")
+fn hello_required() -> Error {
+    Error::new(Kind::Forbidden, "AUTH_REQUIRED", "a good `hello` comes first")
         .hint("send {\"type\": \"hello\", \"jwt\": TOKEN}")
 }
 
-/// The end of the server.
-fn away() -> Farewell {
-    Farewell::new(CloseCode::Away, "CLOSING: this node is shutting down")
+fn shutting_down() -> CloseReason {
+    CloseReason::new(CloseCode::Away, "CLOSING: this node is shutting down")
 }

@@ -11,16 +11,16 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 
-use super::cursor::Cursor;
-use super::message::{Said, response_error, response_error_raw, response_ok};
+use super::cursor::SocketCursor;
+use super::message::{ClientMessage, response_error, response_error_raw, response_ok};
 use crate::api::auth::principal::Principal;
-use crate::api::hrana::forward_remaining::{Ran, Rest};
+use crate::api::hrana::forward_remaining::{ForwardOutcome, RemainingRequests};
 use crate::api::hrana::json::{Json, too_large};
-use crate::api::hrana::operation::Ask;
+use crate::api::hrana::operation::Operation;
 use crate::api::hrana::pipeline::belongs_to_writer;
-use crate::api::hrana::relayed::{Relayed, not_ours};
+use crate::api::hrana::relayed::{Relayed, malformed_response};
 use crate::api::hrana::request::from_json;
-use crate::api::hrana::stream::{Holder, Place, Stream, Taken, expired};
+use crate::api::hrana::stream::{SqlStream, StreamGuard, StreamHolder, StreamLocation, expired};
 use crate::api::http::handler::panicked;
 use crate::api::http::reply;
 use crate::api::node::Node;
@@ -30,11 +30,11 @@ use crate::engine::{Database, Program, RequestOptions};
 use crate::error::{Error, Kind, Result};
 
 /// How long the end of a stream may take at the writer.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Who asks, of what, and how: the same for every request until the next `hello`.
+/// The caller and its options, shared by all requests until the next `hello`.
 #[derive(Clone)]
-pub(super) struct Caller {
+pub(super) struct SocketCaller {
     pub node: Arc<Node>,
     pub database: Database,
     /// What goes with a forwarded request.
@@ -43,17 +43,23 @@ pub(super) struct Caller {
     pub principal: Principal,
 }
 
-impl Work {
-    /// Lets the writer hear of a stream that lives there.
-    pub fn touch(caller: Arc<Caller>) -> Work {
+impl QueuedRequest {
+    /// A keepalive for a stream at the writer.
+    pub fn touch(caller: Arc<SocketCaller>) -> QueuedRequest {
         let (text, texts) = (Utf8Bytes::default(), Vec::new());
-        Work { caller, request_id: 0, job: Job::Touch, text, texts, _share: Share::default() }
+        QueuedRequest {
+            caller,
+            request_id: 0,
+            job: StreamAction::Touch,
+            text,
+            texts,
+            _share: Share::default(),
+        }
     }
 }
 
-/// What is to be done on a stream.
-pub(super) enum Job {
-    Ask(Ask),
+pub(super) enum StreamAction {
+    Operation(Operation),
     OpenCursor(Program),
     FetchCursor(u32),
     CloseCursor,
@@ -62,138 +68,133 @@ pub(super) enum Job {
     Touch,
 }
 
-/// A request that waits for its turn.
-pub(super) struct Work {
-    /// Who asked: a later `hello` changes nothing about it.
-    pub caller: Arc<Caller>,
+pub(super) struct QueuedRequest {
+    /// A later `hello` does not change it.
+    pub caller: Arc<SocketCaller>,
     pub request_id: i32,
-    pub job: Job,
+    pub job: StreamAction,
     /// The message it came in, for sending it on.
     pub text: Utf8Bytes,
     /// The stored texts that it names.
     pub texts: Vec<(i32, Arc<str>)>,
-    /// Its share of the node's buffers.
     pub _share: Share,
 }
 
 /// A stream, and what is open on it.
 #[derive(Default)]
-pub(super) struct Body {
+pub(super) struct StreamState {
     /// None if it has ended, or while its cursor's batch runs.
-    taken: Option<Taken>,
-    cursor: Option<Cursor>,
+    taken: Option<StreamGuard>,
+    cursor: Option<SocketCursor>,
 }
 
-/// What went wrong.
-enum Failure {
+enum RequestFailure {
     Error(Error),
     /// As another node wrote it.
     Raw(String),
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Error(error)
+impl From<Error> for RequestFailure {
+    fn from(error: Error) -> RequestFailure {
+        RequestFailure::Error(error)
     }
 }
 
-type Tried<T> = Result<T, Failure>;
+type RequestResult<T> = Result<T, RequestFailure>;
 
-/// What a pipeline's other answers hold.
 #[derive(Deserialize)]
-struct Refused<'a> {
+struct ErrorBody<'a> {
     #[serde(borrow)]
     error: &'a RawValue,
 }
 
 /// A request that has run.
-pub(super) struct Turned {
-    /// Which stream's.
+pub(super) struct Completed {
     pub key: u64,
-    /// The stream.
-    pub body: Body,
+    pub state: StreamState,
     /// Bytes of its message.
     pub bytes: usize,
-    /// Whether a client asked for it.
+    /// False for a keepalive.
     pub asked: bool,
 }
 
-/// Does `work` on the stream `key`, and gives the answer.
-pub(super) async fn turn(start: Start) -> (Turned, Bytes) {
-    let (key, mut body, work) = start;
+/// Runs a request and returns its response.
+pub(super) async fn execute(start: Start) -> (Completed, Bytes) {
+    let (key, mut state, work) = start;
     let (id, bytes) = (work.request_id, work.text.len());
-    let asked = !matches!(work.job, Job::Touch);
-    let run = AssertUnwindSafe(body.run(work)).catch_unwind();
+    let asked = !matches!(work.job, StreamAction::Touch);
+    let run = AssertUnwindSafe(state.run(work)).catch_unwind();
     let answer = match run.await {
         Ok(Ok(answer)) => answer,
-        Ok(Err(Failure::Error(error))) => response_error(id, &error),
-        Ok(Err(Failure::Raw(error))) => response_error_raw(id, &error),
+        Ok(Err(RequestFailure::Error(error))) => response_error(id, &error),
+        Ok(Err(RequestFailure::Raw(error))) => response_error_raw(id, &error),
         Err(_) => {
-            body = Body::default();
+            state = StreamState::default();
             response_error(id, &panicked())
         }
     };
-    (Turned { key, body, bytes, asked }, answer)
+    (Completed { key, state, bytes, asked }, answer)
 }
 
-impl Body {
-    /// A stream that was just opened.
-    pub fn new(taken: Taken) -> Body {
-        Body { taken: Some(taken), ..Body::default() }
+impl StreamState {
+    pub fn new(taken: StreamGuard) -> StreamState {
+        StreamState { taken: Some(taken), ..StreamState::default() }
     }
 
     /// Whether it holds what others wait for: a transaction, a snapshot.
     pub fn holds(&self) -> bool {
-        let in_transaction = |taken: &Taken| match &taken.look().place {
-            Place::Here(session) => !session.is_autocommit(),
+        let in_transaction = |taken: &StreamGuard| match &taken.peek().place {
+            StreamLocation::Local(session) => !session.is_autocommit(),
             // From there it comes back when its transaction ends.
-            Place::Writer(_) => true,
+            StreamLocation::Writer(_) => true,
         };
         self.cursor.is_some() || self.taken.as_ref().is_some_and(in_transaction)
     }
 
     /// Whether it lives at the writer.
     pub fn is_remote(&self) -> bool {
-        matches!(&self.taken, Some(taken) if matches!(taken.look().place, Place::Writer(_)))
+        matches!(&self.taken, Some(taken) if matches!(taken.peek().place, StreamLocation::Writer(_)))
     }
 
-    /// The stream with what the caller may do now.
-    fn stream_of(&mut self, caller: &Caller) -> Result<&mut Stream, Error> {
+    /// The stream, with the caller's current rights.
+    fn stream_of(&mut self, caller: &SocketCaller) -> Result<&mut SqlStream, Error> {
         let stream = self.stream()?;
         stream.renew(&caller.principal)?;
         Ok(stream)
     }
 
-    fn stream(&mut self) -> Result<&mut Stream, Error> {
+    fn stream(&mut self) -> Result<&mut SqlStream, Error> {
         if self.cursor.is_some() {
             return Err(cursor_open());
         }
-        self.taken.as_mut().map(Taken::stream).ok_or_else(expired)
+        self.taken.as_mut().map(StreamGuard::stream).ok_or_else(expired)
     }
 
-    async fn run(&mut self, work: Work) -> Tried<Bytes> {
-        let Work { caller, request_id, job, text, texts, _share } = work;
+    async fn run(&mut self, work: QueuedRequest) -> RequestResult<Bytes> {
+        let QueuedRequest { caller, request_id, job, text, texts, _share } = work;
         let caller = &*caller;
         let limit = caller.database.options().limits.response_bytes;
         let mut out = response_ok(request_id, limit, &caller.node.limits.buffers);
         let mut receipt = None;
         let request = Forwarded { text: &text, texts };
         match job {
-            Job::Ask(ask) => self.ask(caller, ask, &request, &mut out, &mut receipt).await?,
-            Job::OpenCursor(program) => {
+            StreamAction::Operation(ask) => {
+                self.ask(caller, ask, &request, &mut out, &mut receipt).await?
+            }
+            StreamAction::OpenCursor(program) => {
                 self.open_cursor(caller, program, &request, &mut receipt).await?;
                 out.raw(r#"{"type":"open_cursor"}"#);
             }
-            Job::FetchCursor(most) => self.fetch_cursor(caller, most, &mut out).await?,
-            Job::CloseCursor => {
+            StreamAction::FetchCursor(most) => self.fetch_cursor(caller, most, &mut out).await?,
+            StreamAction::CloseCursor => {
                 self.close_cursor().await;
                 out.raw(r#"{"type":"close_cursor"}"#);
             }
-            Job::CloseStream => {
+            StreamAction::CloseStream => {
                 self.end(caller).await;
                 out.raw(r#"{"type":"close_stream"}"#);
             }
-            Job::Touch => self.touch(caller).await?,
+            StreamAction::Touch => self.touch(caller).await?,
         }
         out.raw("}");
         Ok(out.finish(receipt.is_some())?)
@@ -201,16 +202,16 @@ impl Body {
 
     async fn ask(
         &mut self,
-        caller: &Caller,
-        ask: Ask,
+        caller: &SocketCaller,
+        ask: Operation,
         request: &Forwarded<'_>,
         out: &mut Json,
         receipt: &mut Option<Position>,
-    ) -> Tried<()> {
+    ) -> RequestResult<()> {
         let mark = out.bytes.len();
         let stream = self.stream_of(caller)?;
         if !belongs_to_writer(&caller.database, &caller.options, stream)
-            && let Place::Here(session) = &mut stream.place
+            && let StreamLocation::Local(session) = &mut stream.place
         {
             match ask.run(session, &caller.options, out, receipt).await {
                 Err(error) if error.code() == "NOT_WRITER" => out.bytes.truncate(mark),
@@ -220,23 +221,23 @@ impl Body {
         }
         let results = self.forward(caller, request, request.raw()?, receipt).await?;
         let [result, ..] = &from_json::<Vec<Relayed<'_>>>(&results)?[..] else {
-            return Err(not_ours("it is empty").into());
+            return Err(malformed_response("it is empty").into());
         };
-        out.raw(result.outcome()?.map_err(|error| Failure::Raw(error.to_owned()))?);
+        out.raw(result.outcome()?.map_err(|error| RequestFailure::Raw(error.to_owned()))?);
         Ok(())
     }
 
     async fn open_cursor(
         &mut self,
-        caller: &Caller,
+        caller: &SocketCaller,
         program: Program,
         request: &Forwarded<'_>,
         receipt: &mut Option<Position>,
-    ) -> Tried<()> {
+    ) -> RequestResult<()> {
         let stream = self.stream_of(caller)?;
         let elsewhere = belongs_to_writer(&caller.database, &caller.options, stream);
         if !elsewhere && let Some(taken) = self.taken.take() {
-            (self.cursor, self.taken) = Cursor::begin(caller, taken, program).await;
+            (self.cursor, self.taken) = SocketCursor::begin(caller, taken, program).await;
             if self.cursor.is_some() {
                 return Ok(());
             }
@@ -247,11 +248,16 @@ impl Body {
         if let Some(result) = from_json::<Vec<Relayed<'_>>>(&results)?.first() {
             result.lines(&mut lines)?;
         }
-        self.cursor = Some(Cursor::relayed(caller, lines)?);
+        self.cursor = Some(SocketCursor::relayed(caller, lines)?);
         Ok(())
     }
 
-    async fn fetch_cursor(&mut self, caller: &Caller, most: u32, out: &mut Json) -> Tried<()> {
+    async fn fetch_cursor(
+        &mut self,
+        caller: &SocketCaller,
+        most: u32,
+        out: &mut Json,
+    ) -> RequestResult<()> {
         let Some(cursor) = &mut self.cursor else { return Err(cursor_ended().into()) };
         let back = cursor.fetch(caller, most, out).await;
         if back.is_some() {
@@ -268,31 +274,31 @@ impl Body {
         }
     }
 
-    /// Has the writer run `wanted` on this stream, and forget the texts that it names: with them the stream would
-    /// stay there. Gives the results, as a list of JSON.
+    /// Runs `wanted` at the writer, then closes the stored SQL that it names, which would pin the stream there.
+    /// Returns the results as a JSON array.
     async fn forward(
         &mut self,
-        caller: &Caller,
+        caller: &SocketCaller,
         request: &Forwarded<'_>,
         wanted: &str,
         receipt: &mut Option<Position>,
-    ) -> Tried<Vec<u8>> {
+    ) -> RequestResult<Vec<u8>> {
         let close = |(id, _): &(i32, _)| format!(r#"{{"type":"close_sql","sql_id":{id}}}"#);
         let forget: Vec<String> = request.texts.iter().map(close).collect();
         let mut requests = vec![wanted];
         requests.extend(forget.iter().map(String::as_str));
-        self.rest(caller, request.texts.clone(), requests, receipt).await
+        self.send_to_writer(caller, request.texts.clone(), requests, receipt).await
     }
 
     /// Sends `requests` to the writer. A stream that it does not have any more has ended here, too.
-    async fn rest(
+    async fn send_to_writer(
         &mut self,
-        caller: &Caller,
+        caller: &SocketCaller,
         texts: Vec<(i32, Arc<str>)>,
         requests: Vec<&str>,
         receipt: &mut Option<Position>,
-    ) -> Tried<Vec<u8>> {
-        let rest = Rest {
+    ) -> RequestResult<Vec<u8>> {
+        let rest = RemainingRequests {
             node: &caller.node,
             database: &caller.database,
             headers: &caller.headers,
@@ -304,40 +310,41 @@ impl Body {
         results.raw("[");
         let ran = rest.run(self.stream()?, &mut results).await;
         match ran {
-            Ok(Ran::Done(seen)) => {
+            Ok(ForwardOutcome::Done(seen)) => {
                 *receipt = seen.or(*receipt);
                 results.raw("]");
                 Ok(results.bytes)
             }
-            Ok(Ran::Refused(response)) => {
+            Ok(ForwardOutcome::Refused(response)) => {
                 if response.status() == hyper::StatusCode::NOT_FOUND {
-                    *self = Body::default();
+                    *self = StreamState::default();
                 }
                 Err(refusal(response.body()))
             }
             Err(error) => {
                 if error.kind() == Kind::Unknown {
-                    *self = Body::default();
+                    *self = StreamState::default();
                 }
                 Err(error.into())
             }
         }
     }
 
-    async fn touch(&mut self, caller: &Caller) -> Tried<()> {
+    async fn touch(&mut self, caller: &SocketCaller) -> RequestResult<()> {
         let ask = vec![r#"{"type":"get_autocommit"}"#];
-        self.rest(caller, Vec::new(), ask, &mut None).await.map(drop)
+        self.send_to_writer(caller, Vec::new(), ask, &mut None).await.map(drop)
     }
 
     /// Ends it, at the writer too: a transaction there need not wait until it idled long enough.
-    pub async fn end(&mut self, caller: &Caller) {
+    pub async fn end(&mut self, caller: &SocketCaller) {
         self.close_cursor().await;
         if self.is_remote() {
             let mut receipt = None;
-            let close = self.rest(caller, Vec::new(), vec![r#"{"type":"close"}"#], &mut receipt);
-            let _ = tokio::time::timeout(GOODBYE, close).await;
+            let close =
+                self.send_to_writer(caller, Vec::new(), vec![r#"{"type":"close"}"#], &mut receipt);
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, close).await;
         }
-        *self = Body::default();
+        *self = StreamState::default();
     }
 }
 
@@ -351,11 +358,13 @@ fn cursor_ended() -> Error {
         .hint("open another one")
 }
 
-fn refusal(body: &reply::Body) -> Failure {
-    let reply::Body::Full(Some(bytes)) = body else { return not_ours("it is empty").into() };
-    match serde_json::from_slice::<Refused<'_>>(bytes) {
-        Ok(refused) => Failure::Raw(refused.error.get().to_owned()),
-        Err(error) => not_ours(&error.to_string()).into(),
+fn refusal(body: &reply::Body) -> RequestFailure {
+    let reply::Body::Full(Some(bytes)) = body else {
+        return malformed_response("it is empty").into();
+    };
+    match serde_json::from_slice::<ErrorBody<'_>>(bytes) {
+        Ok(refused) => RequestFailure::Raw(refused.error.get().to_owned()),
+        Err(error) => malformed_response(&error.to_string()).into(),
     }
 }
 
@@ -372,9 +381,8 @@ struct RawBatch<'a> {
 }
 
 impl<'a> Forwarded<'a> {
-    /// As it came.
     fn raw(&self) -> Result<&'a str, Error> {
-        Ok(Said::parse(self.text)?.raw())
+        Ok(ClientMessage::parse(self.text)?.raw())
     }
 
     /// The batch of a cursor, as a request of its own.
@@ -384,5 +392,5 @@ impl<'a> Forwarded<'a> {
     }
 }
 
-/// A request whose turn it is: of which stream, what it is, and the request.
-pub(super) type Start = (u64, Body, Work);
+/// A request that may run now, with its stream's key and state.
+pub(super) type Start = (u64, StreamState, QueuedRequest);

@@ -1,9 +1,7 @@
-//! What a peer may send of one message: so much that the node has memory for, and in so much time.
+//! Memory and time limits for an incoming WebSocket message.
 //!
-//! A body over HTTP is read by us, piece by piece; of a WebSocket message we hear when all of it is there. So
-//! its bytes are counted underneath, where they come in.
+//! The WebSocket library only delivers complete messages, so their bytes are counted below it, on the socket.
 
-use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -16,9 +14,9 @@ use crate::buffers::{Buffers, Share};
 use crate::error::Error;
 
 /// A socket whose unfinished message is counted and timed.
-pub(super) struct Meter<S> {
+pub(super) struct MessageMeter<S> {
     stream: S,
-    patience: Duration,
+    timeout: Duration,
     /// Bytes that a message may have.
     most: usize,
     /// Bytes that came since the last message was complete.
@@ -28,16 +26,16 @@ pub(super) struct Meter<S> {
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl<S> Meter<S> {
-    /// Large messages count against `buffers`, and each may take `patience`.
-    pub fn new(stream: S, buffers: &Buffers, patience: Duration) -> Self {
+impl<S> MessageMeter<S> {
+    /// Large messages count against `buffers`, and each may take `timeout`.
+    pub fn new(stream: S, buffers: &Buffers, timeout: Duration) -> Self {
         let (most, share) = (usize::MAX, buffers.share());
-        Meter { stream, patience, most, unfinished: 0, share, deadline: None }
+        MessageMeter { stream, timeout, most, unfinished: 0, share, deadline: None }
     }
 
     /// A message may have so many bytes, until more are [allowed](Self::allow).
     pub fn at_most(self, most: usize) -> Self {
-        Meter { most, ..self }
+        MessageMeter { most, ..self }
     }
 
     /// From now on a message may have so many bytes.
@@ -54,7 +52,7 @@ impl<S> Meter<S> {
     }
 
     /// So many of the bytes were a ping's or a pong's, which may come in the middle of a message.
-    pub fn aside(&mut self, bytes: usize) {
+    pub fn discount_control(&mut self, bytes: usize) {
         self.unfinished = self.unfinished.saturating_sub(bytes);
         if self.unfinished == 0 {
             self.deadline = None;
@@ -83,7 +81,7 @@ fn late() -> Error {
     Error::retry("BODY_TIMEOUT", "the message did not arrive in time")
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Meter<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for MessageMeter<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,7 +93,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Meter<S> {
         let bytes = buffer.filled().len() - before;
         if bytes > 0 {
             this.count(bytes).map_err(io::Error::other)?;
-            let until = Instant::now() + this.patience;
+            let until = Instant::now() + this.timeout;
             this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
         }
         if this.is_late(context) {
@@ -105,7 +103,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Meter<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Meter<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for MessageMeter<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -137,17 +135,17 @@ mod tests {
     async fn an_unfinished_message_counts_until_there_is_no_room() {
         let (ours, mut theirs) = tokio::io::duplex(1 << 20);
         let buffers = Buffers::new(100 << 10);
-        let mut meter = Meter::new(ours, &buffers, Duration::from_secs(60));
-        let mut piece = vec![0; SMALL];
+        let mut meter = MessageMeter::new(ours, &buffers, Duration::from_secs(60));
+        let mut chunk = vec![0; SMALL];
         theirs.write_all(&vec![7; 4 * SMALL]).await.unwrap();
-        meter.read_exact(&mut piece).await.unwrap();
+        meter.read_exact(&mut chunk).await.unwrap();
         assert_eq!(buffers.free(), Some(100 << 10), "small ones are not counted");
-        meter.read_exact(&mut piece[..1024]).await.unwrap();
+        meter.read_exact(&mut chunk[..1024]).await.unwrap();
         assert_eq!(buffers.free(), Some(35 << 10), "then all of it is");
         drop(meter.finished());
         assert_eq!(buffers.free(), Some(100 << 10));
-        meter.read_exact(&mut piece).await.unwrap();
-        let refused = meter.read_exact(&mut piece).await.unwrap_err();
+        meter.read_exact(&mut chunk).await.unwrap();
+        let refused = meter.read_exact(&mut chunk).await.unwrap_err();
         assert_eq!(code(refused), "BUFFERS_FULL");
     }
 
@@ -155,7 +153,7 @@ mod tests {
     async fn a_stranger_says_little() {
         let (ours, mut theirs) = tokio::io::duplex(1 << 20);
         let buffers = Buffers::new(100 << 10);
-        let mut meter = Meter::new(ours, &buffers, Duration::from_secs(60)).at_most(100);
+        let mut meter = MessageMeter::new(ours, &buffers, Duration::from_secs(60)).at_most(100);
         theirs.write_all(&[7; 1000]).await.unwrap();
         meter.read_exact(&mut [0; 100]).await.unwrap();
         meter.finished();
@@ -169,11 +167,11 @@ mod tests {
     async fn pings_are_no_part_of_a_message_and_a_late_one_is_not_waited_for() {
         let (ours, mut theirs) = tokio::io::duplex(64);
         let buffers = Buffers::new(0);
-        let mut meter = Meter::new(ours, &buffers, Duration::from_millis(30));
+        let mut meter = MessageMeter::new(ours, &buffers, Duration::from_millis(30));
         theirs.write_all(b"ping..").await.unwrap();
         let mut six = [0; 6];
         meter.read_exact(&mut six).await.unwrap();
-        meter.aside(6);
+        meter.discount_control(6);
         let idle = tokio::time::timeout(Duration::from_millis(90), meter.read_u8()).await;
         assert!(idle.is_err(), "nothing is unfinished: nothing is late");
         theirs.write_all(b"x").await.unwrap();

@@ -1,22 +1,17 @@
 //! SQL over a WebSocket: many streams over one connection, requests sent without waiting for answers.
 //!
 //! ```text
-//!  message ──▶ wire ──▶ talk ── hello ──▶ guard
-//!             (meter)     │ request
-//!                       lanes   one queue a stream: in order there, streams side by side
-//!                         │ its turn
-//!                       turn ──▶ session here, or the writer
-//!                         │
-//!  answer  ◀── wire ◀─────╯     as each is ready
+//! message ──▶ meter ──▶ transport ──▶ event_loop ──▶ queues ──▶ execute ──▶ local session, or the writer
 //! ```
 //!
-//! A client chooses the ids of its streams, cursors and stored texts, and uses them before it has heard whether
-//! they could be opened. What comes for a stream that is none is an error of that request; only what is no
-//! message of the protocol ends the connection.
+//! Each stream has a queue. Its requests run in order, streams run concurrently, and responses leave when ready.
 //!
-//! The conversation is one task, and its streams' requests are futures of it: they run where sessions run, so
-//! a slow statement holds up its own stream alone, and a connection that goes takes everything with it. It is
-//! bounded by what it does not read: when [`lanes`] has enough that waits, nothing more comes in.
+//! A client chooses the ids of its streams, cursors and stored SQL, and uses them before it knows whether they were
+//! opened. A request for an unknown stream fails alone; only a malformed message closes the connection.
+//!
+//! A connection is one task, and requests are futures within it. They run on the sessions' threads, so a slow
+//! statement delays only its stream, and closing the connection cancels everything. When the [`queues`] are full, the
+//! task stops reading.
 //!
 //! A stream counts as any other of the node, and lasts as long as its connection; but a transaction or a cursor
 //! that idles is ended as over HTTP, and the stream says `STREAM_EXPIRED` from then on. One that went to
@@ -48,14 +43,14 @@ use hyper::upgrade::OnUpgrade;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
 use crate::api::auth::guard::bearer;
-use crate::api::http::handler::Call;
+use crate::api::http::handler::ApiRequest;
 use crate::api::http::headers;
-use crate::api::http::reply::{self, Answer, Body, Response};
+use crate::api::http::reply::{self, ApiResult, Body, Response};
 use crate::api::node::Node;
 use crate::error::{Error, Result};
-use event_loop::{State, Talk};
-use message::Version;
-use transport::Wire;
+use event_loop::{EventLoop, LoopState};
+use message::HranaVersion;
+use transport::Transport;
 
 /// Whether a request wants to go on as a WebSocket.
 pub(in crate::api) fn is_wanted(head: &Parts) -> bool {
@@ -64,8 +59,8 @@ pub(in crate::api) fn is_wanted(head: &Parts) -> bool {
 }
 
 /// Answers the request to go on as a WebSocket to the database called `name`, or to the one at the root.
-pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: Call) -> Answer {
-    let Call { mut head, principal, connection, .. } = call;
+pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiRequest) -> ApiResult {
+    let ApiRequest { mut head, principal, connection, .. } = call;
     let options = headers::options(&head.headers)?;
     if options.request.is_some() {
         return Err(Error::invalid(
@@ -77,17 +72,17 @@ pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: Call) -
     let token = bearer(&head.headers).map(str::to_owned);
     let asks_later = token.is_none() && node.guard.authenticate(None).is_err();
     if !asks_later {
-        // Who asks later is told then: strangers do not learn which databases there are.
-        node.named_for_sql(name, &principal)?;
+        // A client that authenticates later is checked then, so that it cannot probe for databases.
+        node.database_for_sql(name, &principal)?;
     }
-    let agreed = agree(&head.headers)?;
+    let agreed = negotiate(&head.headers)?;
     let (response, upgrade) = switch(&mut head, agreed)?;
     let (node, name, going) = (node.clone(), name.map(str::to_owned), connection.clone());
-    let talk = async move {
+    let event_loop = async move {
         let Ok(upgraded) = upgrade.await else { return };
-        let mut talk = Talk {
-            wire: Wire::new(upgraded, &node).await,
-            version: agreed.unwrap_or(Version::Hrana1),
+        let mut event_loop = EventLoop {
+            transport: Transport::new(upgraded, &node).await,
+            version: agreed.unwrap_or(HranaVersion::Hrana1),
             connection: going,
             texts: node.streams.texts(),
             node,
@@ -96,26 +91,27 @@ pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: Call) -
             options,
             token,
             caller: None,
-            state: State::default(),
+            state: LoopState::default(),
         };
         // Without a token it may fail: then a `hello` has to bring one.
-        let _ = talk.identify();
-        talk.run().await;
+        let _ = event_loop.identify();
+        event_loop.run().await;
     };
-    connection.go_on_as(talk.boxed());
+    connection.continue_as(event_loop.boxed());
     Ok(response)
 }
 
 /// The newest version that the client offers; none if it offers none at all, which means the oldest.
-fn agree(headers: &HeaderMap) -> Result<Option<Version>> {
+fn negotiate(headers: &HeaderMap) -> Result<Option<HranaVersion>> {
     let offered = headers.get_all(SEC_WEBSOCKET_PROTOCOL);
     let offered = offered.iter().filter_map(|value| value.to_str().ok());
     let offered: Vec<&str> = offered.flat_map(|value| value.split(',')).map(str::trim).collect();
-    let offers = |version: &Version| offered.iter().any(|o| o.eq_ignore_ascii_case(version.name()));
+    let offers =
+        |version: &HranaVersion| offered.iter().any(|o| o.eq_ignore_ascii_case(version.name()));
     if offered.is_empty() {
         return Ok(None);
     }
-    Version::ALL.into_iter().find(offers).map(Some).ok_or_else(|| {
+    HranaVersion::ALL.into_iter().find(offers).map(Some).ok_or_else(|| {
         reply::not_implemented(
             "none of the WebSocket subprotocols that were offered is spoken here",
             "offer hrana3, hrana2 or hrana1: the JSON forms of the protocol",
@@ -123,8 +119,8 @@ fn agree(headers: &HeaderMap) -> Result<Option<Version>> {
     })
 }
 
-/// The answer after which the connection is a WebSocket.
-fn switch(head: &mut Parts, agreed: Option<Version>) -> Result<(Response, OnUpgrade)> {
+/// The response after which the connection is a WebSocket.
+fn switch(head: &mut Parts, agreed: Option<HranaVersion>) -> Result<(Response, OnUpgrade)> {
     let invalid = |what: &str| {
         Error::invalid("WEBSOCKET_INVALID", format!("this is no WebSocket handshake: {what}"))
             .hint("connect with a WebSocket client (version 13, over HTTP/1.1)")
@@ -156,20 +152,23 @@ fn switch(head: &mut Parts, agreed: Option<Version>) -> Result<(Response, OnUpgr
 mod tests {
     use super::*;
 
-    fn agreed(offers: &[&'static str]) -> Option<Option<Version>> {
+    fn agreed(offers: &[&'static str]) -> Option<Option<HranaVersion>> {
         let pair = |offer: &&'static str| (SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(offer));
         let mut headers = HeaderMap::new();
         for (name, value) in offers.iter().map(pair) {
             headers.append(name, value);
         }
-        agree(&headers).ok()
+        negotiate(&headers).ok()
     }
 
     #[test]
     fn the_newest_version_that_both_speak_is_agreed_on() {
-        assert_eq!(agreed(&["hrana1, hrana2"]), Some(Some(Version::Hrana2)));
-        assert_eq!(agreed(&["hrana3-protobuf", "HRANA3 ,hrana1"]), Some(Some(Version::Hrana3)));
-        assert_eq!(agreed(&["hrana1"]), Some(Some(Version::Hrana1)));
+        assert_eq!(agreed(&["hrana1, hrana2"]), Some(Some(HranaVersion::Hrana2)));
+        assert_eq!(
+            agreed(&["hrana3-protobuf", "HRANA3 ,hrana1"]),
+            Some(Some(HranaVersion::Hrana3))
+        );
+        assert_eq!(agreed(&["hrana1"]), Some(Some(HranaVersion::Hrana1)));
         assert_eq!(agreed(&[]), Some(None), "the first clients did not say");
         assert_eq!(agreed(&["hrana3-protobuf"]), None);
         assert_eq!(agreed(&["chat"]), None);

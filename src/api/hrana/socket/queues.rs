@@ -3,8 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use super::execute::{Body, Start, Turned, Work, cursor_open};
-use crate::api::hrana::stream::Taken;
+use super::execute::{Completed, QueuedRequest, Start, StreamState, cursor_open};
+use crate::api::hrana::stream::StreamGuard;
 use crate::error::{Error, Result};
 
 /// Streams that one connection may open.
@@ -12,47 +12,45 @@ const STREAMS: usize = 256;
 /// Requests of one connection that may wait; then no more are read.
 const WAITING: usize = 256;
 
-/// One stream.
-struct Lane {
+struct StreamQueue {
     /// None while a request runs.
-    body: Option<Body>,
-    waiting: VecDeque<Work>,
+    state: Option<StreamState>,
+    waiting: VecDeque<QueuedRequest>,
     /// The id of its cursor, as the requests that came so far have it.
     cursor: Option<i32>,
-    /// Its body holds a transaction or a cursor.
+    /// Whether it holds a transaction or a cursor.
     holds: bool,
     /// Since when it has nothing to do.
     idle_since: Instant,
-    /// When the writer last heard of it, if it lives there.
+    /// When it last ran a request, keepalives included.
     touched: Instant,
     /// The client has closed it: it goes when its last request has run.
     closed: bool,
 }
 
-/// The streams of a connection.
 #[derive(Default)]
-pub(super) struct Lanes {
-    /// By the ids that the client chose. A closed one is free at once, so streams have a number of ours.
+pub(super) struct StreamQueues {
+    /// Maps the client's ids to keys, because an id may be reused while its closed stream still runs.
     ids: HashMap<i32, u64>,
     cursors: HashMap<i32, u64>,
-    lanes: HashMap<u64, Lane>,
+    queues: HashMap<u64, StreamQueue>,
     last: u64,
     running: usize,
     waiting: usize,
     /// Bytes of the messages that wait or run.
     bytes: usize,
-    /// How many hold something.
+    /// Streams that hold a transaction or a cursor.
     holding: usize,
 }
 
-impl Lanes {
+impl StreamQueues {
     /// Makes sure that a stream can be opened under `id`.
     pub fn admits(&self, id: i32) -> Result<()> {
         if self.ids.contains_key(&id) {
             return Err(Error::invalid("STREAM_EXISTS", format!("stream {id} is open already"))
                 .hint("use another id, or close it first"));
         }
-        if self.lanes.len() >= STREAMS {
+        if self.queues.len() >= STREAMS {
             let message = format!("this connection has {STREAMS} streams open");
             return Err(Error::retry("STREAMS_FULL", message)
                 .hint("close streams that are not needed, or open another connection"));
@@ -61,11 +59,11 @@ impl Lanes {
     }
 
     /// Opens one under an id that is free.
-    pub fn open(&mut self, id: i32, taken: Taken, now: Instant) {
+    pub fn open(&mut self, id: i32, taken: StreamGuard, now: Instant) {
         self.last += 1;
         self.ids.insert(id, self.last);
-        let lane = Lane {
-            body: Some(Body::new(taken)),
+        let queue = StreamQueue {
+            state: Some(StreamState::new(taken)),
             waiting: VecDeque::new(),
             cursor: None,
             holds: false,
@@ -73,7 +71,7 @@ impl Lanes {
             touched: now,
             closed: false,
         };
-        self.lanes.insert(self.last, lane);
+        self.queues.insert(self.last, queue);
     }
 
     /// The stream that the client calls `id`.
@@ -89,26 +87,24 @@ impl Lanes {
         self.cursors.get(&id).copied().ok_or_else(|| cursor_unknown(id))
     }
 
-    /// The client opens a cursor on a stream.
     pub fn open_cursor(&mut self, id: i32, key: u64) -> Result<()> {
         if self.cursors.contains_key(&id) {
             return Err(Error::invalid("CURSOR_EXISTS", format!("cursor {id} is open already"))
                 .hint("use another id, or close it first"));
         }
-        let Some(lane) = self.lanes.get_mut(&key) else { return Ok(()) };
-        if lane.cursor.is_some() {
+        let Some(queue) = self.queues.get_mut(&key) else { return Ok(()) };
+        if queue.cursor.is_some() {
             return Err(cursor_open());
         }
-        lane.cursor = Some(id);
+        queue.cursor = Some(id);
         self.cursors.insert(id, key);
         Ok(())
     }
 
-    /// The client closes it.
     pub fn close_cursor(&mut self, id: i32) -> Result<u64> {
         let key = self.cursors.remove(&id).ok_or_else(|| cursor_unknown(id))?;
-        if let Some(lane) = self.lanes.get_mut(&key) {
-            lane.cursor = None;
+        if let Some(queue) = self.queues.get_mut(&key) {
+            queue.cursor = None;
         }
         Ok(key)
     }
@@ -117,38 +113,38 @@ impl Lanes {
     pub fn close(&mut self, id: i32) -> Result<u64> {
         let key = self.stream(id)?;
         self.ids.remove(&id);
-        if let Some(lane) = self.lanes.get_mut(&key) {
-            lane.closed = true;
-            if let Some(cursor) = lane.cursor.take() {
+        if let Some(queue) = self.queues.get_mut(&key) {
+            queue.closed = true;
+            if let Some(cursor) = queue.cursor.take() {
                 self.cursors.remove(&cursor);
             }
         }
         Ok(key)
     }
 
-    /// Puts a request at the end of its stream's line; gives it back if it is its turn.
-    pub fn push(&mut self, key: u64, work: Work) -> Option<Start> {
-        let lane = self.lanes.get_mut(&key)?;
+    /// Queues a request; returns it if it may run now.
+    pub fn push(&mut self, key: u64, work: QueuedRequest) -> Option<Start> {
+        let queue = self.queues.get_mut(&key)?;
         self.bytes += work.text.len();
         self.waiting += 1;
-        lane.waiting.push_back(work);
+        queue.waiting.push_back(work);
         self.next(key)
     }
 
     /// A request has run; gives the next one of its stream.
-    pub fn done(&mut self, turned: Turned, now: Instant) -> Option<Start> {
-        let Turned { key, body, bytes, asked } = turned;
+    pub fn done(&mut self, completed: Completed, now: Instant) -> Option<Start> {
+        let Completed { key, state, bytes, asked } = completed;
         self.running -= 1;
         self.bytes -= bytes;
-        let lane = self.lanes.get_mut(&key)?;
-        lane.holds = body.holds();
-        self.holding += usize::from(lane.holds);
-        lane.body = Some(body);
-        lane.touched = now;
+        let queue = self.queues.get_mut(&key)?;
+        queue.holds = state.holds();
+        self.holding += usize::from(queue.holds);
+        queue.state = Some(state);
+        queue.touched = now;
         if asked {
-            lane.idle_since = now;
+            queue.idle_since = now;
         }
-        if lane.closed && lane.waiting.is_empty() {
+        if queue.closed && queue.waiting.is_empty() {
             self.remove(key);
             return None;
         }
@@ -156,21 +152,21 @@ impl Lanes {
     }
 
     fn next(&mut self, key: u64) -> Option<Start> {
-        let lane = self.lanes.get_mut(&key)?;
-        let body = lane.body.take_if(|_| !lane.waiting.is_empty())?;
-        let work = lane.waiting.pop_front()?;
-        self.holding -= usize::from(std::mem::take(&mut lane.holds));
+        let queue = self.queues.get_mut(&key)?;
+        let state = queue.state.take_if(|_| !queue.waiting.is_empty())?;
+        let work = queue.waiting.pop_front()?;
+        self.holding -= usize::from(std::mem::take(&mut queue.holds));
         self.waiting -= 1;
         self.running += 1;
-        Some((key, body, work))
+        Some((key, state, work))
     }
 
     fn remove(&mut self, key: u64) {
-        let Some(lane) = self.lanes.remove(&key) else { return };
-        self.holding -= usize::from(lane.holds);
+        let Some(queue) = self.queues.remove(&key) else { return };
+        self.holding -= usize::from(queue.holds);
     }
 
-    /// Whether more requests may come, those that are here having so many bytes.
+    /// Whether the queued requests are below the count limit and below `bytes`.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.waiting < WAITING && self.bytes < bytes
     }
@@ -180,36 +176,35 @@ impl Lanes {
         self.running == 0 && self.waiting == 0
     }
 
-    /// Whether anybody waits for an answer, or holds something.
+    /// Whether a request is pending, or a stream holds a transaction or a cursor.
     pub fn is_busy(&self) -> bool {
         !self.is_done() || self.holding > 0
     }
 
-    /// Ends those that hold something and had nothing to do for `idle`; an ended stream keeps its id, and
-    /// says so. Gives those of the writer that it has not heard of for a while.
+    /// Expires streams whose transaction or cursor idled for `idle`; they keep their id and report the expiry.
+    /// Returns the streams at the writer that need a keepalive.
     pub fn expire(&mut self, idle: Duration, now: Instant) -> Vec<u64> {
         let mut quiet = Vec::new();
-        for (key, lane) in &mut self.lanes {
-            let Some(body) = &mut lane.body else { continue };
-            if lane.holds && now.duration_since(lane.idle_since) >= idle {
-                *body = Body::default();
-                lane.holds = false;
+        for (key, queue) in &mut self.queues {
+            let Some(state) = &mut queue.state else { continue };
+            if queue.holds && now.duration_since(queue.idle_since) >= idle {
+                *state = StreamState::default();
+                queue.holds = false;
                 self.holding -= 1;
-            } else if body.is_remote() && now.duration_since(lane.touched) >= idle / 3 {
+            } else if state.is_remote() && now.duration_since(queue.touched) >= idle / 3 {
                 quiet.push(*key);
             }
         }
         quiet
     }
 
-    /// Whether there is nothing to look after.
+    /// Whether no stream can expire.
     pub fn is_quiet(&self) -> bool {
         self.holding == 0
     }
 
-    /// All that are left at the end.
-    pub fn into_bodies(self) -> impl Iterator<Item = Body> {
-        self.lanes.into_values().filter_map(|lane| lane.body)
+    pub fn into_streams(self) -> impl Iterator<Item = StreamState> {
+        self.queues.into_values().filter_map(|queue| queue.state)
     }
 }
 

@@ -1,6 +1,6 @@
-//! The socket under a conversation: whole messages in, answers out in pieces.
+//! WebSocket framing: whole messages in, fragmented responses out.
 //!
-//! An answer leaves in frames of [`PIECE`] bytes: the frames' buffer keeps the size it once grew to, and there
+//! A response leaves in frames of [`CHUNK_BYTES`] bytes: the frames' buffer keeps the size it once grew to, and there
 //! may be thousands of connections. For the same reason a large message is held until the next one is read:
 //! only a buffer that is still shared is given up rather than used again.
 
@@ -18,53 +18,47 @@ use tokio_tungstenite::tungstenite::protocol::frame::{CloseFrame, Frame};
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error as WireError, Message, Utf8Bytes};
 
-use super::meter::Meter;
+use super::meter::MessageMeter;
 use crate::api::node::Node;
 use crate::buffers::Share;
 use crate::error::Error;
 
-/// Bytes of a frame of an answer.
-const PIECE: usize = 32 << 10;
+const CHUNK_BYTES: usize = 32 << 10;
 /// Bytes that are read at once: what an idle connection keeps.
 const READ: usize = 4 << 10;
-/// Bytes of a message of somebody who has not shown a token: a `hello` that does it is smaller.
-const FROM_ANYBODY: usize = 16 << 10;
+/// Enough for a `hello` with a token.
+const MAX_UNAUTHENTICATED_BYTES: usize = 16 << 10;
 /// Bytes of a ping or a pong beside what it carries: its head, and the mask.
 const CONTROL: usize = 6;
 
-/// What came in.
-pub(super) enum Heard {
+pub(super) enum Received {
     /// A message, and its share of the node's buffers.
     Text(Utf8Bytes, Share),
-    /// A sign of life.
-    Life,
-    /// The end, and what to say about it; nothing, if nobody listens.
-    End(Option<Farewell>),
+    /// A ping or a pong.
+    Keepalive,
+    /// The connection must close; without a reason if the client is gone.
+    End(Option<CloseReason>),
 }
 
-/// The last thing that is said.
 #[derive(Debug, Clone)]
-pub(super) struct Farewell {
-    /// Why, as the protocol has it.
+pub(super) struct CloseReason {
     pub code: CloseCode,
-    /// Why, in words: at most 123 bytes.
+    /// At most 123 bytes are sent.
     pub reason: String,
 }
 
-impl Farewell {
-    /// Says `code` and a sentence.
-    pub fn new(code: CloseCode, reason: impl Into<String>) -> Farewell {
-        Farewell { code, reason: reason.into() }
+impl CloseReason {
+    pub fn new(code: CloseCode, reason: impl Into<String>) -> CloseReason {
+        CloseReason { code, reason: reason.into() }
     }
 
-    /// Says what went wrong.
-    fn of(error: &Error) -> Farewell {
+    fn of(error: &Error) -> CloseReason {
         let code = match error.code() {
             "BODY_TIMEOUT" => CloseCode::Policy,
             "BODY_TOO_LARGE" => CloseCode::Size,
             _ => CloseCode::Again,
         };
-        Farewell::new(code, format!("{}: {}", error.code(), error.message()))
+        CloseReason::new(code, format!("{}: {}", error.code(), error.message()))
     }
 
     fn frame(mut self) -> CloseFrame {
@@ -75,37 +69,36 @@ impl Farewell {
     }
 }
 
-/// A WebSocket.
-pub(super) struct Wire {
-    socket: WebSocketStream<Meter<TokioIo<Upgraded>>>,
+pub(super) struct Transport {
+    socket: WebSocketStream<MessageMeter<TokioIo<Upgraded>>>,
     outgoing: VecDeque<Message>,
-    /// Something was said and may not have left.
+    /// Some output may still be buffered.
     unflushed: bool,
     large: Option<Utf8Bytes>,
 }
 
-impl Wire {
+impl Transport {
     /// The server's end of `upgraded`.
-    pub async fn new(upgraded: Upgraded, node: &Node) -> Wire {
+    pub async fn new(upgraded: Upgraded, node: &Node) -> Transport {
         let limits = &node.limits;
         let config = WebSocketConfig::default()
             .read_buffer_size(READ)
-            .write_buffer_size(PIECE)
+            .write_buffer_size(CHUNK_BYTES)
             .max_message_size(Some(limits.body))
             .max_frame_size(Some(limits.body));
-        let metered = Meter::new(TokioIo::new(upgraded), &node.limits.buffers, limits.body_timeout);
-        let metered = metered.at_most(FROM_ANYBODY);
+        let metered =
+            MessageMeter::new(TokioIo::new(upgraded), &node.limits.buffers, limits.body_timeout);
+        let metered = metered.at_most(MAX_UNAUTHENTICATED_BYTES);
         let socket = WebSocketStream::from_raw_socket(metered, Role::Server, Some(config)).await;
-        Wire { socket, outgoing: VecDeque::new(), unflushed: false, large: None }
+        Transport { socket, outgoing: VecDeque::new(), unflushed: false, large: None }
     }
 
-    /// Messages may be so large from now on: it is known who sends them.
+    /// Raises the message limit once the client has authenticated.
     pub fn trust(&mut self, most: usize) {
         self.socket.get_mut().allow(most);
     }
 
-    /// The next thing that comes in.
-    pub async fn hear(&mut self) -> Heard {
+    pub async fn receive(&mut self) -> Received {
         let message = poll_fn(|context| {
             let polled = self.socket.poll_next_unpin(context);
             self.large = None;
@@ -115,46 +108,45 @@ impl Wire {
             Some(Ok(Message::Text(text))) => {
                 let share = self.socket.get_mut().finished();
                 self.large = share.is_large().then(|| text.clone());
-                Heard::Text(text, share)
+                Received::Text(text, share)
             }
             Some(Ok(Message::Ping(bytes) | Message::Pong(bytes))) => {
-                self.socket.get_mut().aside(bytes.len() + CONTROL);
+                self.socket.get_mut().discount_control(bytes.len() + CONTROL);
                 self.unflushed = true;
-                Heard::Life
+                Received::Keepalive
             }
-            Some(Ok(Message::Binary(_))) => Heard::End(Some(Farewell::new(
+            Some(Ok(Message::Binary(_))) => Received::End(Some(CloseReason::new(
                 CloseCode::Unsupported,
                 "this protocol is of JSON texts; binary messages are another one",
             ))),
-            Some(Ok(_)) | None => Heard::End(None),
-            Some(Err(error)) => Heard::End(farewell(&error)),
+            Some(Ok(_)) | None => Received::End(None),
+            Some(Err(error)) => Received::End(close_reason(&error)),
         }
     }
 
-    /// Will say `text`.
-    pub fn say(&mut self, mut text: Bytes) {
+    /// Queues a text message.
+    pub fn send(&mut self, mut text: Bytes) {
         let mut kind = Data::Text;
-        while text.len() > PIECE {
-            let piece = Frame::message(text.split_to(PIECE), OpCode::Data(kind), false);
-            self.outgoing.push_back(Message::Frame(piece));
+        while text.len() > CHUNK_BYTES {
+            let chunk = Frame::message(text.split_to(CHUNK_BYTES), OpCode::Data(kind), false);
+            self.outgoing.push_back(Message::Frame(chunk));
             kind = Data::Continue;
         }
         self.outgoing.push_back(Message::Frame(Frame::message(text, OpCode::Data(kind), true)));
         self.unflushed = true;
     }
 
-    /// Will ask whether anybody is there.
+    /// Queues a ping.
     pub fn ping(&mut self) {
         self.outgoing.push_back(Message::Ping(Bytes::new()));
         self.unflushed = true;
     }
 
-    /// Whether there is something to flush.
     pub fn is_unflushed(&self) -> bool {
         self.unflushed
     }
 
-    /// Sends what is to be said; fails if nobody listens. May be dropped on the way and called again.
+    /// Sends the queued messages; fails if the client is gone. Cancel-safe.
     pub async fn flush(&mut self) -> Result<(), ()> {
         while !self.outgoing.is_empty() {
             poll_fn(|context| self.socket.poll_ready_unpin(context)).await.map_err(drop)?;
@@ -166,11 +158,11 @@ impl Wire {
         Ok(())
     }
 
-    /// Ends it: says `farewell` and waits until the other side says so, too.
-    pub async fn close(mut self, farewell: Farewell) {
-        if self.socket.close(Some(farewell.frame())).await.is_ok() {
+    /// Sends the close frame and waits for the client's.
+    pub async fn close(mut self, close_reason: CloseReason) {
+        if self.socket.close(Some(close_reason.frame())).await.is_ok() {
             while let Some(Ok(_)) = self.socket.next().await {}
-            // What is not read when a socket closes takes our last words with it.
+            // Closing with unread input resets the connection, which could lose the close frame.
             let (stream, mut waste) = (self.socket.get_mut(), [0; 4 << 10]);
             while stream.read(&mut waste).await.is_ok_and(|n| n > 0) {
                 drop(stream.finished());
@@ -179,15 +171,17 @@ impl Wire {
     }
 }
 
-fn farewell(error: &WireError) -> Option<Farewell> {
+fn close_reason(error: &WireError) -> Option<CloseReason> {
     match error {
         WireError::Capacity(error) => {
-            Some(Farewell::new(CloseCode::Size, format!("BODY_TOO_LARGE: {error}")))
+            Some(CloseReason::new(CloseCode::Size, format!("BODY_TOO_LARGE: {error}")))
         }
-        WireError::Utf8(_) => Some(Farewell::new(CloseCode::Invalid, "the text is no UTF-8")),
-        WireError::Protocol(error) => Some(Farewell::new(CloseCode::Protocol, error.to_string())),
+        WireError::Utf8(_) => Some(CloseReason::new(CloseCode::Invalid, "the text is no UTF-8")),
+        WireError::Protocol(error) => {
+            Some(CloseReason::new(CloseCode::Protocol, error.to_string()))
+        }
         WireError::Io(error) => {
-            error.get_ref().and_then(|e| e.downcast_ref::<Error>()).map(Farewell::of)
+            error.get_ref().and_then(|e| e.downcast_ref::<Error>()).map(CloseReason::of)
         }
         _ => None,
     }
