@@ -1,17 +1,13 @@
-//! A PostgreSQL server: its URL, its certificate, and what its errors mean.
+//! A PostgreSQL server: its URL, its certificate, a session on it, and the causes of its errors.
 //!
-//! ```text
-//! let answer = wait(place.limit(), place.connect()?);    // None: silent; Some(Err(cause)): Reason::of
-//! let (client, connection) = …;
-//! let driver = spawn(connection);                        // until the client is dropped
-//! ```
-//!
-//! Left out: what is set on a session, and what a session must find.
+//! Left out: session settings and transactions, which differ between a store and an endpoint.
 
 mod place;
 mod reason;
+mod session;
 mod tls;
 
 pub use place::PostgresPlace;
 pub(crate) use reason::{Answer, Reason, is_answer, said, state};
+pub(crate) use session::{PostgresSession, SessionErrors};
 pub(crate) use tls::untrusted;

@@ -2,8 +2,15 @@
 
 use tokio_postgres::error::SqlState;
 
-use crate::dial::postgres::{PostgresPlace, Reason, said, state, untrusted};
+use crate::dial::postgres::{PostgresPlace, Reason, SessionErrors, said, state, untrusted};
 use crate::error::{Error, Kind};
+
+pub(super) const ERRORS: SessionErrors = SessionErrors {
+    connect: not_reached,
+    call: failed,
+    timeout: |limit| lost(format_args!("no answer came within {limit:?}")),
+    closed: || lost("it was closed"),
+};
 
 /// The error of a connection that ended, or of a server that does not answer.
 pub(super) fn lost(what: impl std::fmt::Display) -> Error {

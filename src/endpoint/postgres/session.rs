@@ -11,20 +11,17 @@
 //! between.
 
 use std::pin::{Pin, pin};
-use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{SinkExt, Stream};
-use tokio::task::JoinHandle;
+use futures_util::SinkExt;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, CopyInSink, CopyOutStream, Row};
+use tokio_postgres::{CopyOutStream, Row};
 
-use super::failure::{failed, lost, not_reached};
+use super::failure::ERRORS;
 use super::tuples::{Fields, Tuples};
 use crate::dial;
-use crate::dial::postgres::{Answer, PostgresPlace, is_answer};
+use crate::dial::postgres::{Answer, PostgresPlace, PostgresSession};
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
@@ -42,16 +39,12 @@ const ENOUGH: usize = 1 << 20;
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
-/// Rows on their way to the server. Dropped before its end, nothing of it counts.
-type Rows = Pin<Box<CopyInSink<Bytes>>>;
 
 /// A connection to the server.
 pub(super) struct Session {
-    client: Arc<Client>,
-    driver: JoinHandle<()>,
+    inner: PostgresSession,
     place: PostgresPlace,
     open: Option<Transaction>,
-    lost: bool,
     traffic: Traffic,
 }
 
@@ -62,15 +55,6 @@ enum Transaction {
     Snapshot,
     /// A batch: any error ends it.
     Batch,
-}
-
-impl Drop for Session {
-    /// At once if it is in the middle of something, with a word of goodbye if not.
-    fn drop(&mut self) {
-        if self.lost {
-            self.driver.abort();
-        }
-    }
 }
 
 /// Text as SQL writes it.
@@ -101,18 +85,9 @@ pub(super) fn quote_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> Strin
 impl Session {
     /// Connects. A session that is only to read can do nothing else.
     pub fn open(place: &PostgresPlace, access: Access) -> Result<Session> {
-        let connected = dial::wait(place.limit(), place.connect()?);
-        let (client, connection) = match connected {
-            None => return Err(not_reached(place, None)),
-            Some(answer) => answer.map_err(|cause| not_reached(place, Some(cause)))?,
-        };
-        let driver = dial::spawn(async move {
-            // Whoever waits for an answer is told of its errors.
-            let _ = connection.await;
-        });
-        let (client, traffic) = (Arc::new(client), Traffic::default());
-        let place = place.clone();
-        let mut session = Session { client, driver, place, open: None, lost: false, traffic };
+        let inner = PostgresSession::open(place, &ERRORS, None)?;
+        let (place, traffic) = (place.clone(), Traffic::default());
+        let mut session = Session { inner, place, open: None, traffic };
         session.set_up(access)?;
         Ok(session)
     }
@@ -136,7 +111,7 @@ impl Session {
 
     /// Whether it is of no more use.
     pub fn is_lost(&self) -> bool {
-        self.lost || self.client.is_closed()
+        self.inner.is_lost()
     }
 
     /// Whether a transaction is open.
@@ -149,19 +124,8 @@ impl Session {
         self.traffic
     }
 
-    fn wait<T>(&mut self, limit: Duration, future: impl Future<Output = Answer<T>>) -> Result<T> {
-        if self.is_lost() {
-            self.lost = true;
-            return Err(lost("it was closed"));
-        }
-        let answer = match dial::wait(limit, future) {
-            Some(answer) => answer.map_err(failed),
-            None => Err(lost(format_args!("no answer came within {limit:?}"))),
-        };
-        if let Err(error) = &answer {
-            self.lost |= !is_answer(error);
-        }
-        answer
+    fn wait<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T> {
+        self.inner.wait(STATEMENT + self.place.limit(), call)
     }
 
     fn asked(&mut self, sql: &str) {
@@ -172,29 +136,24 @@ impl Session {
     /// Runs statements that give no rows.
     pub fn batch(&mut self, sql: &str) -> Result<()> {
         self.asked(sql);
-        let client = self.client.clone();
-        self.wait(STATEMENT + self.place.limit(), client.batch_execute(sql))
+        self.wait(self.inner.client.batch_execute(sql))
     }
 
     /// Runs one statement and gives its few rows.
     pub fn rows(&mut self, sql: &str) -> Result<Vec<Row>> {
-        self.asked(sql);
-        let client = self.client.clone();
-        self.wait(STATEMENT + self.place.limit(), client.query_typed(sql, &[]))
+        self.rows_over(sql, &[])
     }
 
     /// Runs one statement over columns of texts and gives how many rows it changed.
     pub fn execute(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<u64> {
         let parameters = self.asked_over(sql, columns);
-        let client = self.client.clone();
-        self.wait(STATEMENT + self.place.limit(), client.execute_typed(sql, &parameters))
+        self.wait(self.inner.client.execute_typed(sql, &parameters))
     }
 
     /// … and gives its few rows.
     pub fn rows_over(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<Vec<Row>> {
         let parameters = self.asked_over(sql, columns);
-        let client = self.client.clone();
-        self.wait(STATEMENT + self.place.limit(), client.query_typed(sql, &parameters))
+        self.wait(self.inner.client.query_typed(sql, &parameters))
     }
 
     fn asked_over<'c>(
@@ -322,11 +281,10 @@ impl Session {
         select: &str,
         each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
     ) -> Result<()> {
-        let client = self.client.clone();
         let copy = format!("COPY ({select}) TO STDOUT (FORMAT binary)");
-        let mut stream = pin!(self.wait(THINKING, client.copy_out(&copy))?);
+        let mut stream = pin!(self.inner.wait(THINKING, self.inner.client.copy_out(&copy))?);
         let mut tuples = Tuples::default();
-        while let Some(message) = self.next(&mut stream)? {
+        while let Some(message) = self.inner.next(THINKING, stream.as_mut())? {
             self.traffic.bytes += message.len() as u64 + 5;
             if let Err(error) = tuples.feed(&message, each) {
                 self.stop(&mut stream);
@@ -336,46 +294,29 @@ impl Session {
         tuples.finish()
     }
 
-    /// The next message. Most are here already: no clock is asked for them.
-    fn next(&mut self, stream: &mut std::pin::Pin<&mut CopyOutStream>) -> Result<Option<Bytes>> {
-        let mut next = |cx: &mut Context<'_>| stream.as_mut().poll_next(cx).map(Option::transpose);
-        match next(&mut Context::from_waker(Waker::noop())) {
-            Poll::Pending => self.wait(THINKING, std::future::poll_fn(next)),
-            Poll::Ready(Ok(message)) => Ok(message),
-            Poll::Ready(Err(cause)) => {
-                let error = failed(cause);
-                self.lost |= !is_answer(&error);
-                Err(error)
-            }
-        }
-    }
-
     /// Has the server stop, and takes what it had sent.
     ///
     /// What asks it to stop goes another way, and may come late, when the answer has ended by itself: then the
     /// next question would be stopped. So a short answer is taken to its end, and behind a long one that ended
     /// all the same a question waits that may well be stopped.
-    fn stop(&mut self, stream: &mut std::pin::Pin<&mut CopyOutStream>) {
+    fn stop(&mut self, stream: &mut Pin<&mut CopyOutStream>) {
         if self.drain(stream, ENOUGH).is_some() {
             return;
         }
-        let asked = self.place.cancel(&self.client);
+        let asked = self.place.cancel(&self.inner.client);
         let asked = asked.ok().and_then(|asked| dial::wait(self.place.limit(), asked));
-        self.lost |= !matches!(asked, Some(Ok(())));
-        if !self.lost && self.drain(stream, usize::MAX) == Some(true) {
+        if !matches!(asked, Some(Ok(()))) {
+            self.inner.abandon();
+        } else if self.drain(stream, usize::MAX) == Some(true) {
             let _ = self.batch("SELECT pg_sleep(1)");
         }
     }
 
     /// Takes so many bytes; if the answer ended with them, whether it came to its end and was not broken off.
-    fn drain(
-        &mut self,
-        stream: &mut std::pin::Pin<&mut CopyOutStream>,
-        bytes: usize,
-    ) -> Option<bool> {
+    fn drain(&mut self, stream: &mut Pin<&mut CopyOutStream>, bytes: usize) -> Option<bool> {
         let mut taken = 0;
         while taken < bytes {
-            match self.next(stream) {
+            match self.inner.next(THINKING, stream.as_mut()) {
                 Ok(Some(message)) => taken += message.len(),
                 Ok(None) => return Some(true),
                 Err(_) => return Some(false),
@@ -393,26 +334,21 @@ impl Session {
         text: impl Fn(&mut Vec<u8>, R) -> Result<()>,
     ) -> Result<u64> {
         self.asked(copy);
-        let (client, copy) = (self.client.clone(), copy.to_owned());
-        let limit = STATEMENT + self.place.limit();
-        let begin = async move { Ok(Box::pin(client.copy_in::<_, Bytes>(&copy).await?)) };
-        let (mut sink, mut chunk) = (self.wait(limit, begin)?, Vec::with_capacity(CHUNK));
+        // If the sink is dropped unfinished, the server discards all of its rows.
+        let mut sink = pin!(self.wait(self.inner.client.copy_in::<_, Bytes>(copy))?);
+        let mut feed = |chunk: Vec<u8>| {
+            self.traffic.bytes += chunk.len() as u64;
+            self.inner.wait(STATEMENT, sink.feed(Bytes::from(chunk)))
+        };
+        let mut chunk = Vec::with_capacity(CHUNK);
         for row in rows {
             text(&mut chunk, row)?;
             if chunk.len() >= CHUNK {
-                sink = self.feed(sink, std::mem::take(&mut chunk))?;
+                feed(std::mem::take(&mut chunk))?;
             }
         }
-        let mut sink = self.feed(sink, chunk)?;
-        self.wait(limit, async move { sink.as_mut().finish().await })
-    }
-
-    fn feed(&mut self, mut sink: Rows, chunk: Vec<u8>) -> Result<Rows> {
-        self.traffic.bytes += chunk.len() as u64;
-        self.wait(STATEMENT, async move {
-            sink.feed(Bytes::from(chunk)).await?;
-            Ok(sink)
-        })
+        feed(chunk)?;
+        self.wait(sink.finish())
     }
 }
 

@@ -13,20 +13,18 @@
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::{Arc, mpsc};
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{SinkExt, Stream};
-use tokio::task::JoinHandle;
+use futures_util::SinkExt;
 use tokio_postgres::binary_copy::{BinaryCopyOutRow, BinaryCopyOutStream};
 use tokio_postgres::types::Type;
-use tokio_postgres::{AsyncMessage, Client, Row, Statement};
+use tokio_postgres::{Client, Row, Statement};
 
 use super::failure::{self, refused, silent, unavailable};
 use super::parameter::Parameter;
 use crate::dial;
-use crate::dial::postgres::{Answer, PostgresPlace, is_answer};
+use crate::dial::postgres::{Answer, PostgresPlace, PostgresSession, is_answer};
 use crate::error::{Error, Result};
 
 /// What an answer came to that is none, or not the one that was expected.
@@ -69,12 +67,6 @@ pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), F
     })
 }
 
-/// Waits for an answer, but not forever.
-fn wait<T>(limit: Duration, future: impl Future<Output = Answer<T>>) -> Result<T> {
-    let answer = dial::wait(limit, future).ok_or_else(|| silent(limit))?;
-    answer.map_err(failure::error)
-}
-
 /// What a session is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
@@ -86,23 +78,12 @@ pub(crate) enum Purpose {
 
 /// A connection to the server.
 pub(crate) struct Session {
-    client: Arc<Client>,
-    driver: JoinHandle<()>,
+    inner: PostgresSession,
     limit: Duration,
     prepared: HashMap<String, Statement>,
-    lost: bool,
     version: u32,
     /// A setting that no other session has.
     mark: String,
-}
-
-impl Drop for Session {
-    /// At once if it is in the middle of something, with a word of goodbye if not.
-    fn drop(&mut self) {
-        if self.lost {
-            self.driver.abort();
-        }
-    }
 }
 
 impl Session {
@@ -117,20 +98,10 @@ impl Session {
         purpose: Purpose,
         heard: Option<mpsc::Sender<String>>,
     ) -> Result<Session> {
-        let connected = wait(place.limit(), place.connect()?);
-        let (client, mut connection) = connected.map_err(|error| place.not_reached(error))?;
-        let driver = dial::spawn(async move {
-            let mut next = std::future::poll_fn(|cx| connection.poll_message(cx));
-            while let Some(Ok(message)) = (&mut next).await {
-                if let (AsyncMessage::Notification(n), Some(heard)) = (message, &heard) {
-                    let _ = heard.send(n.payload().to_owned());
-                }
-            }
-        });
-        let (client, limit) = (Arc::new(client), place.limit());
-        let (prepared, lost, version) = (HashMap::new(), false, 0);
+        let inner = PostgresSession::open(place, &failure::ERRORS, heard)?;
+        let (limit, prepared) = (place.limit(), HashMap::new());
         let mark = format!("syncline.session_{:016x}", getrandom::u64().map_err(unavailable)?);
-        let mut session = Session { client, driver, limit, prepared, lost, version, mark };
+        let mut session = Session { inner, limit, prepared, version: 0, mark };
         session.set_up(purpose)?;
         Ok(session)
     }
@@ -187,28 +158,22 @@ impl Session {
 
     /// Whether it is of no more use.
     pub fn is_lost(&self) -> bool {
-        self.lost || self.client.is_closed()
+        self.inner.is_lost()
     }
 
-    /// Waits; whoever did not answer is not asked again.
-    pub fn wait<T>(&mut self, future: impl Future<Output = Answer<T>>) -> Result<T> {
-        if self.lost {
-            return Err(unavailable("the connection was lost"));
-        }
-        let answer = wait(self.limit, future);
-        if let Err(error) = &answer {
-            self.lost |= !is_answer(error);
-        }
-        answer
+    fn wait<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T> {
+        self.inner.wait(self.limit, call)
     }
 
     /// Waits for what goes on beside the connections, and keeps to the limit by itself.
     pub fn wait_beside(&mut self, work: impl Future<Output = Result<(), Failed>>) -> Result<()> {
-        if self.lost {
+        if self.inner.is_abandoned() {
             return Err(unavailable("the connection was lost"));
         }
         dial::block_on(work).map_err(|failed| {
-            self.lost |= failed.lost;
+            if failed.lost {
+                self.inner.abandon();
+            }
             failed.error
         })
     }
@@ -220,20 +185,18 @@ impl Session {
 
     /// The client library's end.
     pub fn client(&self) -> Arc<Client> {
-        self.client.clone()
+        self.inner.client.clone()
     }
 
     /// Runs statements that give no rows.
     pub fn batch(&mut self, sql: &str) -> Result<()> {
-        let client = self.client.clone();
-        self.wait(client.batch_execute(sql))
+        self.wait(self.inner.client.batch_execute(sql))
     }
 
     /// Runs one statement and gives the text of its first row.
     fn batch_row(&mut self, sql: &str) -> Result<Vec<String>> {
         use tokio_postgres::SimpleQueryMessage::Row;
-        let client = self.client.clone();
-        let messages = self.wait(client.simple_query(sql))?;
+        let messages = self.wait(self.inner.client.simple_query(sql))?;
         let row = messages.iter().find_map(|m| if let Row(row) = m { Some(row) } else { None });
         let row = row.ok_or_else(|| unavailable("it gave no answer"))?;
         Ok((0..row.len()).map(|i| row.get(i).unwrap_or("").to_owned()).collect())
@@ -255,10 +218,13 @@ impl Session {
         if let Some(statement) = self.prepared.get(sql) {
             return Ok(statement.clone());
         }
-        let client = self.client.clone();
-        let statement = self.wait(client.prepare(sql))?;
+        let statement = self.wait(self.inner.client.prepare(sql))?;
         self.prepared.insert(sql.to_owned(), statement.clone());
         Ok(statement)
+    }
+
+    pub fn current_schema(&mut self) -> Result<String> {
+        Ok(self.query("SELECT current_schema()::text", &[])?[0].get(0))
     }
 
     /// Forgets prepared statements: the tables are others.
@@ -268,9 +234,8 @@ impl Session {
 
     /// Runs one statement and gives its rows.
     pub fn query(&mut self, sql: &str, parameters: &[Parameter]) -> Result<Vec<Row>> {
-        let client = self.client.clone();
         let parameters: Vec<_> = parameters.iter().map(|p| (p as _, p.own_type())).collect();
-        self.wait(client.query_typed(sql, &parameters))
+        self.wait(self.inner.client.query_typed(sql, &parameters))
     }
 
     /// Runs one statement in a transaction and gives how many rows it changed.
@@ -282,7 +247,7 @@ impl Session {
 
     /// Sends off what begins a transaction.
     pub fn send_begin(&self) -> impl Future<Output = Answer<u64>> + Send + use<> {
-        let (client, sql) = (self.client.clone(), self.begin_sql(""));
+        let (client, sql) = (self.client(), self.begin_sql(""));
         async move { client.batch_execute(&sql).await.map(|()| 0) }
     }
 
@@ -292,7 +257,7 @@ impl Session {
         statement: &Statement,
         parameters: Vec<Parameter>,
     ) -> impl Future<Output = Answer<u64>> + Send + use<> {
-        let (client, statement) = (self.client.clone(), statement.clone());
+        let (client, statement) = (self.client(), statement.clone());
         async move { client.execute_raw(&statement, parameters).await }
     }
 
@@ -303,16 +268,15 @@ impl Session {
 
     /// Ends the transaction, whatever is left of it.
     pub fn rollback(&mut self) {
-        if !self.lost && self.batch("ROLLBACK").is_err() {
-            self.lost = true;
+        if self.batch("ROLLBACK").is_err() {
+            self.inner.abandon();
         }
     }
 
     /// Brings rows in COPY's text format, and gives how many there were.
     pub fn copy_in(&mut self, copy: &str, rows: Vec<u8>) -> Result<u64> {
-        let (client, copy) = (self.client.clone(), copy.to_owned());
-        self.wait(async move {
-            let mut sink = pin!(client.copy_in(&copy).await?);
+        self.wait(async {
+            let mut sink = pin!(self.inner.client.copy_in(copy).await?);
             sink.send(Bytes::from(rows)).await?;
             sink.finish().await
         })
@@ -325,21 +289,14 @@ impl Session {
         types: &[Type],
         mut each: impl FnMut(&BinaryCopyOutRow) -> Result<()>,
     ) -> Result<()> {
-        let client = self.client.clone();
         let copy = format!("COPY ({sql}) TO STDOUT (FORMAT binary)");
-        let rows = self.wait(client.copy_out(&copy))?;
+        let rows = self.wait(self.inner.client.copy_out(&copy))?;
         let mut rows = pin!(BinaryCopyOutStream::new(rows, types));
-        let mut next = |cx: &mut Context<'_>| rows.as_mut().poll_next(cx).map(Option::transpose);
-        loop {
-            // Most rows are here already: no clock is asked for them.
-            let here = next(&mut Context::from_waker(Waker::noop()));
-            let row = match here {
-                Poll::Ready(row) => row.map_err(failure::error),
-                Poll::Pending => self.wait(std::future::poll_fn(&mut next)),
-            };
-            let Some(row) = row.inspect_err(|_| self.lost = true)? else { return Ok(()) };
-            each(&row).inspect_err(|_| self.lost = true)?;
+        let abandon = |_: &Error| self.inner.abandon();
+        while let Some(row) = self.inner.next(self.limit, rows.as_mut()).inspect_err(abandon)? {
+            each(&row).inspect_err(abandon)?;
         }
+        Ok(())
     }
 }
 

@@ -4,8 +4,15 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-use crate::dial::postgres::{Reason, said, state, untrusted};
+use crate::dial::postgres::{Reason, SessionErrors, said, state, untrusted};
 use crate::error::{Error, Kind};
+
+pub(super) const ERRORS: SessionErrors = SessionErrors {
+    connect: |place, cause| place.not_reached(cause.map_or_else(|| silent(place.limit()), error)),
+    call: error,
+    timeout: silent,
+    closed: || unavailable("the connection was lost"),
+};
 
 /// The error of a server that is away, or does not answer.
 pub(crate) fn unavailable(what: impl std::fmt::Display) -> Error {

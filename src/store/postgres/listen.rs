@@ -31,7 +31,7 @@ impl Listener {
     pub fn open(place: &PostgresPlace) -> Result<Listener> {
         let (tell, heard) = mpsc::channel();
         let mut session = Session::open_heard(place, Purpose::Read, Some(tell))?;
-        let schema = super::session_schema(&mut session)?;
+        let schema = session.current_schema()?;
         session.batch(&format!("LISTEN {}", channel(&schema)))?;
         Ok(Listener { heard, _session: session })
     }

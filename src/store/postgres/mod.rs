@@ -104,7 +104,7 @@ impl PostgresStore {
         };
         let session = store.session()?;
         state::create(session)?;
-        store.schema = session_schema(store.session()?)?;
+        store.schema = store.session()?.current_schema()?;
         store.load()?;
         Ok(store)
     }
@@ -230,8 +230,4 @@ impl PostgresStore {
         let done = work(session).and_then(|()| session.commit());
         done.inspect_err(|_| session.rollback())
     }
-}
-
-fn session_schema(session: &mut Session) -> Result<String> {
-    Ok(session.query("SELECT current_schema()::text", &[])?[0].get(0))
 }

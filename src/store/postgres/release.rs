@@ -14,8 +14,8 @@
 
 use super::connect::{Purpose, Session};
 use super::source::in_snapshot;
+use super::state;
 use super::types::ROWID;
-use super::{session_schema, state};
 use crate::change::{Timestamp, quoted};
 use crate::dial::postgres::PostgresPlace;
 use crate::error::{Error, Kind, Result};
@@ -93,7 +93,7 @@ fn release_inside(session: &mut Session, place: &PostgresPlace, now: Timestamp) 
     if let Some(holder) = traces.alive(now) {
         return Err(alive(holder));
     }
-    let schema = quoted(&session_schema(session)?);
+    let schema = quoted(&session.current_schema()?);
     for table in &traces.keyless {
         let (table, column) = (quoted(table), quoted(ROWID));
         session.batch(&format!("ALTER TABLE {schema}.{table} DROP COLUMN {column}"))?;

@@ -104,7 +104,7 @@ pub(crate) struct Model {
 impl Model {
     /// Reads it, in the session's transaction.
     pub fn read(session: &mut Session) -> Result<Model> {
-        let schema = super::session_schema(session)?;
+        let schema = session.current_schema()?;
         let catalogue = Catalogue::of(&state::objects(session)?)?;
         let reported = tables::reported(session)?;
         let mut tables = Vec::new();

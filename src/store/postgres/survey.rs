@@ -89,7 +89,7 @@ pub(crate) fn survey(place: &PostgresPlace, exclude: &[String]) -> Result<Adopti
         if state::exists(session)? {
             return Err(adopted_already(place));
         }
-        let schema = super::session_schema(session)?;
+        let schema = session.current_schema()?;
         let mut adoption = Adoption { tables: Vec::new(), left_out: Vec::new() };
         let found = session.query(TABLES, &[])?;
         check_exclude(exclude, &found)?;
@@ -314,7 +314,7 @@ pub(crate) fn tables(
     catalogue: &Catalogue,
     adoption: &Adoption,
 ) -> Result<Vec<Table>> {
-    let schema = super::session_schema(session)?;
+    let schema = session.current_schema()?;
     let shape = |table: &Adoptable| {
         let name = &table.object.name;
         let shape = catalogue.shape(name).expect("the catalogue has what it was given");
