@@ -34,6 +34,20 @@ pub struct Plan {
 }
 
 impl Plan {
+    pub(super) fn names(&self) -> Vec<String> {
+        self.columns.iter().map(|column| column.name.clone()).collect()
+    }
+
+    pub(crate) fn only_key(&self) -> Plan {
+        Plan { columns: self.columns[..self.key].to_vec(), version: None, ..self.clone() }
+    }
+
+    /// ` WHERE …` with these conditions and the filter; empty if there are none.
+    pub(super) fn where_clause(&self, conditions: &[String]) -> String {
+        let all: Vec<String> = conditions.iter().cloned().chain(self.condition()).collect();
+        if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) }
+    }
+
     /// Whether rows have no key of their own.
     pub fn is_multiset(&self) -> bool {
         self.key == 0

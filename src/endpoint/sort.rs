@@ -180,3 +180,17 @@ fn lies_in(ranges: &[Range], key: &[u8]) -> bool {
     let at = ranges.partition_point(|range| range.ends_before(key));
     ranges.get(at).is_some_and(|range| range.contains(key))
 }
+
+/// The engine returned keys out of order. The next read of that table sorts them locally.
+pub(crate) const OUT_OF_ORDER: &str = "KEYS_OUT_OF_ORDER";
+
+/// Fails unless `key` is above `last`, which it then replaces.
+#[inline]
+pub(super) fn check_ascending(plan: &Plan, last: &mut Option<Key>, key: &[u8]) -> Result<()> {
+    if last.as_deref().is_some_and(|last| key <= last) {
+        let what = format!("{}'s keys do not come in the order of their values", plan.table);
+        return Err(Error::retry(OUT_OF_ORDER, what).hint("the next attempt sorts them here"));
+    }
+    key.clone_into(last.get_or_insert_default());
+    Ok(())
+}

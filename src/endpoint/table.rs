@@ -225,6 +225,11 @@ pub fn paired_names(a: &[&str], b: &[&str]) -> Vec<Option<usize>> {
     pairs
 }
 
+/// Quoted names, separated by commas.
+pub(super) fn list(names: &[String]) -> String {
+    names.iter().map(|name| crate::change::quoted(name)).collect::<Vec<_>>().join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

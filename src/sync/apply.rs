@@ -24,7 +24,6 @@ use super::pair::Pair;
 use super::parents::Parent;
 use super::position::Position;
 use super::refused::Refused;
-use super::run::Job;
 use super::tuner::{MOST_BYTES, Tuner};
 
 /// Pauses before a batch that failed by nobody's fault is tried again.
@@ -63,10 +62,14 @@ impl<'a> Writing<'a> {
     }
 
     /// Keeps a table's position, in a transaction of its own.
-    pub(super) fn keep_position(&mut self, b: &mut dyn Endpoint, job: &Job<'_>) -> Result<()> {
-        let name = self.keep.position_name(job.pair);
-        let entry = (name, Some(as_text(&job.position)?));
-        self.keep.write(b, job.pair.plan(1), &[entry])
+    pub(super) fn keep_position(
+        &mut self,
+        b: &mut dyn Endpoint,
+        pair: &Pair,
+        at: &Position,
+    ) -> Result<()> {
+        let entry = (self.keep.position_name(pair), Some(as_text(at)?));
+        self.keep.write(b, pair.plan(1), &[entry])
     }
 
     fn check_stop(&self) -> Result<()> {
@@ -104,7 +107,7 @@ impl Rate {
 }
 
 /// One table that is written.
-pub struct Table<'t, 'a> {
+pub struct TableWriter<'t, 'a> {
     pub(super) b: &'t mut dyn Endpoint,
     pub(super) pair: &'t Pair,
     /// Its place among all tables.
@@ -150,20 +153,7 @@ pub(super) struct Written {
     pub batch: usize,
 }
 
-impl<'t, 'a> Table<'t, 'a> {
-    /// Begins to write the table of a job, of which about so many rows are to come.
-    pub(super) fn of_job<'p: 't>(
-        b: &'t mut dyn Endpoint,
-        writing: &'t mut Writing<'a>,
-        job: &mut Job<'p>,
-        of: Option<u64>,
-    ) -> Table<'t, 'a> {
-        let held = std::mem::take(&mut job.held);
-        let table = Table::new(b, job.pair, writing, &job.position, held, of);
-        let (parents, deferred) = (job.parents.clone(), std::mem::take(&mut job.deferred));
-        Table { at: job.at, parents, deferred, ..table }
-    }
-
+impl<'t, 'a> TableWriter<'t, 'a> {
     /// Begins to write a table by itself, of which about so many rows are to come.
     pub fn new(
         b: &'t mut dyn Endpoint,
@@ -172,12 +162,12 @@ impl<'t, 'a> Table<'t, 'a> {
         position: &Position,
         held: HashMap<Key, Held>,
         of: Option<u64>,
-    ) -> Table<'t, 'a> {
+    ) -> TableWriter<'t, 'a> {
         let tuner = Tuner::new(position.batch, writing.options.batch_target);
         let (unkept, refused, buffer, bytes, applied, done) = Default::default();
         let (at, deferred) = Default::default();
         let (crowded, crowded_bytes, together, is_position_kept) = Default::default();
-        Table {
+        TableWriter {
             b,
             pair,
             at,
@@ -233,7 +223,7 @@ impl<'t, 'a> Table<'t, 'a> {
         }
         self.keep_held()?;
         let batch = self.tuner.size();
-        let Table { applied, held, refused, deferred, .. } = self;
+        let TableWriter { applied, held, refused, deferred, .. } = self;
         Ok(Written { applied, held, refused, deferred, batch })
     }
 
@@ -449,3 +439,7 @@ impl<'r> Part<'r> {
         (Part { puts: first, deletes: gone }, Part { puts: second, deletes: going })
     }
 }
+
+/// Use [`TableWriter`].
+#[deprecated(note = "renamed to `TableWriter`")]
+pub type Table<'t, 'a> = TableWriter<'t, 'a>;

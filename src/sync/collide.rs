@@ -7,7 +7,7 @@
 //! rows the second one is held, with what the server says.
 
 use crate::change::Value;
-use crate::endpoint::sort::sorted;
+use crate::endpoint::sort::{OUT_OF_ORDER, sorted};
 use crate::endpoint::{Endpoint, Key, Range, canon};
 use crate::error::{Error, Result};
 
@@ -22,7 +22,7 @@ pub fn refuse_collisions(a: &mut dyn Endpoint, pair: &Pair) -> Result<()> {
     }
     match look(a, pair, &folds) {
         // The endpoint has learned that it must sort.
-        Err(error) if error.code() == "KEYS_OUT_OF_ORDER" => look(a, pair, &folds),
+        Err(error) if error.code() == OUT_OF_ORDER => look(a, pair, &folds),
         looked => looked,
     }
 }

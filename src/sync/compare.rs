@@ -16,6 +16,7 @@ use std::thread;
 
 use crate::change::Digest;
 use crate::endpoint::chunk::{self, Chunk, Difference, Part};
+use crate::endpoint::sort::OUT_OF_ORDER;
 use crate::endpoint::{Endpoint, Key, Plan, Range, Row};
 use crate::error::{Error, Result};
 
@@ -88,7 +89,7 @@ fn digests(
 fn digest(end: &mut dyn Endpoint, plan: &Plan, ranges: &[Range], bits: u32) -> Result<Chunked> {
     match end.digest(plan, ranges, bits) {
         // The endpoint has learned that it must sort.
-        Err(error) if error.code() == "KEYS_OUT_OF_ORDER" => end.digest(plan, ranges, bits),
+        Err(error) if error.code() == OUT_OF_ORDER => end.digest(plan, ranges, bits),
         chunks => chunks,
     }
 }

@@ -18,21 +18,18 @@
 //!
 //! Two tables that refer to each other by columns neither of which takes a NULL. Such rows are held.
 
-use std::collections::HashSet;
 use std::rc::Rc;
 
 use crate::change::Value;
 use crate::endpoint::order::parents_first;
-use crate::endpoint::{Applied, Batch, Endpoint, Engine, ForeignKey, Key, Plan, Row, Table, canon};
-use crate::error::{Error, Kind, Result};
+use crate::endpoint::{Engine, ForeignKey, Key, Plan, Row, Table, canon};
+use crate::error::{Error, Result};
 
-use super::apply::{Part, Table as TableWriter, Writing};
+use super::apply::{Part, TableWriter};
 use super::compare::{LOOKED_UP, rows_of};
-use super::held::{Fault, fault};
 use super::pair::Pair;
 use super::parents::place_of;
-use super::run::Job;
-use super::work::Spool;
+use super::work::{FlaggedSink, Spool};
 
 /// The order in which tables are written: parents first. Of tables that refer to each other in a circle, the one goes
 /// first whose references take a NULL meanwhile.
@@ -55,9 +52,6 @@ fn takes_null(pair: &Pair, name: &str) -> bool {
     pair.b.column(name).is_some_and(|column| !column.not_null)
 }
 
-/// Takes a row: whether B did not have it, its key, and the whole of it.
-type Each<'a> = &'a mut dyn FnMut(bool, &[u8], &[u8]) -> Result<()>;
-
 /// A reference to rows that may come later.
 #[derive(Debug)]
 struct Open {
@@ -72,12 +66,12 @@ struct Open {
 pub(super) struct Deferred {
     open: Rc<[Open]>,
     /// The tables that they lead to, by their places.
-    parents: Rc<[usize]>,
+    pub parents: Rc<[usize]>,
     rows: Option<Spool>,
     /// How many rows wait.
     pub count: u64,
     /// How many of them B did not have.
-    new: u64,
+    pub new: u64,
 }
 
 impl Deferred {
@@ -99,18 +93,18 @@ impl Deferred {
     }
 
     /// The same references, and no rows.
-    fn emptied(&self) -> Deferred {
+    pub fn emptied(&self) -> Deferred {
         let (open, parents) = (self.open.clone(), self.parents.clone());
         Deferred { open, parents, ..Deferred::default() }
     }
 
     /// Whether all that they may refer to is written once this table is.
-    fn is_due_after(&self, at: usize) -> bool {
+    pub fn is_due_after(&self, at: usize) -> bool {
         self.count > 0 && self.parents.iter().all(|parent| *parent <= at)
     }
 
     /// The row without its open references; none if it has none.
-    fn without(&self, plan: &Plan, row: &[u8]) -> Result<Option<Row>> {
+    pub fn without(&self, plan: &Plan, row: &[u8]) -> Result<Option<Row>> {
         if self.open.is_empty() {
             return Ok(None);
         }
@@ -130,19 +124,12 @@ impl Deferred {
     fn push(&mut self, is_new: bool, key: &[u8], row: &[u8]) -> Result<()> {
         self.count += 1;
         self.new += u64::from(is_new);
-        let length = (key.len() as u32).to_be_bytes();
-        let record = [&[u8::from(is_new)][..], &length, key, row].concat();
-        self.rows.get_or_insert_with(Spool::new).push(&record)
+        self.rows.get_or_insert_with(Spool::new).push_row(is_new, key, row)
     }
 
-    /// Gives each row.
-    fn each(&mut self, then: Each<'_>) -> Result<()> {
-        let Some(rows) = &mut self.rows else { return Ok(()) };
-        rows.each(&mut |record| {
-            let (head, rest) = record.split_at(5);
-            let length = u32::from_be_bytes(head[1..].try_into().expect("four bytes")) as usize;
-            then(head[0] == 1, &rest[..length], &rest[length..])
-        })
+    /// Visits each deferred row. The flag says that B did not have it.
+    pub fn each(&mut self, then: FlaggedSink<'_>) -> Result<()> {
+        self.rows.as_mut().map_or(Ok(()), |rows| rows.each_row(then))
     }
 }
 
@@ -207,145 +194,4 @@ impl TableWriter<'_, '_> {
             false => self.write(Part { puts: &now, deletes: &[] }),
         }
     }
-}
-
-/// Completes the rows of all tables that waited for this one.
-pub(super) fn complete(
-    b: &mut dyn Endpoint,
-    jobs: &mut [Job<'_>],
-    written: usize,
-    writing: &mut Writing<'_>,
-) -> Result<()> {
-    for (at, job) in jobs.iter_mut().enumerate().take(written + 1) {
-        if job.deferred.is_due_after(written) {
-            complete_one(b, job, at, writing)?;
-        }
-    }
-    Ok(())
-}
-
-fn complete_one(
-    b: &mut dyn Endpoint,
-    job: &mut Job<'_>,
-    at: usize,
-    writing: &mut Writing<'_>,
-) -> Result<()> {
-    let emptied = job.deferred.emptied();
-    let mut deferred = std::mem::replace(&mut job.deferred, emptied);
-    let mut writer = job.writer(b, writing, Some(deferred.count));
-    writer.defers = false;
-    deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
-    let (due, before) = (job.due.take(), job.applied.updated);
-    job.wrote(writer, due)?;
-    // What B did not have was counted when it was inserted.
-    job.applied.updated = before.max(job.applied.updated.saturating_sub(deferred.new));
-    take_back(b, job, at, &mut deferred, writing)
-}
-
-/// Removes rows again that could not be completed, and those of the table that refer to them: without their references
-/// they are no rows of A's. One that rows of another table refer to by now stays, and is held all the same.
-fn take_back(
-    b: &mut dyn Endpoint,
-    job: &mut Job<'_>,
-    at: usize,
-    deferred: &mut Deferred,
-    writing: &mut Writing<'_>,
-) -> Result<()> {
-    let plan = job.pair.plan(1);
-    let mut lost = HashSet::new();
-    deferred.each(&mut |is_new, key, _| {
-        if is_new && job.held.contains_key(key) {
-            lost.insert(key.to_vec());
-        }
-        Ok(())
-    })?;
-    if lost.is_empty() {
-        return Ok(());
-    }
-    let parents = job.parents.clone();
-    let why = Error::new(
-        Kind::Behind,
-        "PARENT_HELD",
-        format!("it refers to a held row of {}", job.pair.name()),
-    );
-    let mut writer = job.writer(b, writing, None);
-    loop {
-        let before = lost.len();
-        deferred.each(&mut |is_new, key, row| {
-            if !is_new || lost.contains(key) {
-                return Ok(());
-            }
-            let values = plan.values(row)?;
-            let refers = |key: Option<Key>| key.is_some_and(|key| lost.contains(&key));
-            if parents.iter().any(|parent| parent.at == at && refers(parent.key_in(&values))) {
-                lost.insert(key.to_vec());
-                writer.hold_back(key, row, &why)?;
-            }
-            Ok(())
-        })?;
-        if lost.len() == before {
-            break;
-        }
-    }
-    job.wrote(writer, None)?;
-    let lost: Vec<Key> = lost.into_iter().collect();
-    for keys in lost.chunks(LOOKED_UP) {
-        unlink_rows(b, plan, &job.deferred, keys)?;
-    }
-    let gone = remove(b, plan, &lost)?;
-    job.applied.inserted = job.applied.inserted.saturating_sub(gone);
-    Ok(())
-}
-
-/// Removes these rows, but for those that B keeps; says how many went.
-fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
-    let batch = Batch { plan, puts: &[], deletes: keys, state: &[] };
-    match is_taken(b.apply(&batch))? {
-        Some(applied) => Ok(applied.deleted),
-        None if keys.len() < 2 => Ok(0),
-        None => {
-            let (first, second) = keys.split_at(keys.len() / 2);
-            Ok(remove(b, plan, first)? + remove(b, plan, second)?)
-        }
-    }
-}
-
-/// Takes their open references out of the rows with these keys, where B has them.
-fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[Key]) -> Result<()> {
-    let mut puts = Vec::new();
-    for (key, row) in rows_of(b, plan, keys)? {
-        puts.extend(deferred.without(plan, &row)?.map(|without| (key, without)));
-    }
-    let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
-    // If B refuses that, the deletes will tell.
-    if puts.is_empty() { Ok(()) } else { is_taken(b.apply(&batch)).map(drop) }
-}
-
-/// What was applied; none if B refused it because of its rows.
-fn is_taken(applied: Result<Applied>) -> Result<Option<Applied>> {
-    match applied {
-        Ok(applied) => Ok(Some(applied)),
-        Err(error) if fault(&error) == Fault::Row => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Takes their references out of rows that must go and refer to others that must: then any order will do.
-pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [Job<'_>]) -> Result<()> {
-    for at in 0..jobs.len() {
-        let go = |parent: &usize| jobs[*parent].work.counts.only_in_b > 0;
-        if jobs[at].work.counts.only_in_b == 0 || !jobs[at].deferred.parents.iter().any(go) {
-            continue;
-        }
-        let job = &mut jobs[at];
-        let (plan, deferred) = (job.pair.plan(1), &job.deferred);
-        let mut unlink = |keys: &[Key]| unlink_rows(b, plan, deferred, keys);
-        let mut keys = Vec::new();
-        job.work.each_delete(&mut |key| {
-            keys.push(key);
-            if keys.len() < LOOKED_UP { Ok(()) } else { unlink(&std::mem::take(&mut keys)) }
-        })?;
-        unlink(&keys)?;
-    }
-    Ok(())
 }

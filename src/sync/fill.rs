@@ -3,17 +3,16 @@
 //! A is read on a thread of its own, some groups of rows ahead: reading one side and writing the other take their
 //! time together.
 
-use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 
 use crate::change::Digest;
-use crate::endpoint::{Endpoint, Key, Plan, Range, Sink};
+use crate::endpoint::{Endpoint, Key, Plan, Sink};
 use crate::error::{Error, Result};
 
-use super::apply::{Table as TableWriter, Writing};
+use super::apply::Writing;
 use super::compare::{Ends, LOOKED_UP, Totals};
-use super::position::Position;
-use super::run::Job;
+use super::job::Job;
 use super::versions;
 use super::waiting::{keeps_out, waiting_for};
 use super::work::Work;
@@ -56,7 +55,7 @@ fn pump(read: impl FnOnce(&mut Sink<'_>) -> Result<()> + Send, take: &mut Sink<'
     thread::scope(|scope| {
         let (pieces, rows) = mpsc::sync_channel(AHEAD);
         let reader = scope.spawn(move || fill(read, &pieces));
-        let taken = drain(rows, take);
+        let taken = rows.into_iter().try_for_each(|piece| piece.each(take));
         let read = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // Whoever writes hung up if it failed, and then the reader's error says only that.
         taken.and(read)
@@ -74,10 +73,6 @@ fn fill(read: impl FnOnce(&mut Sink<'_>) -> Result<()>, pieces: &SyncSender<Piec
         }
     })?;
     pieces.send(piece).map_err(hung_up)
-}
-
-fn drain(rows: Receiver<Piece>, take: &mut Sink<'_>) -> Result<()> {
-    rows.into_iter().try_for_each(|piece| piece.each(take))
 }
 
 /// Writes what A has. The position goes with the last batch, unless rows are still to be removed.
@@ -181,41 +176,4 @@ pub(super) fn remove(
     let is_all = job.pair.plan(0).version.is_some() && job.refused == 0;
     let at = is_all.then(|| job.position.clone());
     job.wrote(writer, at)
-}
-
-impl<'p> Job<'p> {
-    /// Whether what was kept does not hold any more: a run that is cut short must not leave it behind, with rows that
-    /// look as if they had been synced.
-    fn must_begin_anew(&self) -> bool {
-        let knew = self.kept.mark.is_some() || self.kept.pending.is_some();
-        knew && self.walk == Range::ALL
-    }
-
-    pub(super) fn writer<'t, 'a>(
-        &mut self,
-        b: &'t mut dyn Endpoint,
-        writing: &'t mut Writing<'a>,
-        of: Option<u64>,
-    ) -> TableWriter<'t, 'a>
-    where
-        'p: 't,
-    {
-        TableWriter::of_job(b, writing, self, of)
-    }
-
-    pub(super) fn wrote(
-        &mut self,
-        writer: TableWriter<'_, '_>,
-        at: Option<Position>,
-    ) -> Result<()> {
-        let written = writer.end(at)?;
-        (self.held, self.deferred) = (written.held, written.deferred);
-        self.applied += written.applied;
-        self.position.batch = Some(written.batch);
-        if written.refused.rows > 0 {
-            self.refused += written.refused.rows;
-            self.why_refused = written.refused.why;
-        }
-        Ok(())
-    }
 }

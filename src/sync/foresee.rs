@@ -10,7 +10,7 @@ use super::apply::Writing;
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::event::{Event, Events};
 use super::held::named_key;
-use super::run::Job;
+use super::job::Job;
 
 /// Of so many rows of a table the keys are told.
 pub const SHOWN: usize = 20;

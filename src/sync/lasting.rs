@@ -7,8 +7,8 @@ use crate::endpoint::{Endpoint, Engine, enough, to_its_end};
 use crate::error::Result;
 
 use super::compare::Ends;
+use super::job::Job;
 use super::pair::Pair;
-use super::run::Job;
 
 /// So many rows are compared within about a second where each side makes the digests of its own …
 const DIGESTED: u64 = 2_000_000;

@@ -57,8 +57,7 @@ fn parent(pairs: &[&Pair], child: &Plan, key: &ForeignKey) -> Option<Parent> {
     let is_whole = columns.len() == key.columns.len();
     let name = pairs[at].name().to_owned();
     // Rows that a condition hides are there, too.
-    let of_key = plan.columns[..plan.key].to_vec();
-    let plan = Plan { columns: of_key, version: None, filter: None, ..plan.clone() };
+    let plan = Plan { filter: None, ..plan.only_key() };
     is_whole.then_some(Parent { at, name, plan, columns })
 }
 

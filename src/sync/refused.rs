@@ -11,10 +11,12 @@
 //! the end, they are tried once more. Where the reason may pass, such as a value that a row has which is still to go, a
 //! batch is held whole instead: held rows are tried again together.
 
+use std::time::Duration;
+
 use crate::endpoint::{Key, Row};
 use crate::error::{Error, Result};
 
-use super::apply::{Part, Table as TableWriter, as_text, now};
+use super::apply::{Part, TableWriter, as_text, now};
 use super::event::Event;
 use super::held::{Held, may_pass};
 use super::parents::orphans;
@@ -53,17 +55,10 @@ impl Refused {
 
 impl TableWriter<'_, '_> {
     /// Finds the rows for which a batch was refused, holds them, and writes the others.
-    pub(super) fn sift(
-        &mut self,
-        part: Part<'_>,
-        error: Error,
-        pauses: &[std::time::Duration],
-    ) -> Result<()> {
+    pub(super) fn sift(&mut self, part: Part<'_>, error: Error, pauses: &[Duration]) -> Result<()> {
         if part.puts.len() > 1 && error.code() == "PARENT_MISSING" && !self.parents.is_empty() {
-            let position = self.position.take();
             let plan = self.pair.plan(1);
             let is_orphan = orphans(self.b, &self.parents, (self.at, plan), part.puts)?;
-            self.position = position;
             if is_orphan.contains(&true) {
                 return self.hold_orphans(part, &is_orphan, &error, pauses);
             }
@@ -80,7 +75,7 @@ impl TableWriter<'_, '_> {
         part: Part<'_>,
         is_orphan: &[bool],
         error: &Error,
-        pauses: &[std::time::Duration],
+        pauses: &[Duration],
     ) -> Result<()> {
         let rows = part.puts.iter().cloned().zip(is_orphan);
         let (lost, others): (Vec<_>, Vec<_>) = rows.partition(|(_, is_orphan)| **is_orphan);
@@ -110,12 +105,7 @@ impl TableWriter<'_, '_> {
         part.deletes.iter().try_for_each(|key| self.hold(key.clone(), None, error))
     }
 
-    fn halve_or_hold(
-        &mut self,
-        part: Part<'_>,
-        error: Error,
-        pauses: &[std::time::Duration],
-    ) -> Result<()> {
+    fn halve_or_hold(&mut self, part: Part<'_>, error: Error, pauses: &[Duration]) -> Result<()> {
         if part.len() > 1 {
             let (first, second) = part.halves();
             let position = self.position.take();
@@ -140,12 +130,11 @@ impl TableWriter<'_, '_> {
     fn put_aside(&mut self, part: Part<'_>, error: &Error) -> Result<()> {
         self.position = None;
         let aside = self.refused.aside.get_or_insert_with(Spool::new);
-        let deletes = part.deletes.iter().map(|key| (1, key, &[][..]));
-        let rows = part.puts.iter().map(|(key, row)| (0, key, &row[..])).chain(deletes);
+        let deletes = part.deletes.iter().map(|key| (true, key, &[][..]));
+        let rows = part.puts.iter().map(|(key, row)| (false, key, &row[..])).chain(deletes);
         // Rows that are tried again are held as it is.
-        for (goes, key, row) in rows.filter(|(_, key, _)| !self.held.contains_key(*key)) {
-            let length = (key.len() as u32).to_be_bytes();
-            aside.push(&[&[goes], &length[..], key, row].concat())?;
+        for (is_delete, key, row) in rows.filter(|(_, key, _)| !self.held.contains_key(*key)) {
+            aside.push_row(is_delete, key, row)?;
             self.refused.rows += 1;
         }
         error.message().clone_into(&mut self.refused.why);
@@ -160,11 +149,8 @@ impl TableWriter<'_, '_> {
         let Some(mut aside) = self.refused.aside.take() else { return Ok(()) };
         self.refused.rows = 0;
         let mut gone = Vec::new();
-        aside.each(&mut |record| {
-            let (head, rest) = record.split_at(5);
-            let length = u32::from_be_bytes(head[1..].try_into().expect("four bytes")) as usize;
-            let (key, row) = rest.split_at(length);
-            if head[0] == 0 {
+        aside.each_row(&mut |is_delete, key, row| {
+            if !is_delete {
                 return self.put_whole(key, row);
             }
             gone.push(key.to_vec());

@@ -11,32 +11,30 @@
 //!
 //! All of A is read in one snapshot: whatever is written there meanwhile is the next round's.
 
-use std::collections::HashMap;
-use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
 
 use crate::endpoint::made::left_out;
-use crate::endpoint::{Applied, Endpoint, Engine, Horizon, Key, PlannedColumn, Range, Table, Type};
+use crate::endpoint::{Applied, Endpoint, Horizon, PlannedColumn, Range, Table, Type};
 use crate::error::{Error, Kind, Result};
 
 use super::apply::{Writing, now};
 use super::collide::refuse_collisions;
 use super::compare::{Ends, Found, Totals, both, compare, total};
-use super::deferred::{Deferred, complete, turns, unlink};
+use super::deferred::turns;
 use super::diff::estimate;
 use super::event::{Event, Events};
 use super::fill::{put, remove};
 use super::foresee::tell;
 use super::held::Held;
+use super::job::Job;
 use super::keep::Keep;
 use super::lasting;
 use super::options::SyncOptions;
 use super::pair::{NotCompared, Pair, Pairs};
-use super::parents::{Parent, parents_of};
-use super::position::Position;
+use super::relink::{complete, unlink};
 use super::versions;
 use super::waiting::{let_go, try_again};
-use super::work::{Counts, Work};
+use super::work::Counts;
 
 /// So many rounds, if B does not stay as it was written.
 const ROUNDS: usize = 3;
@@ -145,39 +143,6 @@ fn unfinished(report: &SyncReport) -> bool {
     report.tables.iter().any(|table| changed(table) || table.is_doubted)
 }
 
-/// One table in one round.
-pub(super) struct Job<'p> {
-    pub pair: &'p Pair,
-    /// As it was kept.
-    pub kept: Position,
-    pub position: Position,
-    pub held: HashMap<Key, Held>,
-    /// What was held when the round began.
-    pub before: HashMap<Key, Held>,
-    pub work: Work,
-    /// Read again from this version on; the table has versions and was synced before.
-    pub since: Option<Option<Key>>,
-    /// What was compared.
-    pub walk: Range,
-    /// B had no rows, and nothing was compared: A's rows are counted when they are read.
-    pub is_first: bool,
-    pub totals: Option<Totals>,
-    pub applied: Applied,
-    /// Its place among all tables, in the order in which they are written.
-    pub at: usize,
-    pub parents: Rc<[Parent]>,
-    pub deferred: Deferred,
-    /// The position to keep when the last of its rows is completed.
-    pub due: Option<Position>,
-    /// So many rows were put aside, because B refused too many.
-    pub refused: u64,
-    pub why_refused: String,
-    /// A or B has lost versions that it had: it was restored.
-    pub went_back: bool,
-    /// Versions did not tell of all that changed: the whole table must be compared.
-    pub is_doubted: bool,
-}
-
 fn round(
     ends: &mut Ends<'_>,
     options: &SyncOptions,
@@ -206,62 +171,13 @@ fn round(
     Ok(SyncReport { tables, rounds: 0, only_b, not_synced: pairs.not_compared.clone() })
 }
 
-impl<'p> Job<'p> {
-    fn new(
-        pairs: &[&'p Pair],
-        at: usize,
-        (kept, held): (Position, HashMap<Key, Held>),
-        b: Engine,
-    ) -> Job<'p> {
-        let (since, walk, is_first, totals, applied) = Default::default();
-        let (due, refused, why_refused, went_back, is_doubted) = Default::default();
-        Job {
-            pair: pairs[at],
-            position: kept.clone(),
-            kept,
-            before: held.clone(),
-            held,
-            work: Work::new(),
-            since,
-            walk,
-            is_first,
-            totals,
-            applied,
-            at,
-            parents: parents_of(pairs, at).into(),
-            deferred: Deferred::of(pairs, at, b),
-            due,
-            refused,
-            why_refused,
-            went_back,
-            is_doubted,
-        }
-    }
-
+impl Job<'_> {
     /// Whether all of the table is going to be read.
     fn is_compared_whole(&self) -> bool {
         let is_known = self.kept.mark.is_some() || self.kept.pending.is_some();
         self.pair.plan(0).version.is_none()
             || !is_known
             || versions::are_doubted(self.pair, &self.kept)
-    }
-
-    /// As if nothing had been looked at yet.
-    fn begin_again(&mut self) {
-        (self.position, self.work) = (self.kept.clone(), Work::new());
-        (self.since, self.walk, self.is_first, self.totals) = Default::default();
-    }
-
-    /// Tells which rows are held that were not, or for another reason.
-    fn tell_held(&self, events: &mut Events<'_>) {
-        let is_new = |(key, held): &(&Key, &Held)| {
-            self.before.get(*key).is_none_or(|before| before.reason != held.reason)
-        };
-        let mut held: Vec<(&Key, &Held)> = self.held.iter().filter(is_new).collect();
-        held.sort_by_key(|(key, _)| *key);
-        for (_, held) in held {
-            events(Event::Held { table: self.pair.name(), key: &held.shown, reason: &held.reason });
-        }
     }
 
     fn report(self) -> TableReport {
@@ -383,7 +299,7 @@ fn in_snapshot(ends: &mut Ends<'_>, jobs: &mut [Job<'_>], writing: &mut Writing<
     for job in jobs.iter_mut() {
         if !job.is_doubted && versions::missed_rows(ends, job)? {
             versions::doubt(job, writing.events);
-            writing.keep_position(ends.1, job)?;
+            writing.keep_position(ends.1, job.pair, &job.position)?;
         }
     }
     jobs.iter().for_each(|job| job.tell_held(writing.events));

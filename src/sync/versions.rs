@@ -7,10 +7,10 @@ use crate::error::Result;
 use super::apply::now;
 use super::compare::{Ends, LOOKED_UP, both};
 use super::event::{Event, Events};
+use super::job::Job;
 use super::options::SyncOptions;
 use super::pair::Pair;
 use super::position::Position;
-use super::run::Job;
 use super::work::Work;
 
 /// So many keys above A's newest version are remembered.

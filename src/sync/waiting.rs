@@ -8,8 +8,8 @@ use crate::error::{Error, Kind, Result};
 use super::apply::Writing;
 use super::compare::{Ends, LOOKED_UP, rows_of_both};
 use super::held::{Held, show_key};
+use super::job::Job;
 use super::parents::Parent;
-use super::run::Job;
 
 /// Parents of one foreign key that could not be written, and are not in B.
 pub(super) struct Missing {
@@ -17,22 +17,15 @@ pub(super) struct Missing {
     keys: HashSet<Key>,
 }
 
-impl Missing {
-    /// Why a row has to wait; none if it need not.
-    fn keeps_out(&self, plan: &Plan, row: &[u8]) -> Result<Option<Error>> {
-        let key = self.parent.key_in(&plan.values(row)?);
-        Ok(key.filter(|key| self.keys.contains(key)).map(|key| {
-            let (parent, key) = (&self.parent.name, show_key(&key));
-            let what = format!("it refers to a held row of {parent}: {key}");
-            Error::new(Kind::Behind, "PARENT_HELD", what)
-        }))
-    }
-}
-
 /// Why a row has to wait for one of these; none if it need not.
 pub(super) fn keeps_out(parents: &[Missing], plan: &Plan, row: &[u8]) -> Result<Option<Error>> {
-    let mut why = parents.iter().filter_map(|parent| parent.keeps_out(plan, row).transpose());
-    why.next().transpose()
+    for Missing { parent, keys } in parents {
+        if let Some(key) = parent.key_in(&plan.values(row)?).filter(|key| keys.contains(key)) {
+            let what = format!("it refers to a held row of {}: {}", parent.name, show_key(&key));
+            return Ok(Some(Error::new(Kind::Behind, "PARENT_HELD", what)));
+        }
+    }
+    Ok(None)
 }
 
 /// Where the engine does not enforce foreign keys, rows that depend on a held one wait with it all the same.

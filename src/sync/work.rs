@@ -23,6 +23,9 @@ fn io(error: std::io::Error) -> Error {
 /// As many bytes are kept in memory.
 const IN_MEMORY: usize = 1 << 20;
 
+/// Receives a flag, a key and a row.
+pub(super) type FlaggedSink<'a> = &'a mut dyn FnMut(bool, &[u8], &[u8]) -> Result<()>;
+
 /// Records of bytes, written once and read in order.
 pub(super) struct Spool {
     file: BufWriter<SpooledTempFile>,
@@ -38,6 +41,19 @@ impl Spool {
             u32::try_from(record.len()).map_err(|_| io(std::io::ErrorKind::FileTooLarge.into()))?;
         self.file.write_all(&length.to_le_bytes()).map_err(io)?;
         self.file.write_all(record).map_err(io)
+    }
+
+    pub fn push_row(&mut self, flag: bool, key: &[u8], row: &[u8]) -> Result<()> {
+        let length = (key.len() as u32).to_be_bytes();
+        self.push(&[&[u8::from(flag)][..], &length, key, row].concat())
+    }
+
+    pub fn each_row(&mut self, then: FlaggedSink<'_>) -> Result<()> {
+        self.each(&mut |record| {
+            let (head, rest) = record.split_at(5);
+            let length = u32::from_be_bytes(head[1..].try_into().expect("four bytes")) as usize;
+            then(head[0] == 1, &rest[..length], &rest[length..])
+        })
     }
 
     pub fn each(&mut self, then: &mut dyn FnMut(Vec<u8>) -> Result<()>) -> Result<()> {

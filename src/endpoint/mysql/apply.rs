@@ -9,24 +9,17 @@ use mysql_async::Value as Sql;
 
 use super::aside;
 use super::catalogue::referrers;
-use super::declared::{list, quoted};
+use super::declared::quoted;
 use super::failed::{DUPLICATE, code};
 use super::guard;
 use super::multiset;
 use super::order;
-use super::read::{Found, KEYS, found};
+use super::read::{Found, found};
 use super::session::Session;
 use super::state;
-use super::value::{is_other_number, size, to_store};
-use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, short};
+use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
+use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
-
-/// More rows for each statement make it no faster.
-const ROWS: usize = 100;
-/// A statement has no more places than that.
-const PLACES: usize = 65_535;
-/// What a statement is besides its values, at most: text and the key of the row.
-const MARGIN: usize = 8192;
 
 /// How rows are brought up to date.
 #[derive(Clone, Copy, PartialEq)]
@@ -110,7 +103,8 @@ fn apply_keyed(
             puts.extend(inserts(session, plan, &changes.missing)?);
             run_in_turns(session, puts)?;
             let doomed = doomed(session)?;
-            delete_unchecked(session, plan, &doomed)?;
+            // Only these rows refer to each other, and a row that refers to itself cannot be deleted otherwise.
+            session.unchecked(|session| delete_raw(session, plan, &doomed))?;
             doomed
         }
     };
@@ -147,9 +141,6 @@ fn run_in_turns(session: &mut Session, mut statements: Vec<Ready>) -> Result<()>
     }
 }
 
-/// A row that must be so.
-pub(super) type Put = (Key, Row);
-
 /// The rows of a batch that must be written.
 struct Changes<'a> {
     missing: Vec<&'a Put>,
@@ -184,80 +175,17 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// The values of a canonical row as the server takes them; a row that it would not take is refused unsent, for
-/// it would only close the connection.
-pub(super) fn to_send(session: &Session, plan: &Plan, row: &[u8]) -> Result<Vec<Sql>> {
-    let values = plan.values(row)?;
-    if let Some((value, column)) =
-        values.iter().zip(&plan.columns).find(|(value, column)| is_other_number(value, column))
-    {
-        return Err(not_kept(plan, column, format!("not give back {}", short(value))));
-    }
-    let values = values.into_iter().zip(&plan.columns);
-    let values: Vec<Sql> = values.map(|(value, column)| to_store(value, column)).collect();
-    let (needed, packet) = (total(&values) + MARGIN, session.server().packet);
-    if needed > packet {
-        let what =
-            format!("{}: a row of {needed} bytes is over max_allowed_packet, {packet}", plan.table);
-        return Err(Error::invalid("ROW_REFUSED", what)
-            .hint("an administrator can SET GLOBAL max_allowed_packet, at most to 1 GB"));
-    }
-    Ok(values)
-}
-
-fn total(values: &[Sql]) -> usize {
-    values.iter().map(size).sum()
-}
-
-fn names(plan: &Plan) -> Vec<String> {
-    plan.columns.iter().map(|column| column.name.clone()).collect()
-}
-
 fn insert_rows(session: &mut Session, plan: &Plan, puts: &[&Put]) -> Result<()> {
     let rows = puts.iter().map(|(_, row)| to_send(session, plan, row));
     let rows = rows.collect::<Result<Vec<_>>>()?;
-    insert(session, &plan.table, &names(plan), rows)
+    insert(session, &plan.table, &plan.names(), rows)
 }
 
 /// An INSERT for each row.
 fn inserts(session: &Session, plan: &Plan, puts: &[&Put]) -> Result<Vec<Ready>> {
-    let names = names(plan);
+    let names = plan.names();
     let sql: Rc<str> = format!("{}{}", into(&plan.table, &names), places(&names)).into();
     puts.iter().map(|(_, row)| Ok((Rc::clone(&sql), to_send(session, plan, row)?))).collect()
-}
-
-fn into(table: &str, names: &[String]) -> String {
-    format!("INSERT INTO {} ({}) VALUES ", quoted(table), list(names))
-}
-
-fn places(names: &[String]) -> String {
-    format!("({})", vec!["?"; names.len()].join(", "))
-}
-
-/// Inserts rows, so many at once as the server takes.
-pub(super) fn insert(
-    session: &mut Session,
-    table: &str,
-    names: &[String],
-    rows: Vec<Vec<Sql>>,
-) -> Result<()> {
-    let most = ROWS.min(PLACES / names.len().max(1));
-    let packet = session.server().packet;
-    let (into, places) = (into(table, names), places(names));
-    let (mut sent, mut arguments, mut bytes) = (0, Vec::new(), 0);
-    let mut rows = rows.into_iter().peekable();
-    while let Some(row) = rows.next() {
-        bytes += total(&row);
-        arguments.extend(row);
-        sent += 1;
-        let is_full = |next: &Vec<Sql>| sent == most || bytes + total(next) + MARGIN > packet;
-        if rows.peek().is_none_or(is_full) {
-            let sql = format!("{into}{}", vec![places.as_str(); sent].join(", "));
-            session.execute(&sql, std::mem::take(&mut arguments))?;
-            (sent, bytes) = (0, 0);
-        }
-    }
-    Ok(())
 }
 
 /// An UPDATE for each row. Every column is set, equal or not: a timestamp that follows updates by itself must keep
@@ -289,31 +217,6 @@ fn doomed(session: &mut Session, plan: &Plan, keys: &[Key], way: Way) -> Result<
     Ok(keys.iter().filter_map(|key| doomed.get(*key)).map(|found| found.raw.clone()).collect())
 }
 
-/// Deletes rows that only each other refer to: one that refers to itself goes in no other way.
-fn delete_unchecked(session: &mut Session, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
-    session.unchecked(|session| delete_raw(session, plan, raws))
-}
-
-/// Deletes the rows with these raw keys, which are there.
-pub(super) fn delete_raw(session: &mut Session, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
-    for portion in raws.chunks(KEYS) {
-        let mut arguments = Vec::new();
-        let condition = any_raw(plan, portion, &mut arguments);
-        session.execute(
-            &format!("DELETE FROM {} WHERE {condition}", quoted(&plan.table)),
-            arguments,
-        )?;
-    }
-    Ok(())
-}
-
-/// The condition for the rows with these raw keys.
-pub(super) fn any_raw(plan: &Plan, raws: &[Vec<Sql>], arguments: &mut Vec<Sql>) -> String {
-    let single = |raw: &Vec<Sql>| raw.iter().map(|value| vec![value.clone()]).collect();
-    let keys: Vec<Vec<Vec<Sql>>> = raws.iter().map(single).collect();
-    order::any_of(&plan.columns[..plan.key], &keys, arguments)
-}
-
 /// Whether what was written is what must be there. The server changes some values without a word, and so may a
 /// trigger.
 fn verify(session: &mut Session, plan: &Plan, changes: &Changes<'_>) -> Result<()> {
@@ -338,15 +241,4 @@ fn changed(plan: &Plan, row: &Row, found: Option<&Found>) -> Result<Error> {
     let at = wanted.iter().zip(&there).position(|(a, b)| a != b).unwrap_or(0);
     let what = format!("keep {} in place of {}", short(&there[at]), short(&wanted[at]));
     Ok(not_kept(plan, &plan.columns[at], what))
-}
-
-/// What a column would do with a value.
-fn not_kept(plan: &Plan, column: &PlannedColumn, would: String) -> Error {
-    let (name, declared) = (&column.name, &column.declared);
-    refused(format!("{}.{name} ({declared}) would {would}", plan.table))
-}
-
-fn refused(what: String) -> Error {
-    Error::invalid("ROW_REFUSED", what)
-        .hint("the column is narrower than the value, or a trigger changes it")
 }

@@ -8,7 +8,6 @@
 
 use mysql_async::Value as Sql;
 
-use super::apply::{Put, delete_raw, insert, to_send};
 use super::catalogue::stored_columns;
 use super::declared::{list, quoted};
 use super::guard;
@@ -16,6 +15,7 @@ use super::order;
 use super::read::Found;
 use super::session::Session;
 use super::value::raw;
+use super::write::{Put, delete_raw, insert, to_send};
 use crate::endpoint::Plan;
 use crate::error::Result;
 

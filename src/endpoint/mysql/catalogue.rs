@@ -21,6 +21,10 @@ fn field(line: &Line, i: usize) -> String {
     line[i].clone().unwrap_or_default()
 }
 
+fn fields(lines: &[Line], i: usize) -> Vec<String> {
+    lines.iter().map(|line| field(line, i)).collect()
+}
+
 /// The lines of each table, whose name is the first field.
 fn by_table(lines: Vec<Line>) -> HashMap<String, Vec<Line>> {
     let mut tables: HashMap<String, Vec<Line>> = HashMap::new();
@@ -136,20 +140,13 @@ struct Unique {
     is_primary: bool,
 }
 
-/// The unique indexes that are keys of whole columns.
+/// The unique indexes that cover whole columns.
 fn unique_keys(lines: Vec<Line>) -> Vec<Unique> {
-    let mut keys: Vec<(String, Vec<String>, bool)> = Vec::new();
-    for line in lines {
-        let index = field(&line, 1);
-        if keys.last().is_none_or(|(last, ..)| *last != index) {
-            keys.push((index, Vec::new(), true));
-        }
-        let (_, columns, is_whole) = keys.last_mut().expect("one was just there");
-        *is_whole &= line[2].is_some() && line[3].is_none();
-        columns.push(field(&line, 2));
-    }
-    let whole = keys.into_iter().filter(|(_, _, is_whole)| *is_whole);
-    whole.map(|(name, columns, _)| Unique { columns, is_primary: name == "PRIMARY" }).collect()
+    let indexes = lines.chunk_by(|a, b| a[1] == b[1]);
+    let whole = indexes.filter(|key| key.iter().all(|line| line[2].is_some() && line[3].is_none()));
+    whole
+        .map(|key| Unique { columns: fields(key, 2), is_primary: field(&key[0], 1) == "PRIMARY" })
+        .collect()
 }
 
 /// The key by which rows are told apart, and the others.
@@ -163,23 +160,18 @@ fn chosen(columns: &[Column], keys: Vec<Unique>) -> (Vec<String>, Vec<Vec<String
 }
 
 fn foreign_keys(lines: Vec<Line>) -> Vec<ForeignKey> {
-    let mut keys: Vec<(String, ForeignKey)> = Vec::new();
-    for line in lines {
-        let name = field(&line, 1);
-        if keys.last().is_none_or(|(last, _)| *last != name) {
-            let on_delete = match field(&line, 5).as_str() {
-                "CASCADE" | "SET NULL" | "SET DEFAULT" => OnDelete::Cascade,
-                _ => OnDelete::Refuse,
-            };
-            let (columns, parent_columns) = Default::default();
-            let parent = field(&line, 3);
-            keys.push((name, ForeignKey { columns, parent, parent_columns, on_delete }));
-        }
-        let key = &mut keys.last_mut().expect("one was just there").1;
-        key.columns.push(field(&line, 2));
-        key.parent_columns.push(field(&line, 4));
-    }
-    keys.into_iter().map(|(_, key)| key).collect()
+    let key = |key: &[Line]| ForeignKey {
+        columns: fields(key, 2),
+        parent: field(&key[0], 3),
+        parent_columns: fields(key, 4),
+        on_delete: if cascades(&key[0], 5) { OnDelete::Cascade } else { OnDelete::Refuse },
+    };
+    lines.chunk_by(|a, b| a[1] == b[1]).map(key).collect()
+}
+
+/// Whether the referential action in this field changes the child rows.
+fn cascades(line: &Line, i: usize) -> bool {
+    matches!(line[i].as_deref(), Some("CASCADE" | "SET NULL" | "SET DEFAULT"))
 }
 
 /// The table with what made it. Its `tinyint(1)` columns are booleans if no row says otherwise.
@@ -241,27 +233,15 @@ pub(super) fn referrers(session: &mut Session, table: &str) -> Result<Vec<Referr
         AND r.table_name = k.table_name \
         WHERE k.referenced_table_schema = DATABASE() AND k.referenced_table_name = ? \
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position";
-    let mut referrers: Vec<([String; 3], Referrer)> = Vec::new();
-    for line in session.texts(sql, &[table])? {
-        let name = [field(&line, 0), field(&line, 1), field(&line, 2)];
-        if referrers.last().is_none_or(|(last, _)| *last != name) {
-            let cascades =
-                |i| matches!(field(&line, i).as_str(), "CASCADE" | "SET NULL" | "SET DEFAULT");
-            let referrer = Referrer {
-                child: format!("{}.{}", quoted(&name[0]), quoted(&name[1])),
-                is_itself: name[1] == table && field(&line, 7) == "1",
-                columns: Vec::new(),
-                parent_columns: Vec::new(),
-                cascades_deletes: cascades(5),
-                cascades_updates: cascades(6),
-            };
-            referrers.push((name, referrer));
-        }
-        let referrer = &mut referrers.last_mut().expect("one was just there").1;
-        referrer.columns.push(field(&line, 3));
-        referrer.parent_columns.push(field(&line, 4));
-    }
-    Ok(referrers.into_iter().map(|(_, referrer)| referrer).collect())
+    let referrer = |key: &[Line]| Referrer {
+        child: format!("{}.{}", quoted(&field(&key[0], 0)), quoted(&field(&key[0], 1))),
+        is_itself: field(&key[0], 1) == table && field(&key[0], 7) == "1",
+        columns: fields(key, 3),
+        parent_columns: fields(key, 4),
+        cascades_deletes: cascades(&key[0], 5),
+        cascades_updates: cascades(&key[0], 6),
+    };
+    Ok(session.texts(sql, &[table])?.chunk_by(|a, b| a[..3] == b[..3]).map(referrer).collect())
 }
 
 #[cfg(test)]

@@ -9,12 +9,12 @@ use std::collections::HashMap;
 
 use mysql_async::Value as Sql;
 
-use super::apply::{Put, any_raw};
 use super::catalogue::{Referrer, referrers};
 use super::declared::{list, quoted};
 use super::read::{Found, KEYS};
 use super::session::Session;
 use super::value::Renderer;
+use super::write::{Put, any_raw};
 use crate::endpoint::{Key, Plan};
 use crate::error::{Error, Kind, Result};
 

@@ -35,6 +35,7 @@ mod state;
 mod value;
 #[cfg(test)]
 mod world;
+mod write;
 
 use std::collections::HashSet;
 

@@ -9,12 +9,12 @@ use std::collections::HashMap;
 
 use mysql_async::Value as Sql;
 
-use super::apply::{insert, to_send};
 use super::declared::{Declared, quoted};
 use super::order;
 use super::read::selection;
 use super::session::Session;
 use super::value::{Renderer, raw};
+use super::write::{insert, to_send};
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn};
 use crate::error::{Error, Result};
 
@@ -51,8 +51,7 @@ pub(super) fn apply(
         }
     }
     applied.inserted += rows.len() as u64;
-    let names = plan.columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>();
-    insert(session, &plan.table, &names, rows)?;
+    insert(session, &plan.table, &plan.names(), rows)?;
     for key in batch.deletes.iter().filter(|key| is_there(key)) {
         *counts.get_mut(&key[..HASH]).expect("it was asked for") -= 1;
         applied.deleted += 1;

@@ -13,10 +13,10 @@ use super::value::{Renderer, raw};
 use crate::change::Value;
 use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
-use crate::endpoint::sort::{sorted, sorted_apart};
+use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::version;
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// So many ranges are asked for at once.
 const RANGES: usize = 64;
@@ -25,18 +25,11 @@ const SCANNED: usize = 512;
 /// So many keys.
 pub(super) const KEYS: usize = 200;
 
-/// The columns of a plan, as SELECT lists them.
-fn listed(plan: &Plan) -> String {
-    list(plan.columns.iter().map(|column| &column.name))
-}
-
 /// The rows for which a condition and the filter hold.
 pub(super) fn selection(plan: &Plan, condition: Option<String>) -> String {
     let condition = condition.map(|condition| format!("({condition})"));
-    let all: Vec<String> = condition.into_iter().chain(plan.condition()).collect();
-    let condition =
-        if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
-    format!("SELECT {} FROM {}{condition}", listed(plan), quoted(&plan.table))
+    let condition = plan.where_clause(condition.as_slice());
+    format!("SELECT {} FROM {}{condition}", list(&plan.names()), quoted(&plan.table))
 }
 
 /// Hands over what a [`selection`] finds.
@@ -66,9 +59,6 @@ fn each(
         sink(key, row)
     })
 }
-
-/// A read gave keys out of their order; the next one of that table will sort them.
-const OUT_OF_ORDER: &str = "KEYS_OUT_OF_ORDER";
 
 /// The rows of ranges, in the order of their keys.
 pub(super) fn ranges(
@@ -115,11 +105,7 @@ fn in_order(
         let sql = format!("{} ORDER BY {}", selection(plan, condition), order.join(", "));
         let mut at = 0;
         each(session, plan, &sql, arguments, &mut |key, row| {
-            match &mut last {
-                Some(last) if key <= last.as_slice() => return Err(out_of_order(plan)),
-                Some(last) => key.clone_into(last),
-                None => last = Some(key.to_vec()),
-            }
+            check_ascending(plan, &mut last, key)?;
             while ranges.get(at).is_some_and(|range| range.ends_before(key)) {
                 at += 1;
             }
@@ -199,14 +185,6 @@ fn halved(
     })
 }
 
-fn out_of_order(plan: &Plan) -> Error {
-    Error::retry(
-        OUT_OF_ORDER,
-        format!("{}'s keys do not come in the order of their values", plan.table),
-    )
-    .hint("the next attempt sorts them here")
-}
-
 /// Counts keys behind another one, up to the n-th.
 struct Nth {
     range: Range,
@@ -242,7 +220,7 @@ pub(super) fn nth_key(
         ranges(session, unordered, plan, &range, &mut take)?;
         return Ok(nth.key);
     };
-    let keys = Plan { columns: plan.columns[..plan.key].to_vec(), version: None, ..plan.clone() };
+    let keys = plan.only_key();
     let (condition, arguments) = within(plan, &order, &range)?;
     let sql = format!("{} ORDER BY {}", selection(&keys, condition), order.join(", "));
     let mut seen = 0;

@@ -11,6 +11,7 @@ use super::session::quote;
 use crate::change::quoted;
 use crate::endpoint::made::{Carried, CarriedColumn, Value, check_names, own_type};
 use crate::endpoint::order::making;
+use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
 use crate::error::{Error, Result};
 
@@ -98,10 +99,6 @@ fn schema_statement(schema: &str) -> String {
         quote(&name)
     );
     format!("DO {}", quote(&body))
-}
-
-fn list(names: &[String]) -> String {
-    names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
 }
 
 fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {

@@ -21,13 +21,11 @@ use super::tuples::Fields;
 use crate::change::{Value, quoted};
 use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
-use crate::endpoint::sort::{sorted, sorted_apart};
+use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::version;
 use crate::endpoint::{Key, Plan, PlannedColumn, Sink, nth_of};
 use crate::error::{Error, Result};
 
-/// A read gave keys out of their order; the next one of that table will sort them.
-pub(super) const OUT_OF_ORDER: &str = "KEYS_OUT_OF_ORDER";
 /// As many ranges are asked for at once.
 const RANGES: usize = 64;
 /// … where each question reads the whole table.
@@ -55,14 +53,8 @@ impl<'a> Reading<'a> {
     /// SELECT … FROM … WHERE …, with these expressions before the plan's columns.
     fn select(&self, before: &str, conditions: &[String]) -> Result<String> {
         let columns = self.columns()?;
-        let listed = columns.iter().map(|(column, held)| match is_text(held.base) {
-            true => format!("{}::text", quoted(&column.name)),
-            false => quoted(&column.name),
-        });
-        let listed = listed.collect::<Vec<_>>().join(", ");
-        let all: Vec<String> = conditions.iter().cloned().chain(self.plan.condition()).collect();
-        let all =
-            if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
+        let listed = columns.iter().map(selected).collect::<Vec<_>>().join(", ");
+        let all = self.plan.where_clause(conditions);
         Ok(format!("SELECT {before}{listed} FROM {}{all}", self.relation.from()))
     }
 
@@ -139,7 +131,7 @@ impl<'a> Reading<'a> {
         n: usize,
     ) -> Result<Option<Key>> {
         if let Some(select) = self.select_nth(unordered, after, n)? {
-            let keys = Reading { plan: &self.only_key(), ..*self };
+            let keys = Reading { plan: &self.plan.only_key(), ..*self };
             let mut nth: Option<Key> = None;
             keys.each(session, &select, &mut |key, _| {
                 nth = Some(key.to_vec());
@@ -152,11 +144,6 @@ impl<'a> Reading<'a> {
         }
         let range = [Range { after: after.cloned(), upto: None }];
         nth_of(n, |sink| self.ranges(session, unordered, &range, sink))
-    }
-
-    fn only_key(&self) -> Plan {
-        let columns = self.plan.columns[..self.plan.key].to_vec();
-        Plan { columns, version: None, ..self.plan.clone() }
     }
 
     /// The statement for the n-th key; none if the server would count others, too.
@@ -173,7 +160,7 @@ impl<'a> Reading<'a> {
         if after.is_some() && behind.is_none() {
             return Ok(None);
         }
-        let plan = self.only_key();
+        let plan = self.plan.only_key();
         let select = Reading { plan: &plan, ..*self }.select("", &Vec::from_iter(behind))?;
         Ok(Some(format!("{select} ORDER BY {} OFFSET {} LIMIT 1", order.join(", "), n - 1)))
     }
@@ -195,11 +182,7 @@ impl<'a> Reading<'a> {
         let select = self.select("", &Vec::from_iter(within))?;
         let select = format!("{select} ORDER BY {}", order.join(", "));
         self.each(session, &select, &mut |key, row| {
-            match last {
-                Some(last) if key <= last.as_slice() => return Err(out_of_order(self.plan)),
-                Some(last) => key.clone_into(last),
-                None => *last = Some(key.to_vec()),
-            }
+            check_ascending(self.plan, last, key)?;
             let at = ranges.partition_point(|range| range.ends_before(key));
             match ranges.get(at).is_some_and(|range| range.contains(key)) {
                 true => sink(key, row),
@@ -380,13 +363,6 @@ pub(super) fn tid(place: Place) -> String {
     format!("({},{})", place.1 >> 16, place.1 & 0xffff)
 }
 
-fn out_of_order(plan: &Plan) -> Error {
-    Error::retry(
-        OUT_OF_ORDER,
-        format!("{}'s keys do not come in the order of their values", plan.table),
-    )
-}
-
 /// What is asked of the keys of a range; none if nothing is.
 fn condition(key: &[Planned<'_>], order: &[String], range: &Range) -> Result<Option<String>> {
     bounded(key, order, &[(range.after.as_ref(), ">"), (range.upto.as_ref(), "<=")])
@@ -459,13 +435,14 @@ fn among(key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
     });
     let arrays: Vec<String> = arrays.collect();
     // Enumerations and others are compared as what they are read as.
-    let names = key.iter().map(|(column, held)| match is_text(held.base) {
-        true => format!("{}::text", quoted(&column.name)),
-        false => quoted(&column.name),
-    });
-    let names: Vec<String> = names.collect();
+    let names: Vec<String> = key.iter().map(selected).collect();
     Ok(Some(match &names[..] {
         [name] => format!("{name} = ANY({})", arrays[0]),
         _ => format!("({}) IN (SELECT * FROM unnest({}) _k)", names.join(", "), arrays.join(", ")),
     }))
+}
+
+/// The expression by which a column is read.
+fn selected((column, held): &Planned<'_>) -> String {
+    quoted(&column.name) + if is_text(held.base) { "::text" } else { "" }
 }

@@ -2,6 +2,7 @@
 //!
 //! <https://www.sqlite.org/datatype3.html>, chapter 3.1.
 
+use crate::change::Value;
 use crate::endpoint::{Plan, Type};
 
 /// What a column's declared type comes to.
@@ -25,6 +26,16 @@ impl Affinity {
             () if word.is_empty() || has_any(&["BLOB"]) => Affinity::Blob,
             () if has_any(&["REAL", "FLOA", "DOUB"]) => Affinity::Real,
             () => Affinity::Numeric,
+        }
+    }
+
+    /// Whether such a column is certain to store the value unchanged.
+    pub fn keeps(self, value: &Value) -> bool {
+        match value {
+            Value::Null | Value::Blob(_) => true,
+            Value::Integer(_) => self == Affinity::Integer,
+            Value::Real(r) => self == Affinity::Real && !r.is_nan(),
+            Value::Text(_) => self == Affinity::Text,
         }
     }
 }

@@ -8,10 +8,12 @@ use std::collections::HashMap;
 use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior};
 use rusqlite::{params, params_from_iter};
 
+use super::affinity::Affinity;
+use super::failure::{failed, is_taken};
 use super::read::{self, Bound, Lookup};
-use super::{failed, is_taken};
 use crate::change::{Digest, Value, quoted};
 use crate::endpoint::canon::{self, form::uuid_bytes};
+use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type};
 use crate::error::{Error, Result};
 
@@ -126,14 +128,14 @@ struct Writer<'a> {
     plain: String,
     /// It gives back what the file keeps of the row, which takes longer.
     checked: String,
-    keeps: Vec<Keeps>,
+    affinities: Vec<Affinity>,
 }
 
 impl<'a> Writer<'a> {
     fn new(plan: &'a Plan, plain: String) -> Writer<'a> {
         let checked = format!("{plain} RETURNING {}", read::listed(plan));
-        let keeps = plan.columns.iter().map(Keeps::of).collect();
-        Writer { plan, plain, checked, keeps }
+        let affinities = plan.columns.iter().map(|column| Affinity::of(&column.declared)).collect();
+        Writer { plan, plain, checked, affinities }
     }
 
     /// Writes a row, and sees that what the file keeps of it is what was asked: SQLite makes NULL of NaN, and a
@@ -144,7 +146,7 @@ impl<'a> Writer<'a> {
         values: &[Value],
         wanted: &[u8],
     ) -> Result<(), Failed> {
-        if self.keeps.iter().zip(values).all(|(column, value)| column.keeps(value)) {
+        if self.affinities.iter().zip(values).all(|(column, value)| column.keeps(value)) {
             let mut statement = transaction.prepare_cached(&self.plain)?;
             statement.execute(params_from_iter(values.iter().map(Bound)))?;
             return Ok(());
@@ -168,40 +170,6 @@ impl<'a> Writer<'a> {
             }
         }
         Ok(())
-    }
-}
-
-/// What a column certainly keeps as it is, besides NULL and blobs.
-#[derive(Clone, Copy, PartialEq)]
-enum Keeps {
-    Integers,
-    Reals,
-    Texts,
-    /// It may make one of another, or this does not know.
-    Unsure,
-}
-
-impl Keeps {
-    /// By SQLite's rules for the affinity of a declared type.
-    fn of(column: &PlannedColumn) -> Keeps {
-        let declared = column.declared.to_ascii_uppercase();
-        let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
-        match () {
-            () if has(&["INT"]) => Keeps::Integers,
-            () if has(&["CHAR", "CLOB", "TEXT"]) => Keeps::Texts,
-            () if has(&["BLOB"]) => Keeps::Unsure,
-            () if has(&["REAL", "FLOA", "DOUB"]) => Keeps::Reals,
-            () => Keeps::Unsure,
-        }
-    }
-
-    fn keeps(self, value: &Value) -> bool {
-        match value {
-            Value::Null | Value::Blob(_) => true,
-            Value::Integer(_) => self == Keeps::Integers,
-            Value::Real(r) => self == Keeps::Reals && !r.is_nan(),
-            Value::Text(_) => self == Keeps::Texts,
-        }
     }
 }
 
@@ -269,10 +237,6 @@ fn stored_columns(transaction: &Transaction<'_>, table: &str) -> Result<Vec<Stri
     Ok(names.collect::<Result<_, _>>()?)
 }
 
-fn list(names: &[String]) -> String {
-    names.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
-}
-
 /// The one row whose key is bound first. The column's own collation may take others for it, but has the index.
 fn key_condition(plan: &Plan) -> String {
     let of_key = plan.columns[..plan.key].iter().enumerate().map(|(i, column)| {
@@ -283,7 +247,7 @@ fn key_condition(plan: &Plan) -> String {
 }
 
 fn insert_sql(plan: &Plan) -> String {
-    let names: Vec<String> = plan.columns.iter().map(|column| column.name.clone()).collect();
+    let names = plan.names();
     let places = vec!["?"; names.len()].join(", ");
     format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
 }

@@ -12,6 +12,7 @@ use rusqlite::{Connection, MAIN_DB, ffi};
 
 use crate::change::quoted;
 use crate::endpoint::made::{Carried, CarriedColumn, Value};
+use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, Table, Type};
 
 /// A column of this type for SQLite: a word that keeps the value as it is, and says what is meant.
@@ -127,7 +128,6 @@ fn run_apart(table: &Table) -> rusqlite::Result<Vec<String>> {
 
 fn described(table: &Table) -> String {
     let carried = Carried::of(table, Engine::Sqlite);
-    let list = |names: &[String]| names.iter().map(|n| quoted(n)).collect::<Vec<_>>().join(", ");
     let mut parts: Vec<String> = carried
         .columns()
         .map(|(column, of_it)| column_definition(column) + &value(of_it))

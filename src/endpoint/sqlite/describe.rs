@@ -2,7 +2,7 @@
 
 use rusqlite::{Connection, OptionalExtension};
 
-use super::failed;
+use super::failure::failed;
 use crate::change::quoted;
 use crate::endpoint::table::numbers;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};

@@ -8,7 +8,7 @@
 
 use rusqlite::{Connection, Error as SqlError, ErrorCode, ffi};
 
-use super::failed;
+use super::failure::failed;
 use crate::change::quoted;
 use crate::endpoint::Plan;
 use crate::error::{Error, Result};

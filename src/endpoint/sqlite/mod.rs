@@ -12,6 +12,7 @@ mod apart;
 mod apply;
 mod create;
 mod describe;
+mod failure;
 mod filter;
 mod medium;
 mod pages;
@@ -26,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, ErrorCode, InterruptHandle, OpenFlags};
+use rusqlite::{Connection, InterruptHandle, OpenFlags};
 
 pub use medium::open_to_read;
 
@@ -36,7 +37,8 @@ use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Sink, Skipped, Table,
 };
 use crate::change::quoted;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
+use failure::failed;
 
 /// A SQLite file.
 pub struct SqliteEndpoint {
@@ -62,65 +64,6 @@ pub enum Access {
 
 /// How long a lock of somebody else's is waited for.
 const BUSY: Duration = Duration::from_secs(10);
-
-/// Whether another row has a value that may be there only once.
-fn is_taken(error: &rusqlite::Error) -> bool {
-    use rusqlite::ffi::{SQLITE_CONSTRAINT_PRIMARYKEY, SQLITE_CONSTRAINT_ROWID};
-    let taken = [
-        rusqlite::ffi::SQLITE_CONSTRAINT_UNIQUE,
-        SQLITE_CONSTRAINT_PRIMARYKEY,
-        SQLITE_CONSTRAINT_ROWID,
-    ];
-    error.sqlite_error().is_some_and(|error| taken.contains(&error.extended_code))
-}
-
-/// An error of SQLite's, by whose fault it is.
-fn failed(error: rusqlite::Error) -> Error {
-    let code = error.sqlite_error_code();
-    let text = match &error {
-        // Its own text shows the whole statement.
-        rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
-        other => other.to_string(),
-    };
-    let error = match code {
-        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            Error::retry("ENDPOINT_BUSY", format!("somebody else holds the file: {text}"))
-                .hint("try again when the other program has finished its transaction")
-        }
-        Some(ErrorCode::OperationInterrupted) => {
-            Error::retry("SESSION_EXPIRED", "this was ended from outside while it ran")
-                .hint("run the same command again")
-        }
-        Some(ErrorCode::AuthorizationForStatementDenied) => {
-            Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", text.clone())
-                .hint("a node shows its clients' tables, and lets a condition only read")
-        }
-        Some(ErrorCode::DiskFull) => Error::unavailable("DISK_FULL", text.clone())
-            .hint("free space on the disk, and run the same command again"),
-        Some(ErrorCode::SystemIoFailure | ErrorCode::CannotOpen) => {
-            Error::storage("ENDPOINT_STORAGE", text.clone()).hint("check the disk")
-        }
-        Some(ErrorCode::NotADatabase) => {
-            Error::invalid("ENDPOINT_NOT_FOUND", format!("this is no SQLite file: {text}"))
-                .hint("name a SQLite file, or a URL: postgres://, mysql://, http://")
-        }
-        Some(ErrorCode::DatabaseCorrupt) => Error::corrupt("ENDPOINT_CORRUPT", text.clone())
-            .hint("is it a SQLite file? PRAGMA integrity_check says more"),
-        Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
-            Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", text.clone())
-                .hint("the user that runs this may not write the file or its directory")
-        }
-        _ if is_taken(&error) => Error::new(Kind::Behind, "VALUE_TAKEN", text.clone())
-            .hint("another row has this value, and must change or go first"),
-        _ if matches!(error, rusqlite::Error::SqlInputError { .. }) => {
-            let what = format!("SQLite does not know what was asked: {text}");
-            Error::invalid("ENDPOINT_STATEMENT", what)
-                .hint("is the table still as it was described?")
-        }
-        _ => Error::invalid("ROW_REFUSED", text.clone()),
-    };
-    error.source(text)
-}
 
 fn prepare(connection: &Connection) -> rusqlite::Result<()> {
     connection.busy_timeout(BUSY)?;

@@ -15,7 +15,7 @@
 
 use rusqlite::{CachedStatement, Connection};
 
-use super::failed;
+use super::failure::failed;
 use crate::error::{Error, Result};
 
 /// SQLite's own trees are not deeper than this (BTCURSOR_MAX_DEPTH).

@@ -6,16 +6,16 @@ use rusqlite::types::{ToSqlOutput, ValueRef as Sql};
 use rusqlite::{CachedStatement, Connection, Row as SqlRow, Statement, params_from_iter};
 
 use super::affinity::compares_as_agreed;
-use super::failed;
+use super::failure::failed;
 use super::pages::Rowids;
 use super::record::Records;
 use crate::change::{Digest, Value, ValueRef, quoted};
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
-use crate::endpoint::sort::{sorted, sorted_apart};
+use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
 use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// A value to bind.
 pub(super) struct Bound<'a>(pub &'a Value);
@@ -42,9 +42,7 @@ fn selection(plan: &Plan, conditions: &[String]) -> String {
 }
 
 fn selected(plan: &Plan, what: &str, conditions: &[String]) -> String {
-    let all: Vec<String> = conditions.iter().cloned().chain(plan.condition()).collect();
-    let condition =
-        if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) };
+    let condition = plan.where_clause(conditions);
     format!("SELECT {what} FROM {}{condition}", quoted(&plan.table))
 }
 
@@ -196,9 +194,6 @@ pub(super) fn ranges(
     read
 }
 
-/// A read gave keys out of their order; the next one of that table will sort them.
-pub(super) const OUT_OF_ORDER: &str = "KEYS_OUT_OF_ORDER";
-
 fn in_order(
     connection: &Connection,
     plan: &Plan,
@@ -215,11 +210,7 @@ fn in_order(
         let (sql, arguments) = selection_in(plan, range)?;
         let mut select = connection.prepare_cached(&sql).map_err(failed)?;
         each(plan, &mut select, &arguments, |key, row| {
-            match &mut last {
-                Some(last) if key <= last.as_slice() => return Err(out_of_order(plan)),
-                Some(last) => key.clone_into(last),
-                None => last = Some(key.to_vec()),
-            }
+            check_ascending(plan, &mut last, key)?;
             sink(key, row)
         })?;
     }
@@ -238,13 +229,6 @@ fn selection_in(plan: &Plan, range: &Range) -> Result<(String, Vec<Value>)> {
         }
     }
     Ok((format!("{} ORDER BY {order}", selection(plan, &conditions)), arguments))
-}
-
-fn out_of_order(plan: &Plan) -> Error {
-    Error::retry(
-        OUT_OF_ORDER,
-        format!("{}'s keys do not come in the order of their values", plan.table),
-    )
 }
 
 /// Finds rows by their keys, whatever the filter says.

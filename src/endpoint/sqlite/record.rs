@@ -13,7 +13,7 @@
 use rusqlite::{Connection, OptionalExtension};
 
 use super::affinity::Affinity;
-use super::failed;
+use super::failure::failed;
 use super::pages::{Pages, Rowids, damaged, varint};
 use super::read::{self, Renderer};
 use crate::change::{Value, ValueRef, quoted};

@@ -1,0 +1,111 @@
+//! INSERT and DELETE statements, sized to the server's limits.
+
+use mysql_async::Value as Sql;
+
+use super::declared::{list, quoted};
+use super::order;
+use super::read::KEYS;
+use super::session::Session;
+use super::value::{is_other_number, size, to_store};
+use crate::endpoint::{Key, Plan, PlannedColumn, Row, short};
+use crate::error::{Error, Result};
+
+/// More rows for each statement make it no faster.
+const ROWS: usize = 100;
+/// A statement has no more places than that.
+const PLACES: usize = 65_535;
+/// What a statement is besides its values, at most: text and the key of the row.
+const MARGIN: usize = 8192;
+
+/// A row that must be so.
+pub(super) type Put = (Key, Row);
+
+/// The values of a canonical row as the server takes them; a row that it would not take is refused unsent, for
+/// it would only close the connection.
+pub(super) fn to_send(session: &Session, plan: &Plan, row: &[u8]) -> Result<Vec<Sql>> {
+    let values = plan.values(row)?;
+    if let Some((value, column)) =
+        values.iter().zip(&plan.columns).find(|(value, column)| is_other_number(value, column))
+    {
+        return Err(not_kept(plan, column, format!("not give back {}", short(value))));
+    }
+    let values = values.into_iter().zip(&plan.columns);
+    let values: Vec<Sql> = values.map(|(value, column)| to_store(value, column)).collect();
+    let (needed, packet) = (total(&values) + MARGIN, session.server().packet);
+    if needed > packet {
+        let what =
+            format!("{}: a row of {needed} bytes is over max_allowed_packet, {packet}", plan.table);
+        return Err(Error::invalid("ROW_REFUSED", what)
+            .hint("an administrator can SET GLOBAL max_allowed_packet, at most to 1 GB"));
+    }
+    Ok(values)
+}
+
+fn total(values: &[Sql]) -> usize {
+    values.iter().map(size).sum()
+}
+
+pub(super) fn into(table: &str, names: &[String]) -> String {
+    format!("INSERT INTO {} ({}) VALUES ", quoted(table), list(names))
+}
+
+pub(super) fn places(names: &[String]) -> String {
+    format!("({})", vec!["?"; names.len()].join(", "))
+}
+
+/// Inserts rows, so many at once as the server takes.
+pub(super) fn insert(
+    session: &mut Session,
+    table: &str,
+    names: &[String],
+    rows: Vec<Vec<Sql>>,
+) -> Result<()> {
+    let most = ROWS.min(PLACES / names.len().max(1));
+    let packet = session.server().packet;
+    let (into, places) = (into(table, names), places(names));
+    let (mut sent, mut arguments, mut bytes) = (0, Vec::new(), 0);
+    let mut rows = rows.into_iter().peekable();
+    while let Some(row) = rows.next() {
+        bytes += total(&row);
+        arguments.extend(row);
+        sent += 1;
+        let is_full = |next: &Vec<Sql>| sent == most || bytes + total(next) + MARGIN > packet;
+        if rows.peek().is_none_or(is_full) {
+            let sql = format!("{into}{}", vec![places.as_str(); sent].join(", "));
+            session.execute(&sql, std::mem::take(&mut arguments))?;
+            (sent, bytes) = (0, 0);
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the rows with these raw keys, which are there.
+pub(super) fn delete_raw(session: &mut Session, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
+    for portion in raws.chunks(KEYS) {
+        let mut arguments = Vec::new();
+        let condition = any_raw(plan, portion, &mut arguments);
+        session.execute(
+            &format!("DELETE FROM {} WHERE {condition}", quoted(&plan.table)),
+            arguments,
+        )?;
+    }
+    Ok(())
+}
+
+/// The condition for the rows with these raw keys.
+pub(super) fn any_raw(plan: &Plan, raws: &[Vec<Sql>], arguments: &mut Vec<Sql>) -> String {
+    let single = |raw: &Vec<Sql>| raw.iter().map(|value| vec![value.clone()]).collect();
+    let keys: Vec<Vec<Vec<Sql>>> = raws.iter().map(single).collect();
+    order::any_of(&plan.columns[..plan.key], &keys, arguments)
+}
+
+/// What a column would do with a value.
+pub(super) fn not_kept(plan: &Plan, column: &PlannedColumn, would: String) -> Error {
+    let (name, declared) = (&column.name, &column.declared);
+    refused(format!("{}.{name} ({declared}) would {would}", plan.table))
+}
+
+pub(super) fn refused(what: String) -> Error {
+    Error::invalid("ROW_REFUSED", what)
+        .hint("the column is narrower than the value, or a trigger changes it")
+}

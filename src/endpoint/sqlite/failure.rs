@@ -1,0 +1,64 @@
+//! Maps SQLite's errors to an endpoint's error codes.
+
+use rusqlite::ErrorCode;
+
+use crate::error::{Error, Kind};
+
+/// Whether another row has a value that may be there only once.
+pub(super) fn is_taken(error: &rusqlite::Error) -> bool {
+    use rusqlite::ffi::{SQLITE_CONSTRAINT_PRIMARYKEY, SQLITE_CONSTRAINT_ROWID};
+    let taken = [
+        rusqlite::ffi::SQLITE_CONSTRAINT_UNIQUE,
+        SQLITE_CONSTRAINT_PRIMARYKEY,
+        SQLITE_CONSTRAINT_ROWID,
+    ];
+    error.sqlite_error().is_some_and(|error| taken.contains(&error.extended_code))
+}
+
+/// An error of SQLite's, by whose fault it is.
+pub(super) fn failed(error: rusqlite::Error) -> Error {
+    let code = error.sqlite_error_code();
+    let text = match &error {
+        // Its own text shows the whole statement.
+        rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
+        other => other.to_string(),
+    };
+    let error = match code {
+        Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
+            Error::retry("ENDPOINT_BUSY", format!("somebody else holds the file: {text}"))
+                .hint("try again when the other program has finished its transaction")
+        }
+        Some(ErrorCode::OperationInterrupted) => {
+            Error::retry("SESSION_EXPIRED", "this was ended from outside while it ran")
+                .hint("run the same command again")
+        }
+        Some(ErrorCode::AuthorizationForStatementDenied) => {
+            Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", text.clone())
+                .hint("a node shows its clients' tables, and lets a condition only read")
+        }
+        Some(ErrorCode::DiskFull) => Error::unavailable("DISK_FULL", text.clone())
+            .hint("free space on the disk, and run the same command again"),
+        Some(ErrorCode::SystemIoFailure | ErrorCode::CannotOpen) => {
+            Error::storage("ENDPOINT_STORAGE", text.clone()).hint("check the disk")
+        }
+        Some(ErrorCode::NotADatabase) => {
+            Error::invalid("ENDPOINT_NOT_FOUND", format!("this is no SQLite file: {text}"))
+                .hint("name a SQLite file, or a URL: postgres://, mysql://, http://")
+        }
+        Some(ErrorCode::DatabaseCorrupt) => Error::corrupt("ENDPOINT_CORRUPT", text.clone())
+            .hint("is it a SQLite file? PRAGMA integrity_check says more"),
+        Some(ErrorCode::ReadOnly | ErrorCode::PermissionDenied) => {
+            Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", text.clone())
+                .hint("the user that runs this may not write the file or its directory")
+        }
+        _ if is_taken(&error) => Error::new(Kind::Behind, "VALUE_TAKEN", text.clone())
+            .hint("another row has this value, and must change or go first"),
+        _ if matches!(error, rusqlite::Error::SqlInputError { .. }) => {
+            let what = format!("SQLite does not know what was asked: {text}");
+            Error::invalid("ENDPOINT_STATEMENT", what)
+                .hint("is the table still as it was described?")
+        }
+        _ => Error::invalid("ROW_REFUSED", text.clone()),
+    };
+    error.source(text)
+}

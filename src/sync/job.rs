@@ -1,0 +1,137 @@
+//! The state of one table during one round.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
+use crate::error::Result;
+
+use super::apply::{TableWriter, Writing};
+use super::compare::Totals;
+use super::deferred::Deferred;
+use super::event::{Event, Events};
+use super::held::Held;
+use super::pair::Pair;
+use super::parents::{Parent, parents_of};
+use super::position::Position;
+use super::work::Work;
+
+/// One table in one round.
+pub(super) struct Job<'p> {
+    pub pair: &'p Pair,
+    /// As it was kept.
+    pub kept: Position,
+    pub position: Position,
+    pub held: HashMap<Key, Held>,
+    /// What was held when the round began.
+    pub before: HashMap<Key, Held>,
+    pub work: Work,
+    /// Read again from this version on; the table has versions and was synced before.
+    pub since: Option<Option<Key>>,
+    /// What was compared.
+    pub walk: Range,
+    /// B had no rows, and nothing was compared: A's rows are counted when they are read.
+    pub is_first: bool,
+    pub totals: Option<Totals>,
+    pub applied: Applied,
+    /// Its place among all tables, in the order in which they are written.
+    pub at: usize,
+    pub parents: Rc<[Parent]>,
+    pub deferred: Deferred,
+    /// The position to keep when the last of its rows is completed.
+    pub due: Option<Position>,
+    /// So many rows were put aside, because B refused too many.
+    pub refused: u64,
+    pub why_refused: String,
+    /// A or B has lost versions that it had: it was restored.
+    pub went_back: bool,
+    /// Versions did not tell of all that changed: the whole table must be compared.
+    pub is_doubted: bool,
+}
+
+impl<'p> Job<'p> {
+    pub fn new(
+        pairs: &[&'p Pair],
+        at: usize,
+        (kept, held): (Position, HashMap<Key, Held>),
+        b: Engine,
+    ) -> Job<'p> {
+        let (since, walk, is_first, totals, applied) = Default::default();
+        let (due, refused, why_refused, went_back, is_doubted) = Default::default();
+        Job {
+            pair: pairs[at],
+            position: kept.clone(),
+            kept,
+            before: held.clone(),
+            held,
+            work: Work::new(),
+            since,
+            walk,
+            is_first,
+            totals,
+            applied,
+            at,
+            parents: parents_of(pairs, at).into(),
+            deferred: Deferred::of(pairs, at, b),
+            due,
+            refused,
+            why_refused,
+            went_back,
+            is_doubted,
+        }
+    }
+
+    /// As if nothing had been looked at yet.
+    pub fn begin_again(&mut self) {
+        (self.position, self.work) = (self.kept.clone(), Work::new());
+        (self.since, self.walk, self.is_first, self.totals) = Default::default();
+    }
+
+    /// Tells which rows are held that were not, or for another reason.
+    pub fn tell_held(&self, events: &mut Events<'_>) {
+        let is_new = |(key, held): &(&Key, &Held)| {
+            self.before.get(*key).is_none_or(|before| before.reason != held.reason)
+        };
+        let mut held: Vec<(&Key, &Held)> = self.held.iter().filter(is_new).collect();
+        held.sort_by_key(|(key, _)| *key);
+        for (_, held) in held {
+            events(Event::Held { table: self.pair.name(), key: &held.shown, reason: &held.reason });
+        }
+    }
+
+    /// Whether what was kept does not hold any more: a run that is cut short must not leave it behind, with rows that
+    /// look as if they had been synced.
+    pub fn must_begin_anew(&self) -> bool {
+        let knew = self.kept.mark.is_some() || self.kept.pending.is_some();
+        knew && self.walk == Range::ALL
+    }
+
+    pub fn wrote(&mut self, writer: TableWriter<'_, '_>, at: Option<Position>) -> Result<()> {
+        let written = writer.end(at)?;
+        (self.held, self.deferred) = (written.held, written.deferred);
+        self.applied += written.applied;
+        self.position.batch = Some(written.batch);
+        if written.refused.rows > 0 {
+            self.refused += written.refused.rows;
+            self.why_refused = written.refused.why;
+        }
+        Ok(())
+    }
+
+    /// Lends the held and deferred rows to a writer until [`Self::wrote`]. `of` estimates the rows to come.
+    pub fn writer<'t, 'a>(
+        &mut self,
+        b: &'t mut dyn Endpoint,
+        writing: &'t mut Writing<'a>,
+        of: Option<u64>,
+    ) -> TableWriter<'t, 'a>
+    where
+        'p: 't,
+    {
+        let held = std::mem::take(&mut self.held);
+        let mut writer = TableWriter::new(b, self.pair, writing, &self.position, held, of);
+        (writer.at, writer.parents) = (self.at, self.parents.clone());
+        writer.deferred = std::mem::take(&mut self.deferred);
+        writer
+    }
+}

@@ -1,0 +1,147 @@
+//! Restores the references that [`super::deferred`] left out, and clears those among rows that are to be deleted.
+
+use std::collections::HashSet;
+
+use crate::endpoint::{Applied, Batch, Endpoint, Key, Plan};
+use crate::error::{Error, Kind, Result};
+
+use super::apply::Writing;
+use super::compare::{LOOKED_UP, rows_of};
+use super::deferred::Deferred;
+use super::held::{Fault, fault};
+use super::job::Job;
+
+/// Completes the rows of all tables that waited for this one.
+pub(super) fn complete(
+    b: &mut dyn Endpoint,
+    jobs: &mut [Job<'_>],
+    written: usize,
+    writing: &mut Writing<'_>,
+) -> Result<()> {
+    for job in jobs.iter_mut().take(written + 1) {
+        if job.deferred.is_due_after(written) {
+            complete_one(b, job, writing)?;
+        }
+    }
+    Ok(())
+}
+
+fn complete_one(b: &mut dyn Endpoint, job: &mut Job<'_>, writing: &mut Writing<'_>) -> Result<()> {
+    let emptied = job.deferred.emptied();
+    let mut deferred = std::mem::replace(&mut job.deferred, emptied);
+    let mut writer = job.writer(b, writing, Some(deferred.count));
+    writer.defers = false;
+    deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
+    let (due, before) = (job.due.take(), job.applied.updated);
+    job.wrote(writer, due)?;
+    // What B did not have was counted when it was inserted.
+    job.applied.updated = before.max(job.applied.updated.saturating_sub(deferred.new));
+    take_back(b, job, &mut deferred, writing)
+}
+
+/// Removes rows again that could not be completed, and those of the table that refer to them: without their references
+/// they are no rows of A's. One that rows of another table refer to by now stays, and is held all the same.
+fn take_back(
+    b: &mut dyn Endpoint,
+    job: &mut Job<'_>,
+    deferred: &mut Deferred,
+    writing: &mut Writing<'_>,
+) -> Result<()> {
+    let plan = job.pair.plan(1);
+    let mut lost = HashSet::new();
+    deferred.each(&mut |is_new, key, _| {
+        if is_new && job.held.contains_key(key) {
+            lost.insert(key.to_vec());
+        }
+        Ok(())
+    })?;
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let (at, parents) = (job.at, job.parents.clone());
+    let why = Error::new(
+        Kind::Behind,
+        "PARENT_HELD",
+        format!("it refers to a held row of {}", job.pair.name()),
+    );
+    let mut writer = job.writer(b, writing, None);
+    loop {
+        let before = lost.len();
+        deferred.each(&mut |is_new, key, row| {
+            if !is_new || lost.contains(key) {
+                return Ok(());
+            }
+            let values = plan.values(row)?;
+            let refers = |key: Option<Key>| key.is_some_and(|key| lost.contains(&key));
+            if parents.iter().any(|parent| parent.at == at && refers(parent.key_in(&values))) {
+                lost.insert(key.to_vec());
+                writer.hold_back(key, row, &why)?;
+            }
+            Ok(())
+        })?;
+        if lost.len() == before {
+            break;
+        }
+    }
+    job.wrote(writer, None)?;
+    let lost: Vec<Key> = lost.into_iter().collect();
+    for keys in lost.chunks(LOOKED_UP) {
+        unlink_rows(b, plan, &job.deferred, keys)?;
+    }
+    let gone = remove(b, plan, &lost)?;
+    job.applied.inserted = job.applied.inserted.saturating_sub(gone);
+    Ok(())
+}
+
+/// Removes these rows, but for those that B keeps; says how many went.
+fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
+    let batch = Batch { plan, puts: &[], deletes: keys, state: &[] };
+    match is_taken(b.apply(&batch))? {
+        Some(applied) => Ok(applied.deleted),
+        None if keys.len() < 2 => Ok(0),
+        None => {
+            let (first, second) = keys.split_at(keys.len() / 2);
+            Ok(remove(b, plan, first)? + remove(b, plan, second)?)
+        }
+    }
+}
+
+/// Takes their open references out of the rows with these keys, where B has them.
+fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[Key]) -> Result<()> {
+    let mut puts = Vec::new();
+    for (key, row) in rows_of(b, plan, keys)? {
+        puts.extend(deferred.without(plan, &row)?.map(|without| (key, without)));
+    }
+    let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
+    // If B refuses that, the deletes will tell.
+    if puts.is_empty() { Ok(()) } else { is_taken(b.apply(&batch)).map(drop) }
+}
+
+/// What was applied; none if B refused it because of its rows.
+fn is_taken(applied: Result<Applied>) -> Result<Option<Applied>> {
+    match applied {
+        Ok(applied) => Ok(Some(applied)),
+        Err(error) if fault(&error) == Fault::Row => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Takes their references out of rows that must go and refer to others that must: then any order will do.
+pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [Job<'_>]) -> Result<()> {
+    for at in 0..jobs.len() {
+        let go = |parent: &usize| jobs[*parent].work.counts.only_in_b > 0;
+        if jobs[at].work.counts.only_in_b == 0 || !jobs[at].deferred.parents.iter().any(go) {
+            continue;
+        }
+        let job = &mut jobs[at];
+        let (plan, deferred) = (job.pair.plan(1), &job.deferred);
+        let mut unlink = |keys: &[Key]| unlink_rows(b, plan, deferred, keys);
+        let mut keys = Vec::new();
+        job.work.each_delete(&mut |key| {
+            keys.push(key);
+            if keys.len() < LOOKED_UP { Ok(()) } else { unlink(&std::mem::take(&mut keys)) }
+        })?;
+        unlink(&keys)?;
+    }
+    Ok(())
+}
