@@ -50,7 +50,7 @@ impl fmt::Display for MysqlPlace {
     }
 }
 
-fn unreadable(what: impl fmt::Display) -> Error {
+fn invalid_url(what: impl fmt::Display) -> Error {
     Error::invalid("MYSQL_URL_INVALID", format!("the MySQL URL cannot be read: {what}")).hint(
         "it reads mysql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE",
     )
@@ -60,31 +60,31 @@ impl MysqlPlace {
     /// Reads a URL.
     pub fn read(url: &str) -> Result<MysqlPlace> {
         let rest = ["mysql://", "mariadb://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-        let rest = rest.ok_or_else(|| unreadable("it must begin with mysql:// or mariadb://"))?;
+        let rest = rest.ok_or_else(|| invalid_url("it must begin with mysql:// or mariadb://"))?;
         let (base, parameters) = rest.split_once('?').unwrap_or((rest, ""));
         if base.matches('@').count() > 1 {
-            return Err(unreadable("an @ in a user's name or password is written %40"));
+            return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
         let (mut mode, mut roots) = (None, None);
         for parameter in parameters.split('&').filter(|p| !p.is_empty()) {
             match parameter.split_once('=') {
                 Some(("sslmode", value)) => mode = Some(value),
                 Some(("sslrootcert", value)) => {
-                    roots = Some(PathBuf::from(url::decoded(value).map_err(unreadable)?))
+                    roots = Some(PathBuf::from(url::decoded(value).map_err(invalid_url)?))
                 }
                 _ => {
                     let name = parameter.split('=').next().unwrap_or_default();
-                    return Err(unreadable(format_args!("it has a parameter {name:?}")));
+                    return Err(invalid_url(format_args!("it has a parameter {name:?}")));
                 }
             }
         }
         let options = Opts::from_url(&format!("mysql://{base}")).map_err(|error| match error {
             // What it says of others may hold a part of the password.
-            UrlError::Invalid => unreadable("it must name a host and a database"),
-            _ => unreadable("a part of it is not understood"),
+            UrlError::Invalid => invalid_url("it must name a host and a database"),
+            _ => invalid_url("a part of it is not understood"),
         })?;
         if options.db_name().is_none_or(str::is_empty) || options.ip_or_hostname().is_empty() {
-            return Err(unreadable("it must name a host and a database"));
+            return Err(invalid_url("it must name a host and a database"));
         }
         let tls = encryption(mode, url::is_here(options.ip_or_hostname()), roots)?;
         let options = OptsBuilder::from_opts(options)
@@ -117,7 +117,7 @@ fn encryption(mode: Option<&str>, here: bool, roots: Option<PathBuf>) -> Result<
         None | Some("require" | "verify-full") => Some(checked),
         Some(other) => {
             let known = "disable, require and verify-full";
-            return Err(unreadable(format_args!("sslmode may be {known}, not {other:?}")));
+            return Err(invalid_url(format_args!("sslmode may be {known}, not {other:?}")));
         }
     })
 }

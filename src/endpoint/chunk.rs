@@ -123,7 +123,7 @@ impl<'a> Chunker<'a> {
 pub fn differing(range: &Range, a: &[Chunk], b: &[Chunk]) -> Vec<Part> {
     let is_whole = a.len() == 1 && b.len() == 1;
     let digest = |of: Digest| if is_whole { of.0 } else { u128::from(of.0 as u64) };
-    let (mut a, mut b) = (Side::new(a), Side::new(b));
+    let (mut a, mut b) = (ChunkCursor::new(a), ChunkCursor::new(b));
     let mut parts = Vec::new();
     let mut after = range.after.clone();
     loop {
@@ -202,7 +202,7 @@ enum Which {
 }
 
 /// The side whose present chunk ends before the other's; none if they end together.
-fn behind(a: &Side<'_>, b: &Side<'_>) -> Option<Which> {
+fn behind(a: &ChunkCursor<'_>, b: &ChunkCursor<'_>) -> Option<Which> {
     match (a.end(), b.end()) {
         (Some(x), Some(y)) if x == y => None,
         (None, None) => None,
@@ -213,15 +213,15 @@ fn behind(a: &Side<'_>, b: &Side<'_>) -> Option<Which> {
 }
 
 /// A place in one side's chunks, and what has come since both sides ended together.
-struct Side<'a> {
+struct ChunkCursor<'a> {
     chunks: &'a [Chunk],
     at: usize,
     sum: (u64, Digest),
 }
 
-impl<'a> Side<'a> {
-    fn new(chunks: &'a [Chunk]) -> Side<'a> {
-        let mut side = Side { chunks, at: 0, sum: Default::default() };
+impl<'a> ChunkCursor<'a> {
+    fn new(chunks: &'a [Chunk]) -> ChunkCursor<'a> {
+        let mut side = ChunkCursor { chunks, at: 0, sum: Default::default() };
         side.take();
         side
     }

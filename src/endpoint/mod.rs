@@ -20,7 +20,7 @@
 //!
 //! # What is left out
 //!
-//! Schema beyond what [`made`] carries: other indexes, views and permissions are neither compared nor made. Ranges are of
+//! Schema beyond what [`ddl`] carries: other indexes, views and permissions are neither compared nor made. Ranges are of
 //! keys, never of versions, except for [`Endpoint::since`].
 
 pub mod agree;
@@ -28,10 +28,10 @@ pub mod canon;
 pub mod chunk;
 #[cfg(test)]
 pub(crate) mod conformance;
+pub mod ddl;
 pub mod digests;
-mod enough;
+mod early_stop;
 pub mod http;
-pub mod made;
 pub mod memory;
 #[cfg(feature = "mysql")]
 pub mod mysql;
@@ -54,7 +54,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use chunk::{Chunk, Range};
-pub use enough::{enough, to_its_end};
+pub use early_stop::{reached_end, stop_reading};
 pub use plan::{Plan, PlannedColumn};
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(crate) use short::short;
@@ -166,9 +166,9 @@ fn nth_of(n: usize, read: impl FnOnce(&mut Sink<'_>) -> Result<()>) -> Result<Op
             return Ok(());
         }
         nth = Some(key.to_vec());
-        Err(enough())
+        Err(stop_reading())
     });
-    to_its_end(read).map(|_| nth)
+    reached_end(read).map(|_| nth)
 }
 
 /// What went over a connection since it was opened; zero where there is none.
@@ -314,4 +314,16 @@ pub trait Endpoint: Send {
     fn traffic(&self) -> Traffic {
         Traffic::default()
     }
+}
+
+/// Use [`stop_reading`].
+#[deprecated(note = "renamed to `stop_reading`")]
+pub fn enough() -> crate::error::Error {
+    stop_reading()
+}
+
+/// Use [`reached_end`].
+#[deprecated(note = "renamed to `reached_end`")]
+pub fn to_its_end(read: Result<()>) -> Result<bool> {
+    reached_end(read)
 }

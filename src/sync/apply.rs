@@ -18,19 +18,19 @@ use crate::error::{Error, Kind, Result};
 use super::deferred::Deferred;
 use super::event::{Event, Events};
 use super::held::{Fault, Held, fault, fingerprint};
-use super::keep::Keep;
+use super::keep::StateStore;
 use super::options::SyncOptions;
 use super::pair::Pair;
 use super::parents::Parent;
-use super::position::Position;
-use super::refused::Refused;
+use super::position::SyncPosition;
+use super::refused::RefusedRows;
 use super::tuner::{MOST_BYTES, Tuner};
 
 /// Pauses before a batch that failed by nobody's fault is tried again.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 /// No more than so many rows, or bytes, are gathered because unique values were taken.
-const MOST_CROWDED: (usize, usize) = (100_000, 4 * MOST_BYTES);
+const MAX_CONFLICTING: (usize, usize) = (100_000, 4 * MOST_BYTES);
 
 /// Seconds of Unix time.
 pub fn now() -> u64 {
@@ -38,7 +38,7 @@ pub fn now() -> u64 {
 }
 
 /// What one run writes with.
-pub struct Writing<'a> {
+pub struct WriteContext<'a> {
     /// What the user asked for.
     pub options: &'a SyncOptions,
     /// Set by somebody who wants it to end.
@@ -46,27 +46,27 @@ pub struct Writing<'a> {
     /// Where events go.
     pub events: &'a mut Events<'a>,
     /// Where the position is kept.
-    pub keep: Keep,
+    pub keep: StateStore,
     rate: Rate,
 }
 
-impl<'a> Writing<'a> {
+impl<'a> WriteContext<'a> {
     /// Nothing written yet.
     pub fn new(
         options: &'a SyncOptions,
         stop: &'a AtomicBool,
         events: &'a mut Events<'a>,
-        keep: Keep,
-    ) -> Writing<'a> {
-        Writing { options, stop, events, keep, rate: Rate::new(options.limit_rate) }
+        keep: StateStore,
+    ) -> WriteContext<'a> {
+        WriteContext { options, stop, events, keep, rate: Rate::new(options.limit_rate) }
     }
 
     /// Keeps a table's position, in a transaction of its own.
-    pub(super) fn keep_position(
+    pub(super) fn save_position(
         &mut self,
         b: &mut dyn Endpoint,
         pair: &Pair,
-        at: &Position,
+        at: &SyncPosition,
     ) -> Result<()> {
         let entry = (self.keep.position_name(pair), Some(as_text(at)?));
         self.keep.write(b, pair.plan(1), &[entry])
@@ -112,27 +112,27 @@ pub struct TableWriter<'t, 'a> {
     pub(super) pair: &'t Pair,
     /// Its place among all tables.
     pub(super) at: usize,
-    pub(super) writing: &'t mut Writing<'a>,
+    pub(super) writing: &'t mut WriteContext<'a>,
     tuner: Tuner,
     /// Rows that are held, by key: those of earlier runs, and of this one.
     pub(super) held: HashMap<Key, Held>,
     /// Entries of the state for rows that were held since the last batch.
-    pub(super) unkept: Vec<(String, Option<String>)>,
-    pub(super) refused: Refused,
+    pub(super) unsaved: Vec<(String, Option<String>)>,
+    pub(super) refused: RefusedRows,
     pub(super) parents: Rc<[Parent]>,
     pub(super) deferred: Deferred,
     /// Rows may be written without references that cannot hold yet.
     pub(super) defers: bool,
     /// Goes with the first rows that are written: what was kept does not hold any more.
-    anew: Option<Position>,
+    anew: Option<SyncPosition>,
     /// Goes with the last ones: it says that all rows are there.
-    pub(super) position: Option<Position>,
+    pub(super) position: Option<SyncPosition>,
     is_position_kept: bool,
     buffer: Vec<(Key, Row)>,
     bytes: usize,
     /// Rows of batches in which a unique value was taken, until all others are written.
-    crowded: Vec<(Key, Row)>,
-    crowded_bytes: usize,
+    conflicting: Vec<(Key, Row)>,
+    conflicting_bytes: usize,
     /// All rows that could be in each other's way are tried together: there is nothing more to gather.
     together: bool,
     /// What was done.
@@ -142,12 +142,12 @@ pub struct TableWriter<'t, 'a> {
 }
 
 /// What became of a table, or of a part of it.
-pub(super) struct Written {
+pub(super) struct WriteOutcome {
     /// What was done.
     pub applied: Applied,
     /// Which rows are held.
     pub held: HashMap<Key, Held>,
-    pub refused: Refused,
+    pub refused: RefusedRows,
     pub deferred: Deferred,
     /// How large a batch was good.
     pub batch: usize,
@@ -158,15 +158,15 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     pub fn new(
         b: &'t mut dyn Endpoint,
         pair: &'t Pair,
-        writing: &'t mut Writing<'a>,
-        position: &Position,
+        writing: &'t mut WriteContext<'a>,
+        position: &SyncPosition,
         held: HashMap<Key, Held>,
         of: Option<u64>,
     ) -> TableWriter<'t, 'a> {
         let tuner = Tuner::new(position.batch, writing.options.batch_target);
-        let (unkept, refused, buffer, bytes, applied, done) = Default::default();
+        let (unsaved, refused, buffer, bytes, applied, done) = Default::default();
         let (at, deferred) = Default::default();
-        let (crowded, crowded_bytes, together, is_position_kept) = Default::default();
+        let (conflicting, conflicting_bytes, together, is_position_kept) = Default::default();
         TableWriter {
             b,
             pair,
@@ -174,7 +174,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             writing,
             tuner,
             held,
-            unkept,
+            unsaved,
             refused,
             parents: Rc::new([]),
             deferred,
@@ -184,8 +184,8 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             is_position_kept,
             buffer,
             bytes,
-            crowded,
-            crowded_bytes,
+            conflicting,
+            conflicting_bytes,
             together,
             applied,
             done,
@@ -194,7 +194,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// The end of it, with the position to keep: which rows are held, and how large a batch was good.
-    pub fn finish(self, at: Option<Position>) -> Result<(HashMap<Key, Held>, Applied, usize)> {
+    pub fn finish(self, at: Option<SyncPosition>) -> Result<(HashMap<Key, Held>, Applied, usize)> {
         let table = self.pair.name();
         let written = self.end(at)?;
         match written.refused.rows {
@@ -204,27 +204,27 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// The end of it, with the position to keep if all is there.
-    pub(super) fn end(mut self, at: Option<Position>) -> Result<Written> {
-        let crowded = !self.crowded.is_empty();
-        self.position = at.clone().filter(|_| !crowded && self.is_whole());
+    pub(super) fn end(mut self, at: Option<SyncPosition>) -> Result<WriteOutcome> {
+        let conflicting = !self.conflicting.is_empty();
+        self.position = at.clone().filter(|_| !conflicting && self.is_whole());
         self.flush()?;
-        if !self.crowded.is_empty() {
+        if !self.conflicting.is_empty() {
             self.position = at.clone().filter(|_| self.is_whole());
-            self.settle()?;
+            self.write_conflicting()?;
         }
-        self.try_aside()?;
-        if !self.crowded.is_empty() {
-            self.settle()?;
+        self.retry_skipped()?;
+        if !self.conflicting.is_empty() {
+            self.write_conflicting()?;
         }
         self.position = at.filter(|_| !self.is_position_kept && self.is_whole());
         if self.position.is_some() {
             // The rows that it was to go with are held.
-            self.write(Part { puts: &[], deletes: &[] })?;
+            self.write(SubBatch { puts: &[], deletes: &[] })?;
         }
-        self.keep_held()?;
+        self.save_held()?;
         let batch = self.tuner.size();
         let TableWriter { applied, held, refused, deferred, .. } = self;
-        Ok(Written { applied, held, refused, deferred, batch })
+        Ok(WriteOutcome { applied, held, refused, deferred, batch })
     }
 
     /// Whether no row waits to be completed, nor was put aside.
@@ -233,7 +233,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// The position to keep with the first rows that are written.
-    pub fn begin_anew(&mut self, position: Position) {
+    pub fn begin_anew(&mut self, position: SyncPosition) {
         self.anew = Some(position);
     }
 
@@ -276,7 +276,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     pub fn flush(&mut self) -> Result<()> {
         self.bytes = 0;
         let rows = std::mem::take(&mut self.buffer);
-        let part = Part { puts: &rows, deletes: &[] };
+        let part = SubBatch { puts: &rows, deletes: &[] };
         match rows.is_empty() && self.position.is_none() {
             true => Ok(()),
             // Where some came before those that they refer to, others will, too.
@@ -300,16 +300,16 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             false => self.tuner.size(),
         };
         for keys in keys.chunks(at_once) {
-            self.write(Part { puts: &[], deletes: keys })?;
+            self.write(SubBatch { puts: &[], deletes: keys })?;
         }
         Ok(())
     }
 
-    pub(super) fn write(&mut self, part: Part<'_>) -> Result<()> {
+    pub(super) fn write(&mut self, part: SubBatch<'_>) -> Result<()> {
         self.write_with(part, &PAUSES)
     }
 
-    pub(super) fn write_with(&mut self, part: Part<'_>, pauses: &[Duration]) -> Result<()> {
+    pub(super) fn write_with(&mut self, part: SubBatch<'_>, pauses: &[Duration]) -> Result<()> {
         let mut pauses_left = pauses.iter();
         loop {
             self.writing.check_stop()?;
@@ -319,16 +319,16 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             };
             match fault(&error) {
                 Fault::Fatal => return Err(error),
-                Fault::Row if self.is_crowded(part, &error) => return self.gather(part),
+                Fault::Row if self.is_unique_conflict(part, &error) => return self.gather(part),
                 Fault::Row if self.came_early(part, &error)? => return self.defer(part),
-                Fault::Row => return self.sift(part, error, pauses),
+                Fault::Row => return self.isolate_refused(part, error, pauses),
                 Fault::Nobody => self.tuner.failed(),
             }
             match pauses_left.next() {
                 Some(pause) => std::thread::sleep(*pause),
                 // Somebody who answers this is not away: a row is too much for the line, or locked.
                 None if part.len() > 0 && !self.is_locked(&error) && self.b.state("-").is_ok() => {
-                    return self.sift(part, error, &[]);
+                    return self.isolate_refused(part, error, &[]);
                 }
                 None => return Err(error),
             }
@@ -336,27 +336,27 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// Whether what is in the way of these rows may be others that are to change, too.
-    fn is_crowded(&self, part: Part<'_>, error: &Error) -> bool {
+    fn is_unique_conflict(&self, part: SubBatch<'_>, error: &Error) -> bool {
         error.code() == "VALUE_TAKEN" && !part.puts.is_empty() && !self.together
     }
 
     /// Puts rows off until all others are written.
-    fn gather(&mut self, part: Part<'_>) -> Result<()> {
-        self.crowded_bytes += part.bytes();
-        self.crowded.extend_from_slice(part.puts);
-        let (rows, bytes) = (self.crowded.len(), self.crowded_bytes);
-        match rows >= MOST_CROWDED.0 || bytes >= MOST_CROWDED.1 {
-            true => self.settle(),
+    fn gather(&mut self, part: SubBatch<'_>) -> Result<()> {
+        self.conflicting_bytes += part.bytes();
+        self.conflicting.extend_from_slice(part.puts);
+        let (rows, bytes) = (self.conflicting.len(), self.conflicting_bytes);
+        match rows >= MAX_CONFLICTING.0 || bytes >= MAX_CONFLICTING.1 {
+            true => self.write_conflicting(),
             false => Ok(()),
         }
     }
 
     /// Writes all that was put off, in one batch if that is possible.
-    fn settle(&mut self) -> Result<()> {
-        self.crowded_bytes = 0;
-        let rows = std::mem::take(&mut self.crowded);
+    fn write_conflicting(&mut self) -> Result<()> {
+        self.conflicting_bytes = 0;
+        let rows = std::mem::take(&mut self.conflicting);
         self.together = true;
-        let written = self.write(Part { puts: &rows, deletes: &[] });
+        let written = self.write(SubBatch { puts: &rows, deletes: &[] });
         self.together = false;
         written
     }
@@ -366,7 +366,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         error.code() == "ENDPOINT_BUSY" && self.b.engine() == Engine::Sqlite
     }
 
-    fn try_once(&mut self, part: Part<'_>) -> Result<()> {
+    fn try_once(&mut self, part: SubBatch<'_>) -> Result<()> {
         let plan = self.pair.plan(1);
         let state = self.state_with(part)?;
         let started = Instant::now();
@@ -376,7 +376,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         self.writing.keep.keep(&state)?;
         self.tuner.succeeded(part.len(), started.elapsed());
         self.refused.taken += part.len() as u64;
-        self.unkept.clear();
+        self.unsaved.clear();
         self.is_position_kept |= self.position.is_some();
         for key in part.keys() {
             self.held.remove(key);
@@ -391,12 +391,12 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     }
 
     /// What is to be kept in the transaction of these rows.
-    fn state_with(&self, part: Part<'_>) -> Result<Vec<(String, Option<String>)>> {
-        let mut state = self.unkept.clone();
+    fn state_with(&self, part: SubBatch<'_>) -> Result<Vec<(String, Option<String>)>> {
+        let mut state = self.unsaved.clone();
         let no_more = part.keys().filter(|key| self.held.contains_key(*key));
         state.extend(no_more.map(|key| (self.writing.keep.held_name(self.pair, key), None)));
         if let Some(position) = self.position.as_ref().or(self.anew.as_ref()) {
-            let position = Position { batch: Some(self.tuner.size()), ..position.clone() };
+            let position = SyncPosition { batch: Some(self.tuner.size()), ..position.clone() };
             state.push((self.writing.keep.position_name(self.pair), Some(as_text(&position)?)));
         }
         Ok(state)
@@ -415,12 +415,12 @@ pub(super) fn as_text(value: &impl serde::Serialize) -> Result<String> {
 
 /// Rows to put, or keys to remove.
 #[derive(Clone, Copy)]
-pub(super) struct Part<'r> {
+pub(super) struct SubBatch<'r> {
     pub puts: &'r [(Key, Row)],
     pub deletes: &'r [Key],
 }
 
-impl<'r> Part<'r> {
+impl<'r> SubBatch<'r> {
     pub fn len(self) -> usize {
         self.puts.len() + self.deletes.len()
     }
@@ -433,13 +433,17 @@ impl<'r> Part<'r> {
         self.puts.iter().map(|(key, _)| key).chain(self.deletes)
     }
 
-    pub fn halves(self) -> (Part<'r>, Part<'r>) {
+    pub fn halves(self) -> (SubBatch<'r>, SubBatch<'r>) {
         let (first, second) = self.puts.split_at(self.puts.len() / 2);
         let (gone, going) = self.deletes.split_at(self.deletes.len() / 2);
-        (Part { puts: first, deletes: gone }, Part { puts: second, deletes: going })
+        (SubBatch { puts: first, deletes: gone }, SubBatch { puts: second, deletes: going })
     }
 }
 
 /// Use [`TableWriter`].
 #[deprecated(note = "renamed to `TableWriter`")]
 pub type Table<'t, 'a> = TableWriter<'t, 'a>;
+
+/// Use [`WriteContext`].
+#[deprecated(note = "renamed to `WriteContext`")]
+pub type Writing<'a> = WriteContext<'a>;

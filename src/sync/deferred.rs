@@ -25,7 +25,7 @@ use crate::endpoint::order::parents_first;
 use crate::endpoint::{Engine, ForeignKey, Key, Plan, Row, Table, canon};
 use crate::error::{Error, Result};
 
-use super::apply::{Part, TableWriter};
+use super::apply::{SubBatch, TableWriter};
 use super::compare::{LOOKED_UP, rows_of};
 use super::pair::Pair;
 use super::parents::place_of;
@@ -33,7 +33,7 @@ use super::work::{FlaggedSink, Spool};
 
 /// The order in which tables are written: parents first. Of tables that refer to each other in a circle, the one goes
 /// first whose references take a NULL meanwhile.
-pub(super) fn turns(pairs: &[Pair]) -> Vec<usize> {
+pub(super) fn write_order(pairs: &[Pair]) -> Vec<usize> {
     let tables: Vec<&Table> = pairs.iter().map(|pair| &pair.b).collect();
     let order = parents_first(&tables);
     let without_null = |at: &usize| {
@@ -54,7 +54,7 @@ fn takes_null(pair: &Pair, name: &str) -> bool {
 
 /// A reference to rows that may come later.
 #[derive(Debug)]
-struct Open {
+struct OpenReference {
     /// The column that says where it leads.
     column: usize,
     /// The place of the own key, which it holds meanwhile; none: it is NULL.
@@ -64,7 +64,7 @@ struct Open {
 /// The open references of a table, and the rows that wait to be completed.
 #[derive(Default)]
 pub(super) struct Deferred {
-    open: Rc<[Open]>,
+    open: Rc<[OpenReference]>,
     /// The tables that they lead to, by their places.
     pub parents: Rc<[usize]>,
     rows: Option<Spool>,
@@ -83,7 +83,7 @@ impl Deferred {
                 let Some(parent) = place_of(pairs, key).filter(|parent| *parent >= at) else {
                     continue;
                 };
-                if let Some(reference) = Open::of(pairs[at], key, parent == at) {
+                if let Some(reference) = OpenReference::of(pairs[at], key, parent == at) {
                     open.push(reference);
                     parents.push(parent);
                 }
@@ -133,15 +133,15 @@ impl Deferred {
     }
 }
 
-impl Open {
-    fn of(pair: &Pair, key: &ForeignKey, is_itself: bool) -> Option<Open> {
+impl OpenReference {
+    fn of(pair: &Pair, key: &ForeignKey, is_itself: bool) -> Option<OpenReference> {
         let plan = pair.plan(1);
         let place = |name: &String| {
             plan.columns.iter().position(|column| column.name.eq_ignore_ascii_case(name))
         };
         let free = |name: &&String| place(name).is_some_and(|at| at >= plan.key);
         if let Some(name) = key.columns.iter().filter(free).find(|name| takes_null(pair, name)) {
-            return Some(Open { column: place(name)?, own_key: None });
+            return Some(OpenReference { column: place(name)?, own_key: None });
         }
         let [name] = &key.columns[..] else { return None };
         let own = match &key.parent_columns[..] {
@@ -151,13 +151,13 @@ impl Open {
         };
         let column = place(name).filter(|at| *at >= plan.key)?;
         let fits = is_itself && plan.columns[own].agreed == plan.columns[column].agreed;
-        fits.then_some(Open { column, own_key: Some(own) })
+        fits.then_some(OpenReference { column, own_key: Some(own) })
     }
 }
 
 impl TableWriter<'_, '_> {
     /// Whether these rows may only have come before those that they refer to.
-    pub(super) fn came_early(&self, part: Part<'_>, error: &Error) -> Result<bool> {
+    pub(super) fn came_early(&self, part: SubBatch<'_>, error: &Error) -> Result<bool> {
         if error.code() != "PARENT_MISSING" || !self.defers {
             return Ok(false);
         }
@@ -170,7 +170,7 @@ impl TableWriter<'_, '_> {
     }
 
     /// Writes rows without their open references. They are completed later.
-    pub(super) fn defer(&mut self, part: Part<'_>) -> Result<()> {
+    pub(super) fn defer(&mut self, part: SubBatch<'_>) -> Result<()> {
         let plan = self.pair.plan(1);
         self.position = None;
         let mut now = Vec::with_capacity(part.puts.len());
@@ -191,7 +191,7 @@ impl TableWriter<'_, '_> {
         }
         match now.is_empty() {
             true => Ok(()),
-            false => self.write(Part { puts: &now, deletes: &[] }),
+            false => self.write(SubBatch { puts: &now, deletes: &[] }),
         }
     }
 }

@@ -16,12 +16,12 @@ use crate::error::Result;
 use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
 use super::event::{Event, Events};
 use super::held::show_key;
-use super::lasting::lasts;
+use super::long_reads::is_long;
 use super::options::DiffOptions;
 use super::pair::{NotCompared, Pair, Pairs};
 
 /// So many differing rows of a table are looked at again; of more, it is said.
-const LOOKED_AT: usize = 50_000;
+const MAX_RECHECKED: usize = 50_000;
 
 /// What a comparison found.
 #[derive(Debug, Clone, Default)]
@@ -113,7 +113,7 @@ pub fn diff(
 ) -> Result<DiffReport> {
     let pairs = options.selection.pair(ends.0, ends.1)?;
     estimate(ends, &pairs, events);
-    if lasts(ends, pairs.pairs.iter()) {
+    if is_long(ends, pairs.pairs.iter()) {
         both(ends, |end, _| end.begin_apart())?;
         let warnings = both(ends, |end, _| end.snapshot_warning())?;
         for warning in [warnings.0, warnings.1].iter().flatten() {
@@ -188,7 +188,7 @@ fn diff_pairs(
 }
 
 /// What differs of one table, as far as is known.
-struct Look {
+struct TableComparison {
     totals: Totals,
     /// How many rows differ how.
     counts: HashMap<Difference, u64>,
@@ -201,7 +201,7 @@ struct Look {
     described: Vec<RowDifference>,
 }
 
-fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<Look> {
+fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<TableComparison> {
     let (mut counts, mut keys) = (HashMap::new(), BTreeMap::new());
     let mut ranges = Vec::new();
     let totals = compare(ends, pair, &Range::ALL, &mut |found| {
@@ -213,7 +213,7 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<Look> {
             Found::Rows(rows) => {
                 for (key, difference) in rows {
                     *counts.entry(difference).or_default() += 1;
-                    if keys.len() < LOOKED_AT {
+                    if keys.len() < MAX_RECHECKED {
                         keys.insert(key, difference);
                     }
                 }
@@ -222,7 +222,7 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<Look> {
         Ok(())
     })?;
     for (range, rows) in ranges {
-        if keys.len() as u64 + rows <= LOOKED_AT as u64 {
+        if keys.len() as u64 + rows <= MAX_RECHECKED as u64 {
             ends.0.read(pair.plan(0), &[range], &mut |key, _| {
                 keys.insert(key.to_vec(), Difference::OnlyInA);
                 Ok(())
@@ -230,10 +230,10 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<Look> {
         }
     }
     let (looked_at, seen, described) = (keys.len() as u64, HashMap::new(), Vec::new());
-    Ok(Look { totals, counts, keys, looked_at, seen, described })
+    Ok(TableComparison { totals, counts, keys, looked_at, seen, described })
 }
 
-impl Look {
+impl TableComparison {
     /// Looks at the rows again that differed so far.
     fn again(&mut self, ends: &mut Ends<'_>, pair: &Pair, options: &DiffOptions) -> Result<()> {
         self.described.clear();

@@ -10,11 +10,11 @@ use crate::change::Digest;
 use crate::endpoint::{Endpoint, Key, Plan, Sink};
 use crate::error::{Error, Result};
 
-use super::apply::Writing;
+use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, Totals};
-use super::job::Job;
+use super::job::TableJob;
+use super::retry::{blocked_by, missing_parents};
 use super::versions;
-use super::waiting::{keeps_out, waiting_for};
 use super::work::Work;
 
 /// So many rows without a key are removed at a time: each time the whole table is read to find them.
@@ -26,13 +26,13 @@ const AHEAD: usize = 4;
 
 /// Rows on their way from one thread to the other.
 #[derive(Default)]
-struct Piece {
+struct RowBuffer {
     bytes: Vec<u8>,
     /// Where each key, and each row behind it, ends.
     ends: Vec<(usize, usize)>,
 }
 
-impl Piece {
+impl RowBuffer {
     fn push(&mut self, key: &[u8], row: &[u8]) {
         self.bytes.extend_from_slice(key);
         let end_of_key = self.bytes.len();
@@ -62,9 +62,12 @@ fn pump(read: impl FnOnce(&mut Sink<'_>) -> Result<()> + Send, take: &mut Sink<'
     })
 }
 
-fn fill(read: impl FnOnce(&mut Sink<'_>) -> Result<()>, pieces: &SyncSender<Piece>) -> Result<()> {
+fn fill(
+    read: impl FnOnce(&mut Sink<'_>) -> Result<()>,
+    pieces: &SyncSender<RowBuffer>,
+) -> Result<()> {
     let hung_up = |_| Error::retry("INTERRUPTED", "nobody takes the rows any more");
-    let mut piece = Piece::default();
+    let mut piece = RowBuffer::default();
     read(&mut |key, row| {
         piece.push(key, row);
         match piece.bytes.len() >= PIECE {
@@ -78,11 +81,11 @@ fn fill(read: impl FnOnce(&mut Sink<'_>) -> Result<()>, pieces: &SyncSender<Piec
 /// Writes what A has. The position goes with the last batch, unless rows are still to be removed.
 pub(super) fn put(
     ends: &mut Ends<'_>,
-    jobs: &mut [Job<'_>],
+    jobs: &mut [TableJob<'_>],
     at: usize,
-    writing: &mut Writing<'_>,
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let waits = waiting_for(ends.1, jobs, at)?;
+    let waits = missing_parents(ends.1, jobs, at)?;
     let job = &mut jobs[at];
     let (plan, counts) = (job.pair.plan(0), job.work.counts);
     let of = job.since.is_none().then_some(counts.only_in_a + counts.changed);
@@ -90,18 +93,18 @@ pub(super) fn put(
     if job.must_begin_anew() {
         writer.begin_anew(job.position.unknown());
     }
-    let (mut rows, mut digest, mut untold) = (0, Digest::default(), 0);
+    let (mut rows, mut digest, mut missed) = (0, Digest::default(), 0);
     // What has such a version should be in B by now.
-    let told = job.kept.mark.clone().filter(|_| !job.went_back);
+    let mark = job.kept.mark.clone().filter(|_| !job.went_back);
     let (a, work, since) = (&mut *ends.0, &mut job.work, job.since.as_ref());
     pump(|sink| wanted(a, plan, work, since, sink), &mut |key, row| {
         if job.is_first {
             rows += 1;
             digest += plan.hash(row);
         }
-        let is_untold = version_below(plan, row, told.as_ref())? && !writer.held.contains_key(key);
-        untold += u64::from(is_untold);
-        match keeps_out(&waits, plan, row)? {
+        let is_missed = version_below(plan, row, mark.as_ref())? && !writer.held.contains_key(key);
+        missed += u64::from(is_missed);
+        match blocked_by(&waits, plan, row)? {
             None => writer.put(key, row),
             Some(why) => writer.hold_back(key, row, &why),
         }
@@ -110,12 +113,12 @@ pub(super) fn put(
         job.work.counts.only_in_a = rows;
         job.totals = Some(Totals { rows: [rows, 0], digests: [digest, Digest::default()] });
     }
-    if untold > 0 {
+    if missed > 0 {
         versions::doubt(job, writer.writing.events);
     }
     let is_all = counts.only_in_b == 0 && plan.version.is_some() && job.position != job.kept;
     let at = is_all.then(|| job.position.clone());
-    job.wrote(writer, at.clone())?;
+    job.finish_writer(writer, at.clone())?;
     job.due = at;
     Ok(())
 }
@@ -152,8 +155,8 @@ fn wanted(
 /// Removes what A has not.
 pub(super) fn remove(
     b: &mut dyn Endpoint,
-    job: &mut Job<'_>,
-    writing: &mut Writing<'_>,
+    job: &mut TableJob<'_>,
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     if job.work.counts.only_in_b == 0 {
         return Ok(());
@@ -175,5 +178,5 @@ pub(super) fn remove(
     writer.remove(&keys)?;
     let is_all = job.pair.plan(0).version.is_some() && job.refused == 0;
     let at = is_all.then(|| job.position.clone());
-    job.wrote(writer, at)
+    job.finish_writer(writer, at)
 }

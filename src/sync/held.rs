@@ -37,7 +37,7 @@ impl Held {
             row: row.map(fingerprint).unwrap_or_default(),
             code: why.code().to_owned(),
             reason: why.message().to_owned(),
-            waits: may_pass(why),
+            waits: is_transient(why),
             since: now,
         }
     }
@@ -91,7 +91,7 @@ pub fn show(value: &Value) -> String {
 }
 
 /// Whether the same row may be taken later, when other rows have changed, or other programs let go of them.
-pub fn may_pass(why: &Error) -> bool {
+pub fn is_transient(why: &Error) -> bool {
     fault(why) == Fault::Nobody || matches!(why.kind(), Kind::Behind | Kind::Conflict)
 }
 

@@ -6,22 +6,22 @@ use std::rc::Rc;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
 use crate::error::Result;
 
-use super::apply::{TableWriter, Writing};
+use super::apply::{TableWriter, WriteContext};
 use super::compare::Totals;
 use super::deferred::Deferred;
 use super::event::{Event, Events};
 use super::held::Held;
 use super::pair::Pair;
 use super::parents::{Parent, parents_of};
-use super::position::Position;
+use super::position::SyncPosition;
 use super::work::Work;
 
 /// One table in one round.
-pub(super) struct Job<'p> {
+pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,
     /// As it was kept.
-    pub kept: Position,
-    pub position: Position,
+    pub kept: SyncPosition,
+    pub position: SyncPosition,
     pub held: HashMap<Key, Held>,
     /// What was held when the round began.
     pub before: HashMap<Key, Held>,
@@ -39,7 +39,7 @@ pub(super) struct Job<'p> {
     pub parents: Rc<[Parent]>,
     pub deferred: Deferred,
     /// The position to keep when the last of its rows is completed.
-    pub due: Option<Position>,
+    pub due: Option<SyncPosition>,
     /// So many rows were put aside, because B refused too many.
     pub refused: u64,
     pub why_refused: String,
@@ -49,16 +49,16 @@ pub(super) struct Job<'p> {
     pub is_doubted: bool,
 }
 
-impl<'p> Job<'p> {
+impl<'p> TableJob<'p> {
     pub fn new(
         pairs: &[&'p Pair],
         at: usize,
-        (kept, held): (Position, HashMap<Key, Held>),
+        (kept, held): (SyncPosition, HashMap<Key, Held>),
         b: Engine,
-    ) -> Job<'p> {
+    ) -> TableJob<'p> {
         let (since, walk, is_first, totals, applied) = Default::default();
         let (due, refused, why_refused, went_back, is_doubted) = Default::default();
-        Job {
+        TableJob {
             pair: pairs[at],
             position: kept.clone(),
             kept,
@@ -88,7 +88,7 @@ impl<'p> Job<'p> {
     }
 
     /// Tells which rows are held that were not, or for another reason.
-    pub fn tell_held(&self, events: &mut Events<'_>) {
+    pub fn report_held(&self, events: &mut Events<'_>) {
         let is_new = |(key, held): &(&Key, &Held)| {
             self.before.get(*key).is_none_or(|before| before.reason != held.reason)
         };
@@ -106,7 +106,11 @@ impl<'p> Job<'p> {
         knew && self.walk == Range::ALL
     }
 
-    pub fn wrote(&mut self, writer: TableWriter<'_, '_>, at: Option<Position>) -> Result<()> {
+    pub fn finish_writer(
+        &mut self,
+        writer: TableWriter<'_, '_>,
+        at: Option<SyncPosition>,
+    ) -> Result<()> {
         let written = writer.end(at)?;
         (self.held, self.deferred) = (written.held, written.deferred);
         self.applied += written.applied;
@@ -118,11 +122,11 @@ impl<'p> Job<'p> {
         Ok(())
     }
 
-    /// Lends the held and deferred rows to a writer until [`Self::wrote`]. `of` estimates the rows to come.
+    /// Lends the held and deferred rows to a writer until [`Self::finish_writer`]. `of` estimates the rows to come.
     pub fn writer<'t, 'a>(
         &mut self,
         b: &'t mut dyn Endpoint,
-        writing: &'t mut Writing<'a>,
+        writing: &'t mut WriteContext<'a>,
         of: Option<u64>,
     ) -> TableWriter<'t, 'a>
     where

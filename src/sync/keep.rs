@@ -13,10 +13,10 @@ use crate::error::{Error, Result};
 
 use super::held::Held;
 use super::pair::Pair;
-use super::position::Position;
+use super::position::SyncPosition;
 
 /// The state of one sync.
-pub struct Keep {
+pub struct StateStore {
     /// Tells syncs between different databases apart.
     prefix: String,
     file: Option<StateFile>,
@@ -38,9 +38,9 @@ fn whole_path(address: &str) -> String {
     path.map_or_else(|| address.to_owned(), |path| format!("sqlite:{}", path.display()))
 }
 
-impl Keep {
+impl StateStore {
     /// Of a sync between these addresses; in `file`, or in B. `read_only`: nothing will be kept.
-    pub fn open((a, b): (&str, &str), file: Option<&Path>, read_only: bool) -> Result<Keep> {
+    pub fn open((a, b): (&str, &str), file: Option<&Path>, read_only: bool) -> Result<StateStore> {
         let ends = format!("{} {}", whole_path(a), whole_path(b));
         let prefix = format!("{:016x}", xxh3_128(ends.as_bytes()) as u64);
         let file = file.map(StateFile::open).transpose()?;
@@ -48,7 +48,7 @@ impl Keep {
             // A file that cannot be written must be known before rows are.
             file.write()?;
         }
-        Ok(Keep { prefix, file })
+        Ok(StateStore { prefix, file })
     }
 
     /// Whether it is a file.
@@ -71,7 +71,7 @@ impl Keep {
         &self,
         b: &mut dyn Endpoint,
         pair: &Pair,
-    ) -> Result<(Position, HashMap<Key, Held>)> {
+    ) -> Result<(SyncPosition, HashMap<Key, Held>)> {
         let name = self.position_name(pair);
         let entries = self.entries(b, &name)?;
         let position =
@@ -146,3 +146,7 @@ impl StateFile {
         Ok(())
     }
 }
+
+/// Use [`StateStore`].
+#[deprecated(note = "renamed to `StateStore`")]
+pub type Keep = StateStore;

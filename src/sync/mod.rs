@@ -30,32 +30,42 @@
 //! writers, one on each side, are another matter: B's own changes are overwritten. Schema is not followed.
 
 pub mod apply;
-pub mod collide;
 pub mod compare;
 mod deferred;
 pub mod diff;
+mod dry_run;
 pub mod event;
 mod fill;
-mod foresee;
 pub mod held;
 mod job;
 pub mod keep;
-mod lasting;
+pub mod key_collisions;
+mod long_reads;
 pub mod options;
 pub mod pair;
 mod parents;
 pub mod position;
 mod refused;
 mod relink;
+mod retry;
 pub mod run;
 pub mod tuner;
 pub mod versions;
-mod waiting;
 pub mod work;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
+pub use dry_run::DRY_RUN_ROWS;
 pub use event::Event;
-pub use foresee::SHOWN as FORESEEN;
 pub use options::{DiffOptions, MaxDelete, SyncOptions};
 pub use pair::{NotCompared, Pair, Selection};
 pub use run::{SyncReport, TableReport, sync_once};
+
+/// Use [`DRY_RUN_ROWS`].
+#[deprecated(note = "renamed to `DRY_RUN_ROWS`")]
+pub const FORESEEN: usize = DRY_RUN_ROWS;
+
+/// Use [`key_collisions`].
+#[deprecated(note = "renamed to `key_collisions`")]
+pub mod collide {
+    pub use super::key_collisions::refuse_collisions;
+}

@@ -19,7 +19,7 @@ use crate::endpoint::{Horizon, Key};
 
 /// Kept for each table, in B, in the transaction of the rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Position {
+pub struct SyncPosition {
     /// Everything below is in B.
     #[serde(with = "hex_key_if_any")]
     pub mark: Option<Key>,
@@ -49,10 +49,10 @@ pub struct Pending {
     pub seen: u64,
 }
 
-impl Position {
+impl SyncPosition {
     /// Of a table of which nothing is known any more, but how large a batch was good.
-    pub fn unknown(&self) -> Position {
-        Position { batch: self.batch, doubted: self.doubted, ..Position::default() }
+    pub fn unknown(&self) -> SyncPosition {
+        SyncPosition { batch: self.batch, doubted: self.doubted, ..SyncPosition::default() }
     }
 
     /// Makes the pending version the mark, if it is safe by now.
@@ -141,6 +141,10 @@ mod hex_key_if_any {
     }
 }
 
+/// Use [`SyncPosition`].
+#[deprecated(note = "renamed to `SyncPosition`")]
+pub type Position = SyncPosition;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,7 +156,7 @@ mod tests {
     /// A row takes version 10 and commits after 11 was synced.
     #[test]
     fn the_mark_waits_for_transactions_that_were_open() {
-        let mut position = Position::default();
+        let mut position = SyncPosition::default();
         position.saw(&vec![11], 0, at(5, 9));
         position.ripen(0, at(5, 12), 0);
         assert_eq!(position.mark, None, "transaction 5 is still open and may hold version 10");
@@ -169,7 +173,7 @@ mod tests {
 
     #[test]
     fn elsewhere_time_must_pass() {
-        let mut position = Position::default();
+        let mut position = SyncPosition::default();
         position.saw(&vec![11], 100, Horizon::Untold);
         position.ripen(159, Horizon::Untold, 60);
         assert_eq!(position.mark, None);
@@ -181,7 +185,7 @@ mod tests {
 
     #[test]
     fn going_back_voids_what_was_later() {
-        let mut position = Position { mark: Some(vec![9]), ..Position::default() };
+        let mut position = SyncPosition { mark: Some(vec![9]), ..SyncPosition::default() };
         position.saw(&vec![12], 0, Horizon::Untold);
         assert!(!position.go_back_to(Some(&vec![10])));
         assert_eq!(position.pending, None);
@@ -194,9 +198,9 @@ mod tests {
     #[test]
     fn positions_are_kept_as_text() {
         let mut position =
-            Position { mark: Some(vec![0, 255]), batch: Some(7), ..Position::default() };
+            SyncPosition { mark: Some(vec![0, 255]), batch: Some(7), ..SyncPosition::default() };
         position.saw(&vec![1], 5, at(1, 2));
         let text = serde_json::to_string(&position).unwrap();
-        assert_eq!(serde_json::from_str::<Position>(&text).unwrap(), position);
+        assert_eq!(serde_json::from_str::<SyncPosition>(&text).unwrap(), position);
     }
 }

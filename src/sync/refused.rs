@@ -6,7 +6,7 @@
 //!   … and again, and again ─▶ something else is wrong than single rows: put aside, and said
 //! ```
 //!
-//! Finding one such row takes some ten batches. So only [`TRIED`] are looked for in this way, and one more for every ten
+//! Finding one such row takes some ten batches. So only [`MAX_BISECTED`] are looked for in this way, and one more for every ten
 //! rows that B takes; batches that are refused after that are put aside whole. If B has taken enough of the table in
 //! the end, they are tried once more. Where the reason may pass, such as a value that a row has which is still to go, a
 //! batch is held whole instead: held rows are tried again together.
@@ -16,46 +16,51 @@ use std::time::Duration;
 use crate::endpoint::{Key, Row};
 use crate::error::{Error, Result};
 
-use super::apply::{Part, TableWriter, as_text, now};
+use super::apply::{SubBatch, TableWriter, as_text, now};
 use super::event::Event;
-use super::held::{Held, may_pass};
+use super::held::{Held, is_transient};
 use super::parents::orphans;
 use super::work::Spool;
 
 /// So many rows are found one by one, however few B takes.
-const TRIED: u64 = 300;
+const MAX_BISECTED: u64 = 300;
 /// After so many it is said, while it goes on.
-const TOLD: u64 = 50;
+const WARN_AFTER: u64 = 50;
 /// So many rows of a table are held; more are put aside.
 const MOST_HELD: u64 = 10_000;
 /// The reasons of so many are kept at once.
-const KEPT: usize = 500;
+const SAVE_EVERY: usize = 500;
 
 /// What B refused of one table in one run.
 #[derive(Default)]
-pub(super) struct Refused {
+pub(super) struct RefusedRows {
     /// Rows that were found one by one.
     pub found: u64,
     /// Those of them for reasons that do not pass.
-    lasting: u64,
+    permanent: u64,
     /// Rows that B took.
     pub taken: u64,
-    aside: Option<Spool>,
+    skipped: Option<Spool>,
     /// Rows that were put aside.
     pub rows: u64,
     /// Why the last one was.
     pub why: String,
 }
 
-impl Refused {
+impl RefusedRows {
     fn are_too_many(&self) -> bool {
-        self.found >= (TRIED + self.taken / 10).min(MOST_HELD)
+        self.found >= (MAX_BISECTED + self.taken / 10).min(MOST_HELD)
     }
 }
 
 impl TableWriter<'_, '_> {
     /// Finds the rows for which a batch was refused, holds them, and writes the others.
-    pub(super) fn sift(&mut self, part: Part<'_>, error: Error, pauses: &[Duration]) -> Result<()> {
+    pub(super) fn isolate_refused(
+        &mut self,
+        part: SubBatch<'_>,
+        error: Error,
+        pauses: &[Duration],
+    ) -> Result<()> {
         if part.puts.len() > 1 && error.code() == "PARENT_MISSING" && !self.parents.is_empty() {
             let plan = self.pair.plan(1);
             let is_orphan = orphans(self.b, &self.parents, (self.at, plan), part.puts)?;
@@ -64,15 +69,15 @@ impl TableWriter<'_, '_> {
             }
         }
         match part.len() > 1 && self.refused.are_too_many() {
-            true if may_pass(&error) => self.hold_all(part, &error),
-            true => self.put_aside(part, &error),
+            true if is_transient(&error) => self.hold_all(part, &error),
+            true => self.skip(part, &error),
             false => self.halve_or_hold(part, error, pauses),
         }
     }
 
     fn hold_orphans(
         &mut self,
-        part: Part<'_>,
+        part: SubBatch<'_>,
         is_orphan: &[bool],
         error: &Error,
         pauses: &[Duration],
@@ -83,9 +88,9 @@ impl TableWriter<'_, '_> {
         let mut others: Vec<(Key, Row)> = others.into_iter().map(|(row, _)| row).collect();
         // B itself must say so of one of them.
         let position = self.position.take();
-        self.write_with(Part { puts: &lost[..1], deletes: &[] }, pauses)?;
+        self.write_with(SubBatch { puts: &lost[..1], deletes: &[] }, pauses)?;
         if self.held.contains_key(&lost[0].0) {
-            self.hold_all(Part { puts: &lost[1..], deletes: &[] }, error)?;
+            self.hold_all(SubBatch { puts: &lost[1..], deletes: &[] }, error)?;
         } else {
             self.parents = [].into();
             others.extend_from_slice(&lost[1..]);
@@ -93,19 +98,24 @@ impl TableWriter<'_, '_> {
         self.position = position.filter(|_| self.is_whole());
         match others.is_empty() {
             true => Ok(()),
-            false => self.write_with(Part { puts: &others, deletes: part.deletes }, pauses),
+            false => self.write_with(SubBatch { puts: &others, deletes: part.deletes }, pauses),
         }
     }
 
-    fn hold_all(&mut self, part: Part<'_>, error: &Error) -> Result<()> {
+    fn hold_all(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
         if (self.held.len() + part.len()) as u64 > MOST_HELD {
-            return self.put_aside(part, error);
+            return self.skip(part, error);
         }
         part.puts.iter().try_for_each(|(key, row)| self.hold(key.clone(), Some(row), error))?;
         part.deletes.iter().try_for_each(|key| self.hold(key.clone(), None, error))
     }
 
-    fn halve_or_hold(&mut self, part: Part<'_>, error: Error, pauses: &[Duration]) -> Result<()> {
+    fn halve_or_hold(
+        &mut self,
+        part: SubBatch<'_>,
+        error: Error,
+        pauses: &[Duration],
+    ) -> Result<()> {
         if part.len() > 1 {
             let (first, second) = part.halves();
             let position = self.position.take();
@@ -116,25 +126,26 @@ impl TableWriter<'_, '_> {
         let row = part.puts.first().map(|(_, row)| &row[..]);
         let Some(key) = part.keys().next().cloned() else { return Err(error) };
         self.refused.found += 1;
-        self.refused.lasting += u64::from(!may_pass(&error));
-        if self.refused.lasting == TOLD {
+        self.refused.permanent += u64::from(!is_transient(&error));
+        if self.refused.permanent == WARN_AFTER {
             let (table, why) = (self.pair.name(), error.message());
-            let note =
-                format!("{table}: B has refused {TOLD} rows by now, the last one because: {why}");
+            let note = format!(
+                "{table}: B has refused {WARN_AFTER} rows by now, the last one because: {why}"
+            );
             (self.writing.events)(Event::Note(&note));
         }
         self.hold(key, row, &error)
     }
 
     /// Puts rows aside of which B refuses some, and too many were found one by one by now.
-    fn put_aside(&mut self, part: Part<'_>, error: &Error) -> Result<()> {
+    fn skip(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
         self.position = None;
-        let aside = self.refused.aside.get_or_insert_with(Spool::new);
+        let skipped = self.refused.skipped.get_or_insert_with(Spool::new);
         let deletes = part.deletes.iter().map(|key| (true, key, &[][..]));
         let rows = part.puts.iter().map(|(key, row)| (false, key, &row[..])).chain(deletes);
         // Rows that are tried again are held as it is.
         for (is_delete, key, row) in rows.filter(|(_, key, _)| !self.held.contains_key(*key)) {
-            aside.push_row(is_delete, key, row)?;
+            skipped.push_row(is_delete, key, row)?;
             self.refused.rows += 1;
         }
         error.message().clone_into(&mut self.refused.why);
@@ -142,14 +153,14 @@ impl TableWriter<'_, '_> {
     }
 
     /// Tries what was put aside once more, if B took enough of the other rows.
-    pub(super) fn try_aside(&mut self) -> Result<()> {
+    pub(super) fn retry_skipped(&mut self) -> Result<()> {
         if self.refused.are_too_many() {
             return Ok(());
         }
-        let Some(mut aside) = self.refused.aside.take() else { return Ok(()) };
+        let Some(mut skipped) = self.refused.skipped.take() else { return Ok(()) };
         self.refused.rows = 0;
         let mut gone = Vec::new();
-        aside.each_row(&mut |is_delete, key, row| {
+        skipped.each_row(&mut |is_delete, key, row| {
             if !is_delete {
                 return self.put_whole(key, row);
             }
@@ -167,17 +178,17 @@ impl TableWriter<'_, '_> {
             return Ok(());
         }
         let name = self.writing.keep.held_name(self.pair, &key);
-        self.unkept.push((name, Some(as_text(&held)?)));
+        self.unsaved.push((name, Some(as_text(&held)?)));
         self.held.insert(key, held);
-        if self.unkept.len() < KEPT { Ok(()) } else { self.keep_held() }
+        if self.unsaved.len() < SAVE_EVERY { Ok(()) } else { self.save_held() }
     }
 
     /// Keeps the reasons of rows that are held.
-    pub(super) fn keep_held(&mut self) -> Result<()> {
-        let unkept = std::mem::take(&mut self.unkept);
-        match unkept.is_empty() {
+    pub(super) fn save_held(&mut self) -> Result<()> {
+        let unsaved = std::mem::take(&mut self.unsaved);
+        match unsaved.is_empty() {
             true => Ok(()),
-            false => self.writing.keep.write(self.b, self.pair.plan(1), &unkept),
+            false => self.writing.keep.write(self.b, self.pair.plan(1), &unsaved),
         }
     }
 }

@@ -5,18 +5,18 @@ use std::collections::HashSet;
 use crate::endpoint::{Applied, Batch, Endpoint, Key, Plan};
 use crate::error::{Error, Kind, Result};
 
-use super::apply::Writing;
+use super::apply::WriteContext;
 use super::compare::{LOOKED_UP, rows_of};
 use super::deferred::Deferred;
 use super::held::{Fault, fault};
-use super::job::Job;
+use super::job::TableJob;
 
 /// Completes the rows of all tables that waited for this one.
 pub(super) fn complete(
     b: &mut dyn Endpoint,
-    jobs: &mut [Job<'_>],
+    jobs: &mut [TableJob<'_>],
     written: usize,
-    writing: &mut Writing<'_>,
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     for job in jobs.iter_mut().take(written + 1) {
         if job.deferred.is_due_after(written) {
@@ -26,26 +26,30 @@ pub(super) fn complete(
     Ok(())
 }
 
-fn complete_one(b: &mut dyn Endpoint, job: &mut Job<'_>, writing: &mut Writing<'_>) -> Result<()> {
+fn complete_one(
+    b: &mut dyn Endpoint,
+    job: &mut TableJob<'_>,
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
     let emptied = job.deferred.emptied();
     let mut deferred = std::mem::replace(&mut job.deferred, emptied);
     let mut writer = job.writer(b, writing, Some(deferred.count));
     writer.defers = false;
     deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
     let (due, before) = (job.due.take(), job.applied.updated);
-    job.wrote(writer, due)?;
+    job.finish_writer(writer, due)?;
     // What B did not have was counted when it was inserted.
     job.applied.updated = before.max(job.applied.updated.saturating_sub(deferred.new));
-    take_back(b, job, &mut deferred, writing)
+    remove_incomplete(b, job, &mut deferred, writing)
 }
 
 /// Removes rows again that could not be completed, and those of the table that refer to them: without their references
 /// they are no rows of A's. One that rows of another table refer to by now stays, and is held all the same.
-fn take_back(
+fn remove_incomplete(
     b: &mut dyn Endpoint,
-    job: &mut Job<'_>,
+    job: &mut TableJob<'_>,
     deferred: &mut Deferred,
-    writing: &mut Writing<'_>,
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     let plan = job.pair.plan(1);
     let mut lost = HashSet::new();
@@ -83,7 +87,7 @@ fn take_back(
             break;
         }
     }
-    job.wrote(writer, None)?;
+    job.finish_writer(writer, None)?;
     let lost: Vec<Key> = lost.into_iter().collect();
     for keys in lost.chunks(LOOKED_UP) {
         unlink_rows(b, plan, &job.deferred, keys)?;
@@ -96,7 +100,7 @@ fn take_back(
 /// Removes these rows, but for those that B keeps; says how many went.
 fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
     let batch = Batch { plan, puts: &[], deletes: keys, state: &[] };
-    match is_taken(b.apply(&batch))? {
+    match unless_refused(b.apply(&batch))? {
         Some(applied) => Ok(applied.deleted),
         None if keys.len() < 2 => Ok(0),
         None => {
@@ -114,11 +118,11 @@ fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[K
     }
     let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
     // If B refuses that, the deletes will tell.
-    if puts.is_empty() { Ok(()) } else { is_taken(b.apply(&batch)).map(drop) }
+    if puts.is_empty() { Ok(()) } else { unless_refused(b.apply(&batch)).map(drop) }
 }
 
 /// What was applied; none if B refused it because of its rows.
-fn is_taken(applied: Result<Applied>) -> Result<Option<Applied>> {
+fn unless_refused(applied: Result<Applied>) -> Result<Option<Applied>> {
     match applied {
         Ok(applied) => Ok(Some(applied)),
         Err(error) if fault(&error) == Fault::Row => Ok(None),
@@ -127,7 +131,7 @@ fn is_taken(applied: Result<Applied>) -> Result<Option<Applied>> {
 }
 
 /// Takes their references out of rows that must go and refer to others that must: then any order will do.
-pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [Job<'_>]) -> Result<()> {
+pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
     for at in 0..jobs.len() {
         let go = |parent: &usize| jobs[*parent].work.counts.only_in_b > 0;
         if jobs[at].work.counts.only_in_b == 0 || !jobs[at].deferred.parents.iter().any(go) {

@@ -13,27 +13,27 @@
 
 use std::sync::atomic::AtomicBool;
 
-use crate::endpoint::made::left_out;
+use crate::endpoint::ddl::left_out;
 use crate::endpoint::{Applied, Endpoint, Horizon, PlannedColumn, Range, Table, Type};
 use crate::error::{Error, Kind, Result};
 
-use super::apply::{Writing, now};
-use super::collide::refuse_collisions;
+use super::apply::{WriteContext, now};
 use super::compare::{Ends, Found, Totals, both, compare, total};
-use super::deferred::turns;
+use super::deferred::write_order;
 use super::diff::estimate;
+use super::dry_run::report_changes;
 use super::event::{Event, Events};
 use super::fill::{put, remove};
-use super::foresee::tell;
 use super::held::Held;
-use super::job::Job;
-use super::keep::Keep;
-use super::lasting;
+use super::job::TableJob;
+use super::keep::StateStore;
+use super::key_collisions::refuse_collisions;
+use super::long_reads;
 use super::options::SyncOptions;
 use super::pair::{NotCompared, Pair, Pairs};
 use super::relink::{complete, unlink};
+use super::retry::{release_equal, retry_held};
 use super::versions;
-use super::waiting::{let_go, try_again};
 use super::work::Counts;
 
 /// So many rounds, if B does not stay as it was written.
@@ -151,14 +151,15 @@ fn round(
 ) -> Result<SyncReport> {
     let pairs = prepare(ends, options, events)?;
     let addresses = (ends.0.address(), ends.1.address());
-    let keep = Keep::open(addresses, options.state_file.as_deref(), options.dry_run)?;
+    let keep = StateStore::open(addresses, options.state_file.as_deref(), options.dry_run)?;
     let mut jobs = Vec::new();
-    let in_turn: Vec<&Pair> = turns(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
-    for at in 0..in_turn.len() {
-        let kept = keep.load(ends.1, in_turn[at])?;
-        jobs.push(Job::new(&in_turn, at, kept, ends.1.engine()));
+    let ordered: Vec<&Pair> =
+        write_order(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
+    for at in 0..ordered.len() {
+        let kept = keep.load(ends.1, ordered[at])?;
+        jobs.push(TableJob::new(&ordered, at, kept, ends.1.engine()));
     }
-    let mut writing = Writing::new(options, stop, events, keep);
+    let mut writing = WriteContext::new(options, stop, events, keep);
     let done = in_snapshot(ends, &mut jobs, &mut writing);
     let ended = both(ends, |end, _| end.end());
     done?;
@@ -166,12 +167,12 @@ fn round(
     if options.prove && !options.dry_run {
         prove(ends.1, &mut jobs)?;
     }
-    let tables = jobs.into_iter().map(Job::report).collect();
+    let tables = jobs.into_iter().map(TableJob::report).collect();
     let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
     Ok(SyncReport { tables, rounds: 0, only_b, not_synced: pairs.not_compared.clone() })
 }
 
-impl Job<'_> {
+impl TableJob<'_> {
     /// Whether all of the table is going to be read.
     fn is_compared_whole(&self) -> bool {
         let is_known = self.kept.mark.is_some() || self.kept.pending.is_some();
@@ -267,22 +268,27 @@ fn refuse_missing_columns(b: &dyn Endpoint, pair: &Pair) -> Result<()> {
     )))
 }
 
-fn in_snapshot(ends: &mut Ends<'_>, jobs: &mut [Job<'_>], writing: &mut Writing<'_>) -> Result<()> {
+fn in_snapshot(
+    ends: &mut Ends<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
     let whole = jobs.iter().filter(|job| job.is_compared_whole()).map(|job| job.pair);
-    let mut lasts = lasting::lasts(ends, whole);
-    look_at_all(ends, jobs, writing, lasts)?;
-    if !lasts && ends.0.snapshot_warning()?.is_some() && lasting::is_much(ends.0, jobs)? {
-        lasts = true;
-        jobs.iter_mut().for_each(Job::begin_again);
-        look_at_all(ends, jobs, writing, lasts)?;
+    let mut is_long = long_reads::is_long(ends, whole);
+    compare_all(ends, jobs, writing, is_long)?;
+    if !is_long && ends.0.snapshot_warning()?.is_some() && long_reads::is_long_write(ends.0, jobs)?
+    {
+        is_long = true;
+        jobs.iter_mut().for_each(TableJob::begin_again);
+        compare_all(ends, jobs, writing, is_long)?;
     }
     let guarded = guard(ends.1, jobs, writing.options);
     if writing.options.dry_run {
-        jobs.iter_mut().try_for_each(|job| tell(ends, job, writing))?;
+        jobs.iter_mut().try_for_each(|job| report_changes(ends, job, writing))?;
         return would_stop(guarded, writing.events);
     }
     guarded?;
-    if lasts && let Some(warning) = ends.0.snapshot_warning()? {
+    if is_long && let Some(warning) = ends.0.snapshot_warning()? {
         (writing.events)(Event::Note(&warning));
     }
     ends.1.end()?;
@@ -294,26 +300,26 @@ fn in_snapshot(ends: &mut Ends<'_>, jobs: &mut [Job<'_>], writing: &mut Writing<
     for job in jobs.iter_mut().rev() {
         remove(ends.1, job, writing)?;
     }
-    try_again(ends, jobs, writing)?;
-    let_go(ends, jobs, writing)?;
+    retry_held(ends, jobs, writing)?;
+    release_equal(ends, jobs, writing)?;
     for job in jobs.iter_mut() {
         if !job.is_doubted && versions::missed_rows(ends, job)? {
             versions::doubt(job, writing.events);
-            writing.keep_position(ends.1, job.pair, &job.position)?;
+            writing.save_position(ends.1, job.pair, &job.position)?;
         }
     }
-    jobs.iter().for_each(|job| job.tell_held(writing.events));
+    jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
 }
 
-/// Begins the snapshots, and finds out what is to be done. `lasts`: other programs must be able to write to A meanwhile.
-fn look_at_all(
+/// Begins the snapshots, and finds out what is to be done. `is_long`: other programs must be able to write to A meanwhile.
+fn compare_all(
     ends: &mut Ends<'_>,
-    jobs: &mut [Job<'_>],
-    writing: &mut Writing<'_>,
-    lasts: bool,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+    is_long: bool,
 ) -> Result<()> {
-    let (horizon, _) = both(ends, |end, side| match lasts && side == 0 {
+    let (horizon, _) = both(ends, |end, side| match is_long && side == 0 {
         true => end.begin_apart(),
         false => end.begin(),
     })?;
@@ -329,7 +335,7 @@ fn look_at_all(
 /// Finds out what is to be done.
 fn look(
     ends: &mut Ends<'_>,
-    job: &mut Job<'_>,
+    job: &mut TableJob<'_>,
     horizon: Horizon,
     options: &SyncOptions,
 ) -> Result<()> {
@@ -386,7 +392,7 @@ fn can_fill(b: &mut dyn Endpoint, pair: &Pair) -> Result<bool> {
 }
 
 /// Stops a run that would delete too much, before anything is written.
-fn guard(b: &mut dyn Endpoint, jobs: &[Job<'_>], options: &SyncOptions) -> Result<()> {
+fn guard(b: &mut dyn Endpoint, jobs: &[TableJob<'_>], options: &SyncOptions) -> Result<()> {
     for job in jobs.iter().filter(|job| !options.yes && job.work.counts.only_in_b > 0) {
         let rows = match job.totals {
             Some(totals) => totals.rows[1],
@@ -420,8 +426,8 @@ fn would_stop(guarded: Result<()>, events: &mut Events<'_>) -> Result<()> {
 }
 
 /// Compares B, where it was written, with what A's snapshot held.
-fn prove(b: &mut dyn Endpoint, jobs: &mut [Job<'_>]) -> Result<()> {
-    let unproved = |job: &&mut Job<'_>| {
+fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
+    let unproved = |job: &&mut TableJob<'_>| {
         job.totals.is_some_and(|totals| job.applied.written() > 0 || !totals.equal())
     };
     let mut jobs = jobs.iter_mut().filter(unproved).peekable();

@@ -10,7 +10,7 @@ const FIRST: usize = 1_000;
 /// No batch is larger: more would only take memory.
 const MOST: usize = 20_000;
 /// Refused rows make none smaller than this.
-const SIFTED: usize = 32;
+const MIN_AFTER_REFUSAL: usize = 32;
 /// Nor does one hold more bytes.
 pub const MOST_BYTES: usize = 8 << 20;
 
@@ -43,7 +43,7 @@ impl Tuner {
 
     /// Rows of a batch were refused: in smaller ones they are found sooner.
     pub fn was_refused(&mut self) {
-        self.size = (self.size / 2).max(SIFTED.min(self.size));
+        self.size = (self.size / 2).max(MIN_AFTER_REFUSAL.min(self.size));
     }
 
     /// A batch failed, or took too long.
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     /// A line on which a batch takes a fixed time and some for each row, and fails beyond a size.
-    fn settle(fixed: f64, row: f64, breaks_at: usize) -> usize {
+    fn write_conflicting(fixed: f64, row: f64, breaks_at: usize) -> usize {
         let mut tuner = Tuner::new(None, Duration::from_secs(2));
         for _ in 0..200 {
             let rows = tuner.size();
@@ -71,12 +71,12 @@ mod tests {
 
     #[test]
     fn sizes_settle_where_the_line_is() {
-        assert_eq!(settle(0.05, 0.000_001, usize::MAX), MOST, "a fast line is filled");
-        let slow = settle(0.1, 0.01, usize::MAX);
+        assert_eq!(write_conflicting(0.05, 0.000_001, usize::MAX), MOST, "a fast line is filled");
+        let slow = write_conflicting(0.1, 0.01, usize::MAX);
         assert!((90..=200).contains(&slow), "{slow}");
-        let fragile = settle(0.01, 0.000_01, 300);
+        let fragile = write_conflicting(0.01, 0.000_01, 300);
         assert!((125..=500).contains(&fragile), "{fragile}");
-        assert_eq!(settle(10.0, 1.0, usize::MAX), 1, "one row is the least");
+        assert_eq!(write_conflicting(10.0, 1.0, usize::MAX), 1, "one row is the least");
     }
 
     #[test]

@@ -1,23 +1,23 @@
 //! What versions tell: what is new, and whether A went back.
 
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Endpoint, Horizon, Key, Range, Type, enough, to_its_end};
+use crate::endpoint::{Endpoint, Horizon, Key, Range, Type, reached_end, stop_reading};
 use crate::error::Result;
 
 use super::apply::now;
 use super::compare::{Ends, LOOKED_UP, both};
 use super::event::{Event, Events};
-use super::job::Job;
+use super::job::TableJob;
 use super::options::SyncOptions;
 use super::pair::Pair;
-use super::position::Position;
+use super::position::SyncPosition;
 use super::work::Work;
 
 /// So many keys above A's newest version are remembered.
 const MOST_ABOVE: usize = 100_000;
 
 /// What is to be done about one table with versions.
-pub struct Plan {
+pub struct VersionScan {
     /// A has lost versions that it had: it was restored.
     pub went_back: bool,
     /// Read again from here on.
@@ -31,11 +31,11 @@ pub struct Plan {
 pub fn look(
     ends: &mut Ends<'_>,
     pair: &Pair,
-    position: &mut Position,
+    position: &mut SyncPosition,
     horizon: Horizon,
     options: &SyncOptions,
     work: &mut Work,
-) -> Result<Plan> {
+) -> Result<VersionScan> {
     let (now, horizon) = (now(), horizon_of(pair, horizon));
     let newest = ends.0.newest(pair.plan(0))?;
     let went_back = position.go_back_to(newest.as_ref());
@@ -58,7 +58,7 @@ pub fn look(
     if let Some(newest) = &newest {
         position.saw(newest, now, horizon);
     }
-    Ok(Plan { went_back, since, walk })
+    Ok(VersionScan { went_back, since, walk })
 }
 
 /// In so many rounds a table is compared whole after versions failed to tell of a change.
@@ -71,12 +71,12 @@ fn is_small(pair: &Pair) -> bool {
 }
 
 /// Whether the whole table must be compared, because its versions failed to tell of a change.
-pub(super) fn are_doubted(pair: &Pair, kept: &Position) -> bool {
+pub(super) fn are_doubted(pair: &Pair, kept: &SyncPosition) -> bool {
     kept.doubted > 0 && is_small(pair)
 }
 
 /// Whether A has rows that its versions did not tell of: more than B has now, once all that is newer was written.
-pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &Job<'_>) -> Result<bool> {
+pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &TableJob<'_>) -> Result<bool> {
     if job.since.is_none() || job.walk == Range::ALL || !is_small(job.pair) {
         return Ok(false);
     }
@@ -86,7 +86,7 @@ pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &Job<'_>) -> Result<bool> {
 }
 
 /// Says that versions did not tell of a change, and has the whole table compared for a while, beginning at once.
-pub(super) fn doubt(job: &mut Job<'_>, events: &mut Events<'_>) {
+pub(super) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     let (plan, was_doubted) = (job.pair.plan(0), job.position.doubted > 0);
     job.position.doubted = DOUBTED;
     job.is_doubted = job.walk != Range::ALL && is_small(job.pair);
@@ -118,7 +118,7 @@ pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
 }
 
 /// Whether B lacks what it had: it was restored, emptied, or made anew.
-pub fn b_went_back(b: &mut dyn Endpoint, pair: &Pair, position: &Position) -> Result<bool> {
+pub fn b_went_back(b: &mut dyn Endpoint, pair: &Pair, position: &SyncPosition) -> Result<bool> {
     let Some(mark) = &position.mark else { return Ok(false) };
     Ok(b.newest(pair.plan(1))?.is_none_or(|newest| newest < *mark))
 }
@@ -134,9 +134,9 @@ fn above(
     let newest = (newest.map(Vec::as_slice), newest.is_some());
     let read = ends.1.since(pair.plan(1), newest.0, newest.1, &mut |key, _| {
         keys.push((key.to_vec(), false));
-        if keys.len() <= MOST_ABOVE { Ok(()) } else { Err(enough()) }
+        if keys.len() <= MOST_ABOVE { Ok(()) } else { Err(stop_reading()) }
     });
-    if !to_its_end(read)? {
+    if !reached_end(read)? {
         return Ok(None);
     }
     keys.sort();
@@ -152,7 +152,7 @@ fn above(
     Ok(Some(keys))
 }
 
-fn whole(position: &mut Position, now: u64) -> Range {
+fn whole(position: &mut SyncPosition, now: u64) -> Range {
     (position.walked, position.walked_at) = (None, now);
     Range::ALL
 }
@@ -161,7 +161,7 @@ fn whole(position: &mut Position, now: u64) -> Range {
 fn next_range(
     a: &mut dyn Endpoint,
     pair: &Pair,
-    position: &mut Position,
+    position: &mut SyncPosition,
     now: u64,
     options: &SyncOptions,
 ) -> Result<Range> {
@@ -176,3 +176,7 @@ fn next_range(
     // The last range has no end: what B has behind A's last row is compared, too.
     Ok(Range { after, upto })
 }
+
+/// Use [`VersionScan`].
+#[deprecated(note = "renamed to `VersionScan`")]
+pub type Plan = VersionScan;

@@ -8,6 +8,6 @@ mod session;
 mod tls;
 
 pub use place::PostgresPlace;
-pub(crate) use reason::{Answer, Reason, is_answer, said, state};
+pub(crate) use reason::{DriverResult, FailureCause, error_text, is_statement_error, state};
 pub(crate) use session::{PostgresSession, SessionErrors};
 pub(crate) use tls::untrusted;

@@ -24,7 +24,7 @@ use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Config, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::reason::Answer;
+use super::reason::DriverResult;
 use super::tls::connector;
 use crate::dial::url;
 use crate::error::{Error, Result};
@@ -34,7 +34,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// What is checked of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Check {
+pub(super) enum Verification {
     /// Nothing: it is on this machine.
     Nothing,
     /// Its certificate.
@@ -44,14 +44,14 @@ pub(super) enum Check {
 }
 
 /// What drives a client's requests, once it is spawned.
-pub(crate) type Connection =
+pub(crate) type DriverConnection =
     tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 /// A database on a PostgreSQL server, and how long to wait for it.
 #[derive(Clone)]
 pub struct PostgresPlace {
     config: Config,
-    check: Check,
+    check: Verification,
     roots: Option<PathBuf>,
     limit: Duration,
 }
@@ -79,7 +79,7 @@ impl fmt::Display for PostgresPlace {
     }
 }
 
-fn unreadable(what: impl fmt::Display) -> Error {
+fn invalid_url(what: impl fmt::Display) -> Error {
     Error::invalid("POSTGRES_URL_INVALID", format!("the PostgreSQL URL cannot be read: {what}"))
         .hint("it reads postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE")
 }
@@ -88,14 +88,14 @@ impl PostgresPlace {
     /// Reads a URL.
     pub fn read(url: &str) -> Result<PostgresPlace> {
         let Some((base, parameters)) = split(url) else {
-            return Err(unreadable("it must begin with postgres://"));
+            return Err(invalid_url("it must begin with postgres://"));
         };
         let (mut mode, mut roots, mut rest) = (None, None, Vec::new());
         for parameter in parameters.split('&').filter(|p| !p.is_empty()) {
             match parameter.split_once('=') {
                 Some(("sslmode", value)) => mode = Some(value),
                 Some(("sslrootcert", value)) => {
-                    roots = Some(PathBuf::from(url::decoded(value).map_err(unreadable)?))
+                    roots = Some(PathBuf::from(url::decoded(value).map_err(invalid_url)?))
                 }
                 _ => rest.push(parameter),
             }
@@ -103,13 +103,13 @@ impl PostgresPlace {
         let mark = if rest.is_empty() { "" } else { "?" };
         // What it says of a URL that it does not understand may hold a part of the password.
         let config = format!("{base}{mark}{}", rest.join("&")).parse::<Config>();
-        let mut config = config.map_err(|_| unreadable("a part of it is not understood"))?;
+        let mut config = config.map_err(|_| invalid_url("a part of it is not understood"))?;
         if config.get_hosts().is_empty() || config.get_dbname().is_none() {
-            return Err(unreadable("it must name a host and a database"));
+            return Err(invalid_url("it must name a host and a database"));
         }
         let is_split = |host: &Host| matches!(host, Host::Tcp(name) if name.contains('@'));
         if config.get_hosts().iter().any(is_split) {
-            return Err(unreadable("an @ in a user's name or password is written %40"));
+            return Err(invalid_url("an @ in a user's name or password is written %40"));
         }
         let (ssl, check) = encryption(mode, config.get_hosts().iter().all(is_here))?;
         config.ssl_mode(ssl);
@@ -143,7 +143,7 @@ impl PostgresPlace {
     /// trust, before anybody is asked.
     pub(crate) fn connect(
         &self,
-    ) -> Result<impl Future<Output = Answer<(Client, Connection)>> + Send + '_> {
+    ) -> Result<impl Future<Output = DriverResult<(Client, DriverConnection)>> + Send + '_> {
         let tls = connector(self.check, self.roots.as_deref())?;
         Ok(self.config.connect(tls))
     }
@@ -152,7 +152,7 @@ impl PostgresPlace {
     pub(crate) fn cancel(
         &self,
         client: &Client,
-    ) -> Result<impl Future<Output = Answer<()>> + Send + use<>> {
+    ) -> Result<impl Future<Output = DriverResult<()>> + Send + use<>> {
         let (token, tls) = (client.cancel_token(), connector(self.check, self.roots.as_deref())?);
         Ok(async move { token.cancel_query(tls).await })
     }
@@ -179,19 +179,19 @@ fn is_here(host: &Host) -> bool {
     }
 }
 
-fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Check)> {
-    let check = if here { Check::Nothing } else { Check::Name };
+fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Verification)> {
+    let check = if here { Verification::Nothing } else { Verification::Name };
     Ok(match mode {
         None if here => (SslMode::Disable, check),
         None => (SslMode::Require, check),
         Some("disable") => (SslMode::Disable, check),
         Some("prefer") => (SslMode::Prefer, check),
         Some("require") => (SslMode::Require, check),
-        Some("verify-ca") => (SslMode::Require, Check::Certificate),
-        Some("verify-full") => (SslMode::Require, Check::Name),
+        Some("verify-ca") => (SslMode::Require, Verification::Certificate),
+        Some("verify-full") => (SslMode::Require, Verification::Name),
         Some(other) => {
             let known = "disable, prefer, require, verify-ca and verify-full";
-            return Err(unreadable(format_args!("sslmode may be {known}, not {other:?}")));
+            return Err(invalid_url(format_args!("sslmode may be {known}, not {other:?}")));
         }
     })
 }
@@ -215,16 +215,20 @@ mod tests {
     #[test]
     fn a_server_elsewhere_must_prove_who_it_is() {
         for (url, ssl, check) in [
-            ("postgres://u@db.example/x", SslMode::Require, Check::Name),
-            ("postgres://u@db.example/x?sslmode=prefer", SslMode::Prefer, Check::Name),
-            ("postgres://u@db.example/x?sslmode=require", SslMode::Require, Check::Name),
-            ("postgres://u@db.example/x?sslmode=verify-ca", SslMode::Require, Check::Certificate),
-            ("postgres://u@db.example/x?sslmode=disable", SslMode::Disable, Check::Name),
-            ("postgres://u@127.0.0.1/x", SslMode::Disable, Check::Nothing),
-            ("postgres://u@localhost/x?sslmode=require", SslMode::Require, Check::Nothing),
-            ("postgres://u@[::1]/x?sslmode=verify-full", SslMode::Require, Check::Name),
-            ("postgres://u@localhost,db.example/x", SslMode::Require, Check::Name),
-            ("postgresql://u@%2Frun%2Fpostgresql/x", SslMode::Disable, Check::Nothing),
+            ("postgres://u@db.example/x", SslMode::Require, Verification::Name),
+            ("postgres://u@db.example/x?sslmode=prefer", SslMode::Prefer, Verification::Name),
+            ("postgres://u@db.example/x?sslmode=require", SslMode::Require, Verification::Name),
+            (
+                "postgres://u@db.example/x?sslmode=verify-ca",
+                SslMode::Require,
+                Verification::Certificate,
+            ),
+            ("postgres://u@db.example/x?sslmode=disable", SslMode::Disable, Verification::Name),
+            ("postgres://u@127.0.0.1/x", SslMode::Disable, Verification::Nothing),
+            ("postgres://u@localhost/x?sslmode=require", SslMode::Require, Verification::Nothing),
+            ("postgres://u@[::1]/x?sslmode=verify-full", SslMode::Require, Verification::Name),
+            ("postgres://u@localhost,db.example/x", SslMode::Require, Verification::Name),
+            ("postgresql://u@%2Frun%2Fpostgresql/x", SslMode::Disable, Verification::Nothing),
         ] {
             let place = read(url).unwrap();
             assert_eq!((place.config.get_ssl_mode(), place.check), (ssl, check), "{url}");

@@ -10,11 +10,11 @@ use tokio_postgres::error::{Severity, SqlState};
 use crate::error::Error;
 
 /// `Result` with the client library's error.
-pub(crate) type Answer<T> = Result<T, tokio_postgres::Error>;
+pub(crate) type DriverResult<T> = Result<T, tokio_postgres::Error>;
 
 /// Why a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum FailureCause {
     /// It cannot be reached, or the connection was lost.
     Unreachable,
     /// It says that it cannot now: it starts or stops, has no room, or ended the session or what ran in it.
@@ -43,36 +43,36 @@ pub(crate) enum Reason {
     Other,
 }
 
-impl Reason {
+impl FailureCause {
     /// By what the server said, or what came instead of an answer.
-    pub fn of(cause: &tokio_postgres::Error) -> Reason {
+    pub fn of(cause: &tokio_postgres::Error) -> FailureCause {
         match cause.code() {
-            Some(state) => Reason::of_state(state),
-            None if is_untrusted(cause) => Reason::Untrusted,
-            None if chain(cause).contains("password missing") => Reason::Login,
-            None => Reason::Unreachable,
+            Some(state) => FailureCause::of_state(state),
+            None if is_untrusted(cause) => FailureCause::Untrusted,
+            None if chain(cause).contains("password missing") => FailureCause::Login,
+            None => FailureCause::Unreachable,
         }
     }
 
-    fn of_state(state: &SqlState) -> Reason {
+    fn of_state(state: &SqlState) -> FailureCause {
         match (state, &state.code()[..2]) {
-            (s, _) if *s == SqlState::DISK_FULL => Reason::DiskFull,
-            (s, _) if *s == SqlState::READ_ONLY_SQL_TRANSACTION => Reason::ReadOnly,
-            (s, _) if *s == SqlState::LOCK_NOT_AVAILABLE => Reason::Locked,
-            (s, _) if *s == SqlState::INSUFFICIENT_PRIVILEGE => Reason::Forbidden,
-            (_, "08" | "53" | "57" | "25") => Reason::Unable,
-            (_, "40") => Reason::Conflict,
-            (_, "28") => Reason::Login,
-            (_, "3D") => Reason::NoDatabase,
-            (_, "42") => Reason::Statement,
-            (_, "22" | "23") => Reason::Value,
-            _ => Reason::Other,
+            (s, _) if *s == SqlState::DISK_FULL => FailureCause::DiskFull,
+            (s, _) if *s == SqlState::READ_ONLY_SQL_TRANSACTION => FailureCause::ReadOnly,
+            (s, _) if *s == SqlState::LOCK_NOT_AVAILABLE => FailureCause::Locked,
+            (s, _) if *s == SqlState::INSUFFICIENT_PRIVILEGE => FailureCause::Forbidden,
+            (_, "08" | "53" | "57" | "25") => FailureCause::Unable,
+            (_, "40") => FailureCause::Conflict,
+            (_, "28") => FailureCause::Login,
+            (_, "3D") => FailureCause::NoDatabase,
+            (_, "42") => FailureCause::Statement,
+            (_, "22" | "23") => FailureCause::Value,
+            _ => FailureCause::Other,
         }
     }
 }
 
 /// What the server said, with its code, or what came instead of an answer.
-pub(crate) fn said(cause: &tokio_postgres::Error) -> String {
+pub(crate) fn error_text(cause: &tokio_postgres::Error) -> String {
     match cause.as_db_error() {
         Some(db) => format!("{} ({})", db.message(), db.code().code()),
         None => chain(cause),
@@ -90,7 +90,7 @@ pub(crate) fn state(error: &Error) -> Option<&SqlState> {
 }
 
 /// Whether the server itself said so, and goes on: whatever was asked did not happen.
-pub(crate) fn is_answer(error: &Error) -> bool {
+pub(crate) fn is_statement_error(error: &Error) -> bool {
     let db = cause(error).and_then(|cause| cause.as_db_error());
     // The other severity is in the server's language.
     db.is_some_and(|db| db.parsed_severity() == Some(Severity::Error))
@@ -126,25 +126,25 @@ mod tests {
     #[test]
     fn the_finer_code_counts_before_its_class() {
         for (code, reason) in [
-            ("08006", Reason::Unable),
-            ("53300", Reason::Unable),
-            ("53100", Reason::DiskFull),
-            ("57014", Reason::Unable),
-            ("57P01", Reason::Unable),
-            ("25P03", Reason::Unable),
-            ("25006", Reason::ReadOnly),
-            ("55P03", Reason::Locked),
-            ("40001", Reason::Conflict),
-            ("28P01", Reason::Login),
-            ("28000", Reason::Login),
-            ("3D000", Reason::NoDatabase),
-            ("42501", Reason::Forbidden),
-            ("42P01", Reason::Statement),
-            ("22003", Reason::Value),
-            ("23505", Reason::Value),
-            ("XX000", Reason::Other),
+            ("08006", FailureCause::Unable),
+            ("53300", FailureCause::Unable),
+            ("53100", FailureCause::DiskFull),
+            ("57014", FailureCause::Unable),
+            ("57P01", FailureCause::Unable),
+            ("25P03", FailureCause::Unable),
+            ("25006", FailureCause::ReadOnly),
+            ("55P03", FailureCause::Locked),
+            ("40001", FailureCause::Conflict),
+            ("28P01", FailureCause::Login),
+            ("28000", FailureCause::Login),
+            ("3D000", FailureCause::NoDatabase),
+            ("42501", FailureCause::Forbidden),
+            ("42P01", FailureCause::Statement),
+            ("22003", FailureCause::Value),
+            ("23505", FailureCause::Value),
+            ("XX000", FailureCause::Other),
         ] {
-            assert_eq!(Reason::of_state(&SqlState::from_code(code)), reason, "{code}");
+            assert_eq!(FailureCause::of_state(&SqlState::from_code(code)), reason, "{code}");
         }
     }
 }

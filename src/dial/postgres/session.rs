@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_postgres::{AsyncMessage, Client};
 
 use super::place::PostgresPlace;
-use super::reason::{Answer, is_answer};
+use super::reason::{DriverResult, is_statement_error};
 use crate::dial;
 use crate::error::{Error, Result};
 
@@ -80,7 +80,11 @@ impl PostgresSession {
     }
 
     /// Waits for a call of [`Self::client`].
-    pub fn wait<T>(&self, limit: Duration, call: impl Future<Output = Answer<T>>) -> Result<T> {
+    pub fn wait<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = DriverResult<T>>,
+    ) -> Result<T> {
         if self.is_lost() {
             return Err(self.fail((self.errors.closed)()));
         }
@@ -93,7 +97,7 @@ impl PostgresSession {
     pub fn next<T>(
         &self,
         limit: Duration,
-        mut stream: Pin<&mut impl Stream<Item = Answer<T>>>,
+        mut stream: Pin<&mut impl Stream<Item = DriverResult<T>>>,
     ) -> Result<Option<T>> {
         let mut next = |cx: &mut Context<'_>| stream.as_mut().poll_next(cx).map(Option::transpose);
         match next(&mut Context::from_waker(Waker::noop())) {
@@ -103,7 +107,7 @@ impl PostgresSession {
     }
 
     fn fail(&self, error: Error) -> Error {
-        if !is_answer(&error) {
+        if !is_statement_error(&error) {
             self.abandon();
         }
         error

@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::place::Check;
+use super::place::Verification;
 use crate::dial::trust;
 use crate::error::{Error, Result};
 
@@ -23,11 +23,11 @@ pub(crate) fn untrusted(what: impl std::fmt::Display) -> Error {
 }
 
 /// How connections are encrypted, and what is checked: against the certificates in a file, or the system's.
-pub(super) fn connector(check: Check, file: Option<&Path>) -> Result<MakeRustlsConnect> {
+pub(super) fn connector(check: Verification, file: Option<&Path>) -> Result<MakeRustlsConnect> {
     let provider = Arc::new(ring::default_provider());
     let inner = match check {
-        Check::Nothing => None,
-        Check::Certificate | Check::Name => {
+        Verification::Nothing => None,
+        Verification::Certificate | Verification::Name => {
             let roots = Arc::new(trust::roots(file).map_err(untrusted)?);
             let builder = WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
             Some(builder.build().map_err(untrusted)?)
@@ -47,7 +47,7 @@ pub(super) fn connector(check: Check, file: Option<&Path>) -> Result<MakeRustlsC
 #[derive(Debug)]
 struct Verifier {
     inner: Option<Arc<WebPkiServerVerifier>>,
-    check: Check,
+    check: Verification,
     provider: Arc<CryptoProvider>,
 }
 
@@ -67,7 +67,7 @@ impl ServerCertVerifier for Verifier {
         match verified {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.check == Check::Certificate => Ok(ServerCertVerified::assertion()),
+            )) if self.check == Verification::Certificate => Ok(ServerCertVerified::assertion()),
             verified => verified,
         }
     }

@@ -100,16 +100,16 @@ pub(crate) fn a_read_that_is_broken_off_leaves_the_next_one_alone(world: &mut dy
         }
         for which in 0..3 {
             let mut seen = 0;
-            let mut enough = |_: &[u8], _: &[u8]| {
+            let mut stop_reading = |_: &[u8], _: &[u8]| {
                 seen += 1;
                 if seen < 5 { Ok(()) } else { Err(Error::retry("ENOUGH", "these are enough")) }
             };
             let keys: Vec<_> =
                 (0..1_000).map(|n| canon::encode_key([Value::Integer(n).as_ref()])).collect();
             let broken = match which {
-                0 => endpoint.since(&plan, None, false, &mut enough),
-                1 => endpoint.read(&plan, &[Range::ALL], &mut enough),
-                _ => endpoint.rows(&plan, &keys, &mut enough),
+                0 => endpoint.since(&plan, None, false, &mut stop_reading),
+                1 => endpoint.read(&plan, &[Range::ALL], &mut stop_reading),
+                _ => endpoint.rows(&plan, &keys, &mut stop_reading),
             };
             assert_eq!(broken.unwrap_err().code(), "ENOUGH");
             assert_eq!(since(endpoint, &plan, None, false).len(), 3_000, "{which}");

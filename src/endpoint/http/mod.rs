@@ -31,7 +31,7 @@ use super::{
     Table, Traffic,
 };
 use crate::error::{Error, Kind, Result};
-use session::{Session, missing};
+use session::{RemoteSession, missing};
 
 /// Who we are to a gateway.
 #[derive(Clone, Default)]
@@ -66,7 +66,7 @@ impl Login {
 pub struct HttpEndpoint {
     address: String,
     engine: Engine,
-    session: RefCell<Session>,
+    session: RefCell<RemoteSession>,
     /// What came with the tables.
     skipped: Vec<Skipped>,
 }
@@ -74,7 +74,7 @@ pub struct HttpEndpoint {
 impl HttpEndpoint {
     /// Begins a session at the gateway.
     pub fn open(url: &str, access: Access, login: &Login) -> Result<HttpEndpoint> {
-        let (session, engine) = Session::open(url, access, login)?;
+        let (session, engine) = RemoteSession::open(url, access, login)?;
         let address = session.address.clone();
         Ok(HttpEndpoint { address, engine, session: RefCell::new(session), skipped: Vec::new() })
     }

@@ -21,14 +21,14 @@ use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
 
 /// A gateway at work says so more often than this.
-const SILENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Whoever goes does not wait long for an answer.
-const FAREWELL: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A refusal is no longer than this.
 const WORDS: usize = 64 << 10;
 
 /// A session and the way to it.
-pub(super) struct Session {
+pub(super) struct RemoteSession {
     /// The gateway's, as it may be shown.
     pub address: String,
     path: String,
@@ -42,13 +42,13 @@ pub(super) struct Session {
 }
 
 /// What goes with a call.
-type Parts = [(Piece, Vec<u8>)];
+type CallBody = [(Piece, Vec<u8>)];
 /// Takes the frames of an answer.
 type Frames<'a> = dyn FnMut(Frame) -> Result<()> + 'a;
 
-impl Session {
+impl RemoteSession {
     /// Begins one, and says which engine is behind it.
-    pub fn open(url: &str, access: Access, login: &Login) -> Result<(Session, Engine)> {
+    pub fn open(url: &str, access: Access, login: &Login) -> Result<(RemoteSession, Engine)> {
         let target = Target::read(url).map_err(|why| {
             Error::invalid("URL_INVALID", format!("this is no address of a gateway: {why}"))
                 .hint("write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own")
@@ -56,7 +56,7 @@ impl Session {
         let path = path(&target)?;
         let address = url.split('?').next().unwrap_or_default().trim_end_matches('/');
         let address = address.replacen("/v1/databases/", "/", 1);
-        let mut session = Session {
+        let mut session = RemoteSession {
             path,
             authorization: authorization(&target, login)?,
             write: access == Access::Write,
@@ -95,7 +95,7 @@ impl Session {
     }
 
     /// One value as the answer.
-    pub fn value<T: DeserializeOwned>(&mut self, call: &Call, parts: &Parts) -> Result<T> {
+    pub fn value<T: DeserializeOwned>(&mut self, call: &Call, parts: &CallBody) -> Result<T> {
         let mut value = None;
         self.call(call, parts, &mut |frame| {
             value = Some(parsed(&frame)?);
@@ -105,7 +105,7 @@ impl Session {
     }
 
     /// A key as the answer, or none.
-    pub fn key(&mut self, call: &Call, parts: &Parts) -> Result<Option<Key>> {
+    pub fn key(&mut self, call: &Call, parts: &CallBody) -> Result<Option<Key>> {
         let mut keys = Vec::new();
         self.call(call, parts, &mut |frame| {
             keys = wire::decode_keys(&frame.payload)?;
@@ -115,11 +115,11 @@ impl Session {
     }
 
     /// Rows as the answer.
-    pub fn rows(&mut self, call: &Call, parts: &Parts, sink: &mut Sink<'_>) -> Result<()> {
+    pub fn rows(&mut self, call: &Call, parts: &CallBody, sink: &mut Sink<'_>) -> Result<()> {
         self.call(call, parts, &mut |frame| wire::decode_rows(&frame.payload, &mut *sink))
     }
 
-    pub fn call(&mut self, call: &Call, parts: &Parts, then: &mut Frames<'_>) -> Result<()> {
+    pub fn call(&mut self, call: &Call, parts: &CallBody, then: &mut Frames<'_>) -> Result<()> {
         let (mut writer, mut body) = (FrameWriter::default(), Vec::new());
         writer.put_json(&mut body, call)?;
         for (kind, payload) in parts {
@@ -144,13 +144,13 @@ impl Session {
         let request = self.request(Method::POST, body);
         self.round_trips += 1;
         let lost = |lost| lost_error(&self.address, lost);
-        let response = self.line.send(request, SILENCE).map_err(lost)?;
+        let response = self.line.send(request, READ_TIMEOUT).map_err(lost)?;
         let (status, mut body) = (response.status(), Response::into_body(response));
         if status != StatusCode::OK {
             return Err(refused(&self.address, status, &words(&mut body)));
         }
         let mut reader = FrameReader::default();
-        while let Some(bytes) = piece(&mut body, SILENCE).map_err(lost)? {
+        while let Some(bytes) = piece(&mut body, READ_TIMEOUT).map_err(lost)? {
             reader.push(&bytes);
             while let Some(frame) = reader.take()? {
                 match frame.kind {
@@ -167,7 +167,7 @@ impl Session {
 
     /// Reads the end of the body, so that the connection can be used again.
     fn rest(&self, body: &mut Incoming) -> Result<()> {
-        match piece(body, SILENCE) {
+        match piece(body, READ_TIMEOUT) {
             Ok(None) => Ok(()),
             Ok(Some(_)) => Err(wire::garbled("something stands behind the end")),
             Err(lost) => Err(lost_error(&self.address, lost)),
@@ -193,11 +193,11 @@ impl Session {
 
 const EXPIRED: &str = "SESSION_EXPIRED";
 
-impl Drop for Session {
+impl Drop for RemoteSession {
     /// Lets the gateway's snapshot go; if that fails, it expires by itself.
     fn drop(&mut self) {
         if !self.name.is_empty() {
-            let _ = self.line.send(self.request(Method::DELETE, Bytes::new()), FAREWELL);
+            let _ = self.line.send(self.request(Method::DELETE, Bytes::new()), CLOSE_TIMEOUT);
         }
     }
 }
@@ -247,7 +247,7 @@ pub(super) fn missing(what: &str) -> Error {
 /// As much as is worth reading of an answer that is none of ours.
 fn words(body: &mut Incoming) -> Vec<u8> {
     let mut words = Vec::new();
-    while let Ok(Some(bytes)) = piece(body, FAREWELL) {
+    while let Ok(Some(bytes)) = piece(body, CLOSE_TIMEOUT) {
         words.extend_from_slice(&bytes);
         if words.len() > WORDS {
             break;

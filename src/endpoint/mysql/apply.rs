@@ -7,15 +7,15 @@ use std::rc::Rc;
 
 use mysql_async::Value as Sql;
 
-use super::aside;
 use super::catalogue::referrers;
 use super::declared::quoted;
-use super::failed::{DUPLICATE, code};
+use super::failure::{DUPLICATE, code};
 use super::guard;
 use super::multiset;
 use super::order;
-use super::read::{Found, found};
-use super::session::Session;
+use super::read::{StoredRow, found};
+use super::reinsert;
+use super::session::MysqlSession;
 use super::state;
 use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
@@ -23,29 +23,29 @@ use crate::error::{Error, Kind, Result};
 
 /// How rows are brought up to date.
 #[derive(Clone, Copy, PartialEq)]
-enum Way {
+enum MysqlStrategy {
     /// Many at once.
     InPlace,
     /// What must go goes first, and rows that differ are taken out and put back as they must be: their unique
     /// values may have changed places.
-    AsideFirst,
+    Reinsert,
     /// Rows come one by one, and those that wait for others of the batch again, and go all at once: the table
     /// refers to itself.
-    InTurns,
+    RowByRow,
 }
 
 /// Applies a batch; in another way where that may help.
-pub(super) fn apply(session: &mut Session, batch: &Batch<'_>) -> Result<Applied> {
+pub(super) fn apply(session: &mut MysqlSession, batch: &Batch<'_>) -> Result<Applied> {
     state::prepare(session, batch.state)?;
-    let applied = apply_in(session, batch, Way::InPlace);
+    let applied = apply_in(session, batch, MysqlStrategy::InPlace);
     let is_alone = batch.puts.len() + batch.deletes.len() == 1;
     match &applied {
         Err(error) if !is_alone && code(error) == Some(DUPLICATE) => {
-            apply_in(session, batch, Way::AsideFirst)
+            apply_in(session, batch, MysqlStrategy::Reinsert)
         }
         Err(error) if !is_alone && is_waiting(error) => {
             match referrers(session, &batch.plan.table)?.iter().any(|key| key.is_itself) {
-                true => apply_in(session, batch, Way::InTurns),
+                true => apply_in(session, batch, MysqlStrategy::RowByRow),
                 false => applied,
             }
         }
@@ -58,14 +58,18 @@ fn is_waiting(error: &Error) -> bool {
     error.kind() == Kind::Behind
 }
 
-fn apply_in(session: &mut Session, batch: &Batch<'_>, way: Way) -> Result<Applied> {
+fn apply_in(
+    session: &mut MysqlSession,
+    batch: &Batch<'_>,
+    strategy: MysqlStrategy,
+) -> Result<Applied> {
     // Rows that the filter hides are in the way all the same.
     let plan = &Plan { filter: None, ..batch.plan.clone() };
     session.transaction(|session| {
         let mut applied = Applied::default();
         match plan.is_multiset() {
             true => multiset::apply(session, plan, batch, &mut applied)?,
-            false => apply_keyed(session, plan, batch, way, &mut applied)?,
+            false => apply_keyed(session, plan, batch, strategy, &mut applied)?,
         }
         state::keep(session, batch.state)?;
         Ok(applied)
@@ -73,39 +77,39 @@ fn apply_in(session: &mut Session, batch: &Batch<'_>, way: Way) -> Result<Applie
 }
 
 fn apply_keyed(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     batch: &Batch<'_>,
-    way: Way,
+    strategy: MysqlStrategy,
     applied: &mut Applied,
 ) -> Result<()> {
-    let changes = Changes::of(session, plan, batch.puts, applied)?;
-    let doomed = |session: &mut Session| doomed(session, plan, batch.deletes, way);
-    let gone = match way {
-        Way::InPlace => {
+    let changes = PendingWrites::of(session, plan, batch.puts, applied)?;
+    let to_delete = |session: &mut MysqlSession| to_delete(session, plan, batch.deletes, strategy);
+    let gone = match strategy {
+        MysqlStrategy::InPlace => {
             let updates = updates(session, plan, &changes.different)?;
             run_all(session, updates)?;
             insert_rows(session, plan, &changes.missing)?;
-            let doomed = doomed(session)?;
-            delete_raw(session, plan, &doomed)?;
-            doomed
+            let to_delete = to_delete(session)?;
+            delete_raw(session, plan, &to_delete)?;
+            to_delete
         }
-        Way::AsideFirst => {
-            let doomed = doomed(session)?;
-            delete_raw(session, plan, &doomed)?;
-            let aside = aside::take_out(session, plan, &changes.different)?;
+        MysqlStrategy::Reinsert => {
+            let to_delete = to_delete(session)?;
+            delete_raw(session, plan, &to_delete)?;
+            let removed = reinsert::take_out(session, plan, &changes.different)?;
             insert_rows(session, plan, &changes.missing)?;
-            aside::put_back(session, plan, aside)?;
-            doomed
+            reinsert::put_back(session, plan, removed)?;
+            to_delete
         }
-        Way::InTurns => {
+        MysqlStrategy::RowByRow => {
             let mut puts = updates(session, plan, &changes.different)?;
             puts.extend(inserts(session, plan, &changes.missing)?);
             run_in_turns(session, puts)?;
-            let doomed = doomed(session)?;
+            let to_delete = to_delete(session)?;
             // Only these rows refer to each other, and a row that refers to itself cannot be deleted otherwise.
-            session.unchecked(|session| delete_raw(session, plan, &doomed))?;
-            doomed
+            session.unchecked(|session| delete_raw(session, plan, &to_delete))?;
+            to_delete
         }
     };
     applied.deleted += gone.len() as u64;
@@ -113,14 +117,14 @@ fn apply_keyed(
 }
 
 /// A statement with its values.
-type Ready = (Rc<str>, Vec<Sql>);
+type BoundSql = (Rc<str>, Vec<Sql>);
 
-fn run_all(session: &mut Session, statements: Vec<Ready>) -> Result<()> {
+fn run_all(session: &mut MysqlSession, statements: Vec<BoundSql>) -> Result<()> {
     statements.into_iter().try_for_each(|(sql, values)| session.execute(&sql, values).map(drop))
 }
 
 /// Runs statements, those that wait for others of them again, as long as any succeeds.
-fn run_in_turns(session: &mut Session, mut statements: Vec<Ready>) -> Result<()> {
+fn run_in_turns(session: &mut MysqlSession, mut statements: Vec<BoundSql>) -> Result<()> {
     loop {
         let (before, mut waiting, mut why) = (statements.len(), Vec::new(), None);
         for (sql, values) in statements {
@@ -142,22 +146,22 @@ fn run_in_turns(session: &mut Session, mut statements: Vec<Ready>) -> Result<()>
 }
 
 /// The rows of a batch that must be written.
-struct Changes<'a> {
+struct PendingWrites<'a> {
     missing: Vec<&'a Put>,
     /// … with what is there.
-    different: Vec<(&'a Put, Found)>,
+    different: Vec<(&'a Put, StoredRow)>,
 }
 
-impl<'a> Changes<'a> {
+impl<'a> PendingWrites<'a> {
     fn of(
-        session: &mut Session,
+        session: &mut MysqlSession,
         plan: &Plan,
         puts: &'a [Put],
         applied: &mut Applied,
-    ) -> Result<Changes<'a>> {
+    ) -> Result<PendingWrites<'a>> {
         let keys: Vec<&Key> = puts.iter().map(|(key, _)| key).collect();
         let mut there = found(session, plan, &keys, true)?;
-        let mut changes = Changes { missing: Vec::new(), different: Vec::new() };
+        let mut changes = PendingWrites { missing: Vec::new(), different: Vec::new() };
         for put in puts {
             match there.remove(&put.0) {
                 Some(found) if found.row == put.1 => applied.equal += 1,
@@ -175,14 +179,14 @@ impl<'a> Changes<'a> {
     }
 }
 
-fn insert_rows(session: &mut Session, plan: &Plan, puts: &[&Put]) -> Result<()> {
+fn insert_rows(session: &mut MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<()> {
     let rows = puts.iter().map(|(_, row)| to_send(session, plan, row));
     let rows = rows.collect::<Result<Vec<_>>>()?;
     insert(session, &plan.table, &plan.names(), rows)
 }
 
 /// An INSERT for each row.
-fn inserts(session: &Session, plan: &Plan, puts: &[&Put]) -> Result<Vec<Ready>> {
+fn inserts(session: &MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<Vec<BoundSql>> {
     let names = plan.names();
     let sql: Rc<str> = format!("{}{}", into(&plan.table, &names), places(&names)).into();
     puts.iter().map(|(_, row)| Ok((Rc::clone(&sql), to_send(session, plan, row)?))).collect()
@@ -190,7 +194,11 @@ fn inserts(session: &Session, plan: &Plan, puts: &[&Put]) -> Result<Vec<Ready>> 
 
 /// An UPDATE for each row. Every column is set, equal or not: a timestamp that follows updates by itself must keep
 /// its value.
-fn updates(session: &mut Session, plan: &Plan, different: &[(&Put, Found)]) -> Result<Vec<Ready>> {
+fn updates(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    different: &[(&Put, StoredRow)],
+) -> Result<Vec<BoundSql>> {
     guard::updates(session, plan, different, false)?;
     let (key, others) = plan.columns.split_at(plan.key);
     if others.is_empty() {
@@ -200,7 +208,7 @@ fn updates(session: &mut Session, plan: &Plan, different: &[(&Put, Found)]) -> R
     let set = set.collect::<Vec<_>>().join(", ");
     let sql = format!("UPDATE {} SET {set} WHERE {}", quoted(&plan.table), order::is_key(key));
     let sql: Rc<str> = sql.into();
-    let update = |((_, row), found): &(&Put, Found)| {
+    let update = |((_, row), found): &(&Put, StoredRow)| {
         let mut values = to_send(session, plan, row)?.split_off(plan.key);
         values.extend(found.raw.iter().cloned());
         Ok((Rc::clone(&sql), values))
@@ -210,16 +218,21 @@ fn updates(session: &mut Session, plan: &Plan, different: &[(&Put, Found)]) -> R
 
 /// The rows that must go and are there, by their raw keys, in the order of the batch: children may come before
 /// their parents.
-fn doomed(session: &mut Session, plan: &Plan, keys: &[Key], way: Way) -> Result<Vec<Vec<Sql>>> {
+fn to_delete(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    keys: &[Key],
+    strategy: MysqlStrategy,
+) -> Result<Vec<Vec<Sql>>> {
     let keys: Vec<&Key> = keys.iter().collect();
-    let doomed = found(session, plan, &keys, true)?;
-    guard::deletes(session, plan, &doomed, way == Way::InTurns)?;
-    Ok(keys.iter().filter_map(|key| doomed.get(*key)).map(|found| found.raw.clone()).collect())
+    let to_delete = found(session, plan, &keys, true)?;
+    guard::deletes(session, plan, &to_delete, strategy == MysqlStrategy::RowByRow)?;
+    Ok(keys.iter().filter_map(|key| to_delete.get(*key)).map(|found| found.raw.clone()).collect())
 }
 
 /// Whether what was written is what must be there. The server changes some values without a word, and so may a
 /// trigger.
-fn verify(session: &mut Session, plan: &Plan, changes: &Changes<'_>) -> Result<()> {
+fn verify(session: &mut MysqlSession, plan: &Plan, changes: &PendingWrites<'_>) -> Result<()> {
     let keys: Vec<&Key> = changes.written().map(|(key, _)| key).collect();
     let there = found(session, plan, &keys, false)?;
     for (key, row) in changes.written() {
@@ -231,7 +244,7 @@ fn verify(session: &mut Session, plan: &Plan, changes: &Changes<'_>) -> Result<(
     Ok(())
 }
 
-fn changed(plan: &Plan, row: &Row, found: Option<&Found>) -> Result<Error> {
+fn changed(plan: &Plan, row: &Row, found: Option<&StoredRow>) -> Result<Error> {
     let wanted = plan.values(row)?;
     let Some(found) = found else {
         let what = "a row is not to be found by its key once it is written";

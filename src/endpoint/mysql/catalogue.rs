@@ -9,25 +9,25 @@
 use std::collections::{HashMap, HashSet};
 
 use super::declared::{Declared, quoted};
-use super::session::Session;
-use crate::endpoint::made::MYSQL;
+use super::session::MysqlSession;
+use crate::endpoint::ddl::MYSQL;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};
 use crate::error::Result;
 
-type Line = Vec<Option<String>>;
+type TextRow = Vec<Option<String>>;
 
 /// A field of a line.
-fn field(line: &Line, i: usize) -> String {
+fn field(line: &TextRow, i: usize) -> String {
     line[i].clone().unwrap_or_default()
 }
 
-fn fields(lines: &[Line], i: usize) -> Vec<String> {
+fn fields(lines: &[TextRow], i: usize) -> Vec<String> {
     lines.iter().map(|line| field(line, i)).collect()
 }
 
 /// The lines of each table, whose name is the first field.
-fn by_table(lines: Vec<Line>) -> HashMap<String, Vec<Line>> {
-    let mut tables: HashMap<String, Vec<Line>> = HashMap::new();
+fn by_table(lines: Vec<TextRow>) -> HashMap<String, Vec<TextRow>> {
+    let mut tables: HashMap<String, Vec<TextRow>> = HashMap::new();
     for line in lines {
         tables.entry(field(&line, 0)).or_default().push(line);
     }
@@ -64,7 +64,7 @@ const TRIGGERS: &str = "SELECT event_object_table, trigger_name FROM information
     WHERE event_object_schema = DATABASE() ORDER BY event_object_table, trigger_name";
 
 /// All tables but ours.
-pub(super) fn tables(session: &mut Session) -> Result<Vec<Table>> {
+pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
     let mut columns = by_table(session.texts(COLUMNS, &[])?);
     let documents: HashSet<(String, String)> = match session.server().is_maria {
         true => session.texts(DOCUMENTS, &[])?.iter().map(|l| (field(l, 0), field(l, 1))).collect(),
@@ -98,14 +98,14 @@ pub(super) fn tables(session: &mut Session) -> Result<Vec<Table>> {
 }
 
 /// Views.
-pub(super) fn skipped(session: &mut Session) -> Result<Vec<Skipped>> {
+pub(super) fn skipped(session: &mut MysqlSession) -> Result<Vec<Skipped>> {
     let sql = "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() \
         AND table_type = 'VIEW' AND table_name NOT LIKE '\\_syncline\\_%' ORDER BY table_name";
-    let view = |line: &Line| Skipped { name: field(line, 0), kind: SkippedKind::View };
+    let view = |line: &TextRow| Skipped { name: field(line, 0), kind: SkippedKind::View };
     Ok(session.texts(sql, &[])?.iter().map(view).collect())
 }
 
-fn column(line: &Line, is_document: impl Fn(&str) -> bool) -> Column {
+fn column(line: &TextRow, is_document: impl Fn(&str) -> bool) -> Column {
     let (name, column_type, extra) = (field(line, 1), field(line, 2), field(line, 5));
     let declared = match &line[3] {
         // MySQL's has no collation: it keeps documents, and not their text.
@@ -141,7 +141,7 @@ struct Unique {
 }
 
 /// The unique indexes that cover whole columns.
-fn unique_keys(lines: Vec<Line>) -> Vec<Unique> {
+fn unique_keys(lines: Vec<TextRow>) -> Vec<Unique> {
     let indexes = lines.chunk_by(|a, b| a[1] == b[1]);
     let whole = indexes.filter(|key| key.iter().all(|line| line[2].is_some() && line[3].is_none()));
     whole
@@ -159,8 +159,8 @@ fn chosen(columns: &[Column], keys: Vec<Unique>) -> (Vec<String>, Vec<Vec<String
     (key, others)
 }
 
-fn foreign_keys(lines: Vec<Line>) -> Vec<ForeignKey> {
-    let key = |key: &[Line]| ForeignKey {
+fn foreign_keys(lines: Vec<TextRow>) -> Vec<ForeignKey> {
+    let key = |key: &[TextRow]| ForeignKey {
         columns: fields(key, 2),
         parent: field(&key[0], 3),
         parent_columns: fields(key, 4),
@@ -170,12 +170,12 @@ fn foreign_keys(lines: Vec<Line>) -> Vec<ForeignKey> {
 }
 
 /// Whether the referential action in this field changes the child rows.
-fn cascades(line: &Line, i: usize) -> bool {
+fn cascades(line: &TextRow, i: usize) -> bool {
     matches!(line[i].as_deref(), Some("CASCADE" | "SET NULL" | "SET DEFAULT"))
 }
 
 /// The table with what made it. Its `tinyint(1)` columns are booleans if no row says otherwise.
-pub(super) fn detailed(session: &mut Session, mut table: Table) -> Result<Table> {
+pub(super) fn detailed(session: &mut MysqlSession, mut table: Table) -> Result<Table> {
     let name = quoted(&table.name);
     let made = session.texts(&format!("SHOW CREATE TABLE {name}"), &[])?;
     table.made_by = made.iter().map(|line| format!("{MYSQL}{}", field(line, 1))).collect();
@@ -191,7 +191,7 @@ pub(super) fn detailed(session: &mut Session, mut table: Table) -> Result<Table>
 }
 
 /// The columns of a table that hold values of their own, also invisible ones.
-pub(super) fn stored_columns(session: &mut Session, table: &str) -> Result<Vec<String>> {
+pub(super) fn stored_columns(session: &mut MysqlSession, table: &str) -> Result<Vec<String>> {
     let sql = "SELECT column_name, extra FROM information_schema.columns \
         WHERE table_schema = DATABASE() AND table_name = ? \
         ORDER BY ordinal_position";
@@ -201,7 +201,7 @@ pub(super) fn stored_columns(session: &mut Session, table: &str) -> Result<Vec<S
 }
 
 /// Tables whose engine knows no transactions.
-pub(super) fn without_transactions(session: &mut Session) -> Result<Vec<(String, String)>> {
+pub(super) fn without_transactions(session: &mut MysqlSession) -> Result<Vec<(String, String)>> {
     let sql = "SELECT t.table_name, t.engine FROM information_schema.tables t \
         JOIN information_schema.engines e ON e.engine = t.engine \
         WHERE t.table_schema = DATABASE() AND t.table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') \
@@ -225,7 +225,7 @@ pub(super) struct Referrer {
 }
 
 /// The foreign keys that refer to a table.
-pub(super) fn referrers(session: &mut Session, table: &str) -> Result<Vec<Referrer>> {
+pub(super) fn referrers(session: &mut MysqlSession, table: &str) -> Result<Vec<Referrer>> {
     let sql = "SELECT k.table_schema, k.table_name, k.constraint_name, k.column_name, \
         k.referenced_column_name, r.delete_rule, r.update_rule, k.table_schema = DATABASE() \
         FROM information_schema.key_column_usage k JOIN information_schema.referential_constraints r \
@@ -233,7 +233,7 @@ pub(super) fn referrers(session: &mut Session, table: &str) -> Result<Vec<Referr
         AND r.table_name = k.table_name \
         WHERE k.referenced_table_schema = DATABASE() AND k.referenced_table_name = ? \
         ORDER BY k.table_schema, k.table_name, k.constraint_name, k.ordinal_position";
-    let referrer = |key: &[Line]| Referrer {
+    let referrer = |key: &[TextRow]| Referrer {
         child: format!("{}.{}", quoted(&field(&key[0], 0)), quoted(&field(&key[0], 1))),
         is_itself: field(&key[0], 1) == table && field(&key[0], 7) == "1",
         columns: fields(key, 3),

@@ -3,10 +3,10 @@
 //! A column gets the type that another MySQL or MariaDB declares, with a collation that both have, or one that keeps all
 //! that it holds. Texts of other engines are compared by their bytes.
 //!
-//! Left out: indexes that are not unique, and what [`made`](crate::endpoint::made) cannot carry.
+//! Left out: indexes that are not unique, and what [`ddl`](crate::endpoint::ddl) cannot carry.
 
 use super::declared::{Declared, Dialect, list, quoted};
-use crate::endpoint::made::{Carried, CarriedColumn, Value, check_names, own_type};
+use crate::endpoint::ddl::{Carried, CarriedColumn, DefaultValue, check_names, own_type};
 use crate::endpoint::order::making;
 use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
 use crate::error::Result;
@@ -14,10 +14,10 @@ use crate::error::Result;
 /// The longest index entry has 3072 bytes, and a character up to four.
 const KEY_CHARACTERS: u32 = 3072 / 4;
 /// Rows are at most 65,535 bytes without what lies outside of them: texts of more columns do.
-const ROOMY: usize = 40;
+const MAX_INLINE_COLUMNS: usize = 40;
 
 /// How a column is to be made.
-struct Room {
+struct ColumnLayout {
     /// The characters that it may have as a part of a key; none: it is in no key.
     in_key: Option<u32>,
     /// Whether short texts lie in the row.
@@ -26,9 +26,14 @@ struct Room {
     is_own: bool,
 }
 
-fn definition(column: &Column, carried: &CarriedColumn, room: &Room, dialect: Dialect) -> String {
-    let own = if room.is_own { own(column, dialect) } else { None };
-    let declared = own.unwrap_or_else(|| written(column, room, dialect));
+fn definition(
+    column: &Column,
+    carried: &CarriedColumn,
+    layout: &ColumnLayout,
+    dialect: Dialect,
+) -> String {
+    let own = if layout.is_own { own(column, dialect) } else { None };
+    let declared = own.unwrap_or_else(|| written(column, layout, dialect));
     let name = quoted(&column.name);
     if let Some(expression) = &carried.generated {
         return format!("{name} {declared} GENERATED ALWAYS AS ({expression}) STORED");
@@ -36,9 +41,9 @@ fn definition(column: &Column, carried: &CarriedColumn, room: &Room, dialect: Di
     let not_null = if column.not_null { " NOT NULL" } else { " NULL" };
     let value = match &carried.default {
         _ if carried.is_numbered => " AUTO_INCREMENT".into(),
-        Some(Value::Literal(sql)) if !is_long(&declared) => format!(" DEFAULT {sql}"),
+        Some(DefaultValue::Literal(sql)) if !is_long(&declared) => format!(" DEFAULT {sql}"),
         // Older servers compute no default.
-        Some(Value::Literal(sql) | Value::Expression(sql)) if dialect.computes() => {
+        Some(DefaultValue::Literal(sql) | DefaultValue::Expression(sql)) if dialect.computes() => {
             format!(" DEFAULT ({sql})")
         }
         _ => String::new(),
@@ -77,10 +82,10 @@ fn own(column: &Column, dialect: Dialect) -> Option<String> {
     })
 }
 
-fn written(column: &Column, room: &Room, dialect: Dialect) -> String {
-    let sized = |short: &str, long: &str| match (room.in_key, column.size) {
+fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
+    let sized = |short: &str, long: &str| match (layout.in_key, column.size) {
         (Some(most), size) => format!("{short}({})", size.unwrap_or(most).clamp(1, most)),
-        (None, Some(size @ 1..=255)) if room.in_row => format!("{short}({size})"),
+        (None, Some(size @ 1..=255)) if layout.in_row => format!("{short}({size})"),
         _ => long.to_owned(),
     };
     let text = || {
@@ -147,15 +152,16 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
         .collect();
     let own_keys = || std::iter::once(key).chain(unique.iter().map(|key| &key[..]));
     let keys = || own_keys().chain(foreign.iter().map(|key| &key.columns[..]));
-    let in_row = carried.columns().count() <= ROOMY;
-    let room = |column: &Column| {
+    let in_row = carried.columns().count() <= MAX_INLINE_COLUMNS;
+    let layout = |column: &Column| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
         let in_key = of_keys.map(|key| (KEY_CHARACTERS / key.len() as u32).min(255)).min();
-        Room { in_key, in_row, is_own: carried.is_same_engine }
+        ColumnLayout { in_key, in_row, is_own: carried.is_same_engine }
     };
     let columns = carried.columns();
-    let mut parts: Vec<String> =
-        columns.map(|(column, of_it)| definition(column, of_it, &room(column), dialect)).collect();
+    let mut parts: Vec<String> = columns
+        .map(|(column, of_it)| definition(column, of_it, &layout(column), dialect))
+        .collect();
     if !key.is_empty() {
         parts.push(format!("PRIMARY KEY ({})", list(key)));
     }
@@ -172,7 +178,7 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
 
 /// The statement that adds a column like this one.
 pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialect) -> String {
-    let room = Room { in_key: None, in_row: true, is_own: false };
-    let definition = definition(column, &CarriedColumn::default(), &room, dialect);
+    let layout = ColumnLayout { in_key: None, in_row: true, is_own: false };
+    let definition = definition(column, &CarriedColumn::default(), &layout, dialect);
     format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table))
 }

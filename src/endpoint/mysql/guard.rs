@@ -11,9 +11,9 @@ use mysql_async::Value as Sql;
 
 use super::catalogue::{Referrer, referrers};
 use super::declared::{list, quoted};
-use super::read::{Found, KEYS};
-use super::session::Session;
-use super::value::Renderer;
+use super::read::{KEYS, StoredRow};
+use super::session::MysqlSession;
+use super::value::MysqlRenderer;
 use super::write::{Put, any_raw};
 use crate::endpoint::{Key, Plan};
 use crate::error::{Error, Kind, Result};
@@ -21,16 +21,16 @@ use crate::error::{Error, Kind, Result};
 /// Refuses a delete that would cascade to rows that are not deleted by the same batch. `all`: or that any row refers
 /// to, cascade or not.
 pub(super) fn deletes(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
-    doomed: &HashMap<Key, Found>,
+    to_delete: &HashMap<Key, StoredRow>,
     all: bool,
 ) -> Result<()> {
-    if doomed.is_empty() {
+    if to_delete.is_empty() {
         return Ok(());
     }
-    let raws: Vec<Vec<Sql>> = doomed.values().map(|found| found.raw.clone()).collect();
-    let is_doomed = |key: &[u8]| doomed.contains_key(key);
+    let raws: Vec<Vec<Sql>> = to_delete.values().map(|found| found.raw.clone()).collect();
+    let is_doomed = |key: &[u8]| to_delete.contains_key(key);
     for referrer in referrers(session, &plan.table)?.iter().filter(|r| all || r.cascades_deletes) {
         if refers(session, plan, &raws, referrer, &is_doomed)? {
             return Err(refused(plan, referrer, "delete"));
@@ -41,9 +41,9 @@ pub(super) fn deletes(
 
 /// Refuses an update of columns that children refer to and would follow. `all`: or would be left behind by.
 pub(super) fn updates(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
-    different: &[(&Put, Found)],
+    different: &[(&Put, StoredRow)],
     all: bool,
 ) -> Result<()> {
     let (key, others) = plan.columns.split_at(plan.key);
@@ -72,7 +72,7 @@ pub(super) fn updates(
 
 /// Whether rows refer to one of these, but for those of the table itself that are excepted.
 fn refers(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     raws: &[Vec<Sql>],
     referrer: &Referrer,
@@ -94,7 +94,7 @@ fn refers(
             "SELECT {shown} FROM {} WHERE ({own}) IN (SELECT {theirs} FROM {parent} WHERE {condition}){end} LOCK IN SHARE MODE",
             referrer.child
         );
-        let mut renderer = Renderer::new(&of_key);
+        let mut renderer = MysqlRenderer::new(&of_key);
         session.stream(&sql, arguments, &mut |row| {
             any |= !referrer.is_itself || !is_excepted(renderer.render(row).0);
             Ok(())

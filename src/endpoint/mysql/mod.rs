@@ -18,15 +18,15 @@
 //! tell what that means. The bytes on the wire, which the driver does not count.
 
 mod apply;
-mod aside;
 mod catalogue;
 mod create;
 mod declared;
-mod failed;
+mod failure;
 mod guard;
 mod multiset;
 mod order;
 mod read;
+mod reinsert;
 #[cfg(test)]
 #[path = "../../../tests/support/mariadb.rs"]
 mod server;
@@ -40,7 +40,7 @@ mod write;
 use std::collections::HashSet;
 
 use self::declared::Dialect;
-use self::session::Session;
+use self::session::MysqlSession;
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
 use super::sqlite::Access;
@@ -51,7 +51,7 @@ use crate::error::Result;
 /// A database on a server.
 pub struct MysqlEndpoint {
     address: String,
-    session: Session,
+    session: MysqlSession,
     leaves: Leaves,
     /// Tables whose keys the server does not give in canonical order.
     unordered: HashSet<String>,
@@ -62,7 +62,7 @@ impl MysqlEndpoint {
     pub fn open(url: &str, access: Access) -> Result<MysqlEndpoint> {
         let place = MysqlPlace::read(url)?;
         let address = format!("mysql://{place}");
-        let session = Session::open(place, access)?;
+        let session = MysqlSession::open(place, access)?;
         let (leaves, unordered) = Default::default();
         Ok(MysqlEndpoint { address, session, leaves, unordered })
     }

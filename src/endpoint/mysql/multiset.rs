@@ -12,8 +12,8 @@ use mysql_async::Value as Sql;
 use super::declared::{Declared, quoted};
 use super::order;
 use super::read::selection;
-use super::session::Session;
-use super::value::{Renderer, raw};
+use super::session::MysqlSession;
+use super::value::{MysqlRenderer, raw};
 use super::write::{insert, to_send};
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn};
 use crate::error::{Error, Result};
@@ -22,17 +22,17 @@ use crate::error::{Error, Result};
 const HASH: usize = 16;
 
 /// All rows with some hashes, by these: their raw values.
-type Counted = HashMap<Vec<u8>, Vec<Vec<Sql>>>;
+type RowsByHash = HashMap<Vec<u8>, Vec<Vec<Sql>>>;
 
 /// Applies a batch.
 pub(super) fn apply(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     batch: &Batch<'_>,
     applied: &mut Applied,
 ) -> Result<()> {
     let keys = batch.puts.iter().map(|(key, _)| key).chain(batch.deletes);
-    let wanted: Counted = keys.map(|key| (key[..HASH].to_vec(), Vec::new())).collect();
+    let wanted: RowsByHash = keys.map(|key| (key[..HASH].to_vec(), Vec::new())).collect();
     if wanted.is_empty() {
         return Ok(());
     }
@@ -56,8 +56,8 @@ pub(super) fn apply(
         *counts.get_mut(&key[..HASH]).expect("it was asked for") -= 1;
         applied.deleted += 1;
     }
-    let doomed = batch.deletes.iter().filter(|key| is_there(key));
-    delete(session, plan, doomed.map(|key| (&key[..HASH], &there[&key[..HASH]][number(key)])))?;
+    let to_delete = batch.deletes.iter().filter(|key| is_there(key));
+    delete(session, plan, to_delete.map(|key| (&key[..HASH], &there[&key[..HASH]][number(key)])))?;
     let empty = there.keys().map(|hash| (hash.clone(), Vec::new())).collect();
     let after = counted(session, plan, empty)?;
     match after.iter().all(|(hash, rows)| counts[hash.as_slice()] == rows.len()) {
@@ -72,8 +72,8 @@ fn number(key: &Key) -> usize {
     u32::from_be_bytes(nth) as usize
 }
 
-fn counted(session: &mut Session, plan: &Plan, mut wanted: Counted) -> Result<Counted> {
-    let mut renderer = Renderer::new(plan);
+fn counted(session: &mut MysqlSession, plan: &Plan, mut wanted: RowsByHash) -> Result<RowsByHash> {
+    let mut renderer = MysqlRenderer::new(plan);
     session.stream(&selection(plan, None), Vec::new(), &mut |sql_row| {
         let hash = plan.hash(renderer.render(sql_row).1).to_bytes();
         if let Some(rows) = wanted.get_mut(&hash[..]) {
@@ -87,13 +87,13 @@ fn counted(session: &mut Session, plan: &Plan, mut wanted: Counted) -> Result<Co
 /// Deletes these rows, each by its hash and its raw values: like ones with one statement. Of equal rows it does not
 /// matter which ones go.
 fn delete<'r>(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
-    doomed: impl Iterator<Item = (&'r [u8], &'r Vec<Sql>)>,
+    to_delete: impl Iterator<Item = (&'r [u8], &'r Vec<Sql>)>,
 ) -> Result<()> {
     // Rows with one hash may still be spelled in several ways.
     let mut like: HashMap<&[u8], Vec<(&Vec<Sql>, usize)>> = HashMap::new();
-    for (hash, raw) in doomed {
+    for (hash, raw) in to_delete {
         let spelled = like.entry(hash).or_default();
         match spelled.iter_mut().find(|(other, _)| *other == raw) {
             Some((_, many)) => *many += 1,

@@ -24,7 +24,7 @@ use crate::endpoint::{PlannedColumn, Type};
 
 /// What a column of a key sorts by, in the order of its canonical bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum SortBy {
     /// Itself.
     Column(String),
     /// An expression that gives bytes.
@@ -34,40 +34,42 @@ pub(super) enum By {
 }
 
 /// What this column sorts by.
-pub(super) fn by(column: &PlannedColumn) -> By {
+pub(super) fn by(column: &PlannedColumn) -> SortBy {
     let (name, declared) = (quoted(&column.name), Declared::of(&column.declared));
     let utf8 = || format!("CONVERT({name} USING utf8mb4)");
     let is_own = declared.kind() == column.agreed;
     match column.agreed {
         Type::Integer | Type::Boolean if declared.is_integer() || declared.word == "bit" => {
-            By::Column(name)
+            SortBy::Column(name)
         }
         Type::Decimal { exact: true } if declared.is_integer() => {
             // With the zero there are no zeros before the digits.
-            By::Bytes(format!("CAST({name} + 0 AS BINARY)"))
+            SortBy::Bytes(format!("CAST({name} + 0 AS BINARY)"))
         }
-        Type::Date if is_own => By::Column(name),
+        Type::Date if is_own => SortBy::Column(name),
         // It may have fewer digits of a second than the other side.
-        Type::Timestamp { .. } if declared.word == "datetime" => By::Column(name),
+        Type::Timestamp { .. } if declared.word == "datetime" => SortBy::Column(name),
         Type::Timestamptz { .. } if matches!(declared.word, "datetime" | "timestamp") => {
-            By::Column(name)
+            SortBy::Column(name)
         }
-        Type::Bytes if declared.holds_bytes() => By::Column(name),
-        Type::Uuid if declared.word == "binary" && declared.size == Some(16) => By::Column(name),
+        Type::Bytes if declared.holds_bytes() => SortBy::Column(name),
+        Type::Uuid if declared.word == "binary" && declared.size == Some(16) => {
+            SortBy::Column(name)
+        }
         Type::Uuid if declared.word == "uuid" => {
-            By::Bytes(format!("CAST(REPLACE(CAST({name} AS CHAR), '-', '') AS BINARY)"))
+            SortBy::Bytes(format!("CAST(REPLACE(CAST({name} AS CHAR), '-', '') AS BINARY)"))
         }
         Type::Uuid if declared.is_text() => {
-            By::Bytes(format!("CAST(LOWER(REPLACE({}, '-', '')) AS BINARY)", utf8()))
+            SortBy::Bytes(format!("CAST(LOWER(REPLACE({}, '-', '')) AS BINARY)", utf8()))
         }
         Type::Text { padded } if declared.is_text() && (!padded || declared.word == "char") => {
             match declared.is_exact() {
-                true => By::Column(name),
-                false => By::Bytes(format!("CAST({} AS BINARY)", utf8())),
+                true => SortBy::Column(name),
+                false => SortBy::Bytes(format!("CAST({} AS BINARY)", utf8())),
             }
         }
-        Type::Bytes if declared.is_text() => By::Bytes(format!("CAST({} AS BINARY)", utf8())),
-        _ => By::Nothing,
+        Type::Bytes if declared.is_text() => SortBy::Bytes(format!("CAST({} AS BINARY)", utf8())),
+        _ => SortBy::Nothing,
     }
 }
 
@@ -114,7 +116,7 @@ pub(super) fn spellings(column: &PlannedColumn, value: &Value) -> Option<Vec<Sql
             only(Some(Sql::Bytes(blob.clone())))
         }
         (Type::Date | Type::Timestamp { .. } | Type::Timestamptz { .. }, _)
-            if by(column) != By::Nothing =>
+            if by(column) != SortBy::Nothing =>
         {
             only(bound(column, value))
         }

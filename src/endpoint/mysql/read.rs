@@ -7,9 +7,9 @@ use std::collections::{HashMap, HashSet};
 use mysql_async::{Row as SqlRow, Value as Sql};
 
 use super::declared::{Declared, list, quoted};
-use super::order::{self, By};
-use super::session::Session;
-use super::value::{Renderer, raw};
+use super::order::{self, SortBy};
+use super::session::MysqlSession;
+use super::value::{MysqlRenderer, raw};
 use crate::change::Value;
 use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
@@ -34,7 +34,7 @@ pub(super) fn selection(plan: &Plan, condition: Option<String>) -> String {
 
 /// Hands over what a [`selection`] finds.
 fn stream(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     sql: &str,
     arguments: Vec<Sql>,
@@ -47,13 +47,13 @@ fn stream(
 }
 
 fn each(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     sql: &str,
     arguments: Vec<Sql>,
     sink: &mut Sink<'_>,
 ) -> Result<()> {
-    let mut renderer = Renderer::new(plan);
+    let mut renderer = MysqlRenderer::new(plan);
     stream(session, plan, sql, arguments, &mut |row| {
         let (key, row) = renderer.render(row);
         sink(key, row)
@@ -62,7 +62,7 @@ fn each(
 
 /// The rows of ranges, in the order of their keys.
 pub(super) fn ranges(
-    session: &mut Session,
+    session: &mut MysqlSession,
     unordered: &mut HashSet<String>,
     plan: &Plan,
     ranges: &[Range],
@@ -86,14 +86,14 @@ pub(super) fn ranges(
 /// What the server can sort the rows by; none if it cannot.
 fn order_of(plan: &Plan) -> Option<Vec<String>> {
     let of_key = plan.columns[..plan.key].iter().map(|column| match order::by(column) {
-        By::Column(sql) | By::Bytes(sql) => Some(sql),
-        By::Nothing => None,
+        SortBy::Column(sql) | SortBy::Bytes(sql) => Some(sql),
+        SortBy::Nothing => None,
     });
     of_key.collect::<Option<Vec<_>>>().filter(|columns| !columns.is_empty())
 }
 
 fn in_order(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     order: &[String],
     ranges: &[Range],
@@ -136,7 +136,7 @@ fn within(plan: &Plan, order: &[String], ranges: &[Range]) -> Result<(Option<Str
 
 /// Whether an index has the order of the keys.
 fn is_indexed(plan: &Plan) -> bool {
-    matches!(plan.columns.first().map(order::by), Some(By::Column(_)))
+    matches!(plan.columns.first().map(order::by), Some(SortBy::Column(_)))
 }
 
 /// The condition for keys in a range, and perhaps some more; none: for all.
@@ -203,7 +203,7 @@ impl Nth {
 
 /// The key of the n-th row behind a key.
 pub(super) fn nth_key(
-    session: &mut Session,
+    session: &mut MysqlSession,
     unordered: &mut HashSet<String>,
     plan: &Plan,
     after: Option<&Key>,
@@ -242,21 +242,21 @@ pub(super) fn nth_key(
 
 /// A row as it is, and the values of its key as the server has them.
 #[derive(Debug, Clone)]
-pub(super) struct Found {
+pub(super) struct StoredRow {
     pub row: Row,
     pub raw: Vec<Sql>,
 }
 
 /// The rows with these keys, by key. `lock`: nobody else may change them until the transaction ends.
 pub(super) fn found(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     keys: &[&Key],
     lock: bool,
-) -> Result<HashMap<Key, Found>> {
+) -> Result<HashMap<Key, StoredRow>> {
     let mut found = HashMap::new();
     looked_up(session, plan, keys, lock, &mut |key, row, raw| {
-        found.insert(key.to_vec(), Found { row: row.to_vec(), raw });
+        found.insert(key.to_vec(), StoredRow { row: row.to_vec(), raw });
         Ok(())
     })?;
     Ok(found)
@@ -266,7 +266,7 @@ pub(super) fn found(
 type RawSink<'a> = dyn FnMut(&[u8], &[u8], Vec<Sql>) -> Result<()> + 'a;
 
 fn looked_up(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     keys: &[&Key],
     lock: bool,
@@ -293,7 +293,7 @@ fn looked_up(
             }
             None => selection(plan, None),
         };
-        let mut renderer = Renderer::new(plan);
+        let mut renderer = MysqlRenderer::new(plan);
         stream(session, plan, &sql, arguments, &mut |sql_row| {
             let (key, row) = renderer.render(sql_row);
             // Where a collation takes several for one, only the very key counts.
@@ -308,7 +308,7 @@ fn looked_up(
 
 /// The rows with these keys.
 pub(super) fn keys(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     keys: &[Key],
     sink: &mut Sink<'_>,
@@ -333,7 +333,7 @@ fn version_column(plan: &Plan) -> (String, String) {
     let column = &plan.columns[plan.version.expect("the plan has a version")];
     let name = quoted(&column.name);
     let by = match (column.agreed, order::by(column)) {
-        (Type::Text { .. } | Type::Uuid, By::Bytes(sql)) => sql,
+        (Type::Text { .. } | Type::Uuid, SortBy::Bytes(sql)) => sql,
         _ => name.clone(),
     };
     (name, by)
@@ -341,7 +341,7 @@ fn version_column(plan: &Plan) -> (String, String) {
 
 /// The rows from a version on.
 pub(super) fn since(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
     version: Option<&[u8]>,
     strict: bool,
@@ -388,7 +388,7 @@ fn version_bound(column: &PlannedColumn, value: &Value) -> Option<Sql> {
 }
 
 /// The highest version.
-pub(super) fn newest(session: &mut Session, plan: &Plan) -> Result<Option<Key>> {
+pub(super) fn newest(session: &mut MysqlSession, plan: &Plan) -> Result<Option<Key>> {
     let plan = plan.only_versions();
     let (name, by) = version_column(&plan);
     let there = selection(&plan, Some(format!("{name} IS NOT NULL")));

@@ -14,16 +14,16 @@ use std::time::Duration;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row as SqlRow, Value as Sql};
 
-use super::failed::{failed, not_reached, unreachable_at};
+use super::failure::{failed, not_reached, unreachable_at};
 use crate::dial::mysql::MysqlPlace;
 use crate::dial::wait;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Result};
 
 /// How long the server may be silent: it may have to sort a large table before the first row.
-const SILENCE: Duration = Duration::from_secs(3600);
+const READ_TIMEOUT: Duration = Duration::from_secs(3600);
 /// How long saying goodbye may take.
-const GOODBYE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Without NO_ZERO_DATE, because other sessions may store such dates, and time as UTC. A reader that pauses does
 /// not lose the connection, and no lock is waited for longer than a batch should take. Sorted keys are compared
@@ -35,7 +35,7 @@ const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', \
 
 /// What the server is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Server {
+pub(super) struct ServerInfo {
     /// MariaDB, and not MySQL.
     pub is_maria: bool,
     pub version: (u16, u16, u16),
@@ -51,24 +51,24 @@ enum Snapshot {
     Lost,
 }
 
-pub(super) struct Session {
+pub(super) struct MysqlSession {
     place: MysqlPlace,
     access: Access,
     connection: Option<Conn>,
     snapshot: Snapshot,
-    server: Server,
+    server: ServerInfo,
 }
 
-impl Session {
-    pub fn open(place: MysqlPlace, access: Access) -> Result<Session> {
-        let server = Server { is_maria: false, version: (0, 0, 0), packet: 0 };
+impl MysqlSession {
+    pub fn open(place: MysqlPlace, access: Access) -> Result<MysqlSession> {
+        let server = ServerInfo { is_maria: false, version: (0, 0, 0), packet: 0 };
         let mut session =
-            Session { place, access, connection: None, snapshot: Snapshot::None, server };
+            MysqlSession { place, access, connection: None, snapshot: Snapshot::None, server };
         session.connect()?;
         Ok(session)
     }
 
-    pub fn server(&self) -> Server {
+    pub fn server(&self) -> ServerInfo {
         self.server
     }
 
@@ -87,7 +87,7 @@ impl Session {
         });
         let answer = set.ok_or_else(|| silent(&self.place))?;
         let (version, packet) = answer.map_err(failed)?.expect("it is one row");
-        self.server = Server {
+        self.server = ServerInfo {
             is_maria: version.contains("MariaDB"),
             version: connection.server_version(),
             packet: usize::try_from(packet).unwrap_or(usize::MAX),
@@ -139,7 +139,7 @@ impl Session {
         question: impl AsyncFnOnce(&mut Conn) -> mysql_async::Result<T>,
     ) -> Result<T> {
         let connection = self.connected()?;
-        let answer = wait(SILENCE, question(connection));
+        let answer = wait(READ_TIMEOUT, question(connection));
         self.settled(answer)
     }
 
@@ -180,13 +180,13 @@ impl Session {
             false => mysql_async::Params::Positional(arguments),
         };
         let connection = self.connected()?;
-        let mut result = match wait(SILENCE, connection.exec_iter(sql, arguments)) {
+        let mut result = match wait(READ_TIMEOUT, connection.exec_iter(sql, arguments)) {
             Some(Ok(result)) => result,
             Some(Err(error)) => return self.settled(Some(Err(error))),
             None => return self.settled(None),
         };
         loop {
-            match wait(SILENCE, result.next()) {
+            match wait(READ_TIMEOUT, result.next()) {
                 Some(Ok(None)) => return Ok(()),
                 Some(Ok(Some(row))) => {
                     if let Err(error) = each(&row) {
@@ -270,7 +270,7 @@ impl Session {
     }
 
     /// Does something without foreign keys being checked.
-    pub fn unchecked<T>(&mut self, work: impl FnOnce(&mut Session) -> Result<T>) -> Result<T> {
+    pub fn unchecked<T>(&mut self, work: impl FnOnce(&mut MysqlSession) -> Result<T>) -> Result<T> {
         self.run("SET foreign_key_checks = 0")?;
         let done = work(self);
         self.run("SET foreign_key_checks = 1")?;
@@ -278,7 +278,10 @@ impl Session {
     }
 
     /// Does all of this in one transaction, or nothing.
-    pub fn transaction<T>(&mut self, work: impl FnOnce(&mut Session) -> Result<T>) -> Result<T> {
+    pub fn transaction<T>(
+        &mut self,
+        work: impl FnOnce(&mut MysqlSession) -> Result<T>,
+    ) -> Result<T> {
         self.run("START TRANSACTION")?;
         // A connection that is lost in the middle must not be made anew: the rest would be on its own.
         self.snapshot = Snapshot::Open;
@@ -292,10 +295,10 @@ impl Session {
     }
 }
 
-impl Drop for Session {
+impl Drop for MysqlSession {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take() {
-            wait(GOODBYE, connection.disconnect());
+            wait(CLOSE_TIMEOUT, connection.disconnect());
         }
     }
 }

@@ -3,13 +3,13 @@
 //! Any CREATE TABLE commits what is open, so that the table is made before the transaction of its first entry.
 
 use super::declared::Dialect;
-use super::session::Session;
+use super::session::MysqlSession;
 use crate::error::Result;
 
-type Entry = (String, Option<String>);
+type StateEntry = (String, Option<String>);
 
 /// Makes the table if there is something to keep and none is there.
-pub(super) fn prepare(session: &mut Session, entries: &[Entry]) -> Result<()> {
+pub(super) fn prepare(session: &mut MysqlSession, entries: &[StateEntry]) -> Result<()> {
     if entries.is_empty() || is_there(session)? {
         return Ok(());
     }
@@ -21,14 +21,14 @@ pub(super) fn prepare(session: &mut Session, entries: &[Entry]) -> Result<()> {
     ))
 }
 
-fn is_there(session: &mut Session) -> Result<bool> {
+fn is_there(session: &mut MysqlSession) -> Result<bool> {
     let sql = "SELECT 1 FROM information_schema.tables \
         WHERE table_schema = DATABASE() AND table_name = '_syncline_sync'";
     Ok(!session.texts(sql, &[])?.is_empty())
 }
 
 /// Keeps entries, within the transaction that is open.
-pub(super) fn keep(session: &mut Session, entries: &[Entry]) -> Result<()> {
+pub(super) fn keep(session: &mut MysqlSession, entries: &[StateEntry]) -> Result<()> {
     for (name, value) in entries {
         session.execute("DELETE FROM _syncline_sync WHERE name = ?", vec![name.into()])?;
         if let Some(value) = value {
@@ -40,7 +40,7 @@ pub(super) fn keep(session: &mut Session, entries: &[Entry]) -> Result<()> {
 }
 
 /// The entries whose names begin so.
-pub(super) fn entries(session: &mut Session, prefix: &str) -> Result<Vec<(String, String)>> {
+pub(super) fn entries(session: &mut MysqlSession, prefix: &str) -> Result<Vec<(String, String)>> {
     if !is_there(session)? {
         return Ok(Vec::new());
     }

@@ -16,35 +16,35 @@ use crate::endpoint::{Key, Plan, PlannedColumn, Type};
 const BINARY: u16 = 63;
 
 /// A value as it arrived, or in words.
-enum Got<'a> {
+enum DecodedValue<'a> {
     Ref(ValueRef<'a>),
     Own(Value),
 }
 
-impl Got<'_> {
+impl DecodedValue<'_> {
     fn as_ref(&self) -> ValueRef<'_> {
         match self {
-            Got::Ref(value) => *value,
-            Got::Own(value) => value.as_ref(),
+            DecodedValue::Ref(value) => *value,
+            DecodedValue::Own(value) => value.as_ref(),
         }
     }
 }
 
-fn got<'a>(sql: &'a Sql, column: &SqlColumn) -> Got<'a> {
-    Got::Ref(match sql {
+fn got<'a>(sql: &'a Sql, column: &SqlColumn) -> DecodedValue<'a> {
+    DecodedValue::Ref(match sql {
         Sql::NULL => ValueRef::Null,
         Sql::Int(i) => ValueRef::Integer(*i),
-        Sql::UInt(u) => return Got::Own(unsigned(*u)),
+        Sql::UInt(u) => return DecodedValue::Own(unsigned(*u)),
         Sql::Float(f) => ValueRef::Real(form::in_digits(*f)),
         Sql::Double(d) => ValueRef::Real(*d),
         Sql::Bytes(bytes) if column.column_type() == ColumnType::MYSQL_TYPE_BIT => {
-            return Got::Own(unsigned(bits(bytes)));
+            return DecodedValue::Own(unsigned(bits(bytes)));
         }
         Sql::Bytes(bytes) => text_or_bytes(bytes, column),
         Sql::Date(y, mo, d, h, mi, s, us) => {
             let is_date = column.column_type() == ColumnType::MYSQL_TYPE_DATE;
             let date = format!("{y:04}-{mo:02}-{d:02}");
-            return Got::Own(Value::Text(match is_date {
+            return DecodedValue::Own(Value::Text(match is_date {
                 true => date,
                 false => format!("{date} {}", clock(u32::from(*h), *mi, *s, *us)),
             }));
@@ -52,7 +52,7 @@ fn got<'a>(sql: &'a Sql, column: &SqlColumn) -> Got<'a> {
         Sql::Time(is_negative, d, h, mi, s, us) => {
             let sign = if *is_negative { "-" } else { "" };
             let clock = clock(d * 24 + u32::from(*h), *mi, *s, *us);
-            return Got::Own(Value::Text(format!("{sign}{clock}")));
+            return DecodedValue::Own(Value::Text(format!("{sign}{clock}")));
         }
     })
 }
@@ -103,15 +103,15 @@ pub(super) fn raw(row: &SqlRow, i: usize) -> Sql {
 }
 
 /// Renders rows of a plan.
-pub(super) struct Renderer<'a> {
+pub(super) struct MysqlRenderer<'a> {
     plan: &'a Plan,
     key: Key,
     row: Vec<u8>,
 }
 
-impl<'a> Renderer<'a> {
-    pub fn new(plan: &'a Plan) -> Renderer<'a> {
-        Renderer { plan, key: Vec::new(), row: Vec::new() }
+impl<'a> MysqlRenderer<'a> {
+    pub fn new(plan: &'a Plan) -> MysqlRenderer<'a> {
+        MysqlRenderer { plan, key: Vec::new(), row: Vec::new() }
     }
 
     /// Key and row.

@@ -5,7 +5,7 @@ use mysql_async::Value as Sql;
 use super::declared::{list, quoted};
 use super::order;
 use super::read::KEYS;
-use super::session::Session;
+use super::session::MysqlSession;
 use super::value::{is_other_number, size, to_store};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, short};
 use crate::error::{Error, Result};
@@ -22,7 +22,7 @@ pub(super) type Put = (Key, Row);
 
 /// The values of a canonical row as the server takes them; a row that it would not take is refused unsent, for
 /// it would only close the connection.
-pub(super) fn to_send(session: &Session, plan: &Plan, row: &[u8]) -> Result<Vec<Sql>> {
+pub(super) fn to_send(session: &MysqlSession, plan: &Plan, row: &[u8]) -> Result<Vec<Sql>> {
     let values = plan.values(row)?;
     if let Some((value, column)) =
         values.iter().zip(&plan.columns).find(|(value, column)| is_other_number(value, column))
@@ -55,7 +55,7 @@ pub(super) fn places(names: &[String]) -> String {
 
 /// Inserts rows, so many at once as the server takes.
 pub(super) fn insert(
-    session: &mut Session,
+    session: &mut MysqlSession,
     table: &str,
     names: &[String],
     rows: Vec<Vec<Sql>>,
@@ -80,7 +80,7 @@ pub(super) fn insert(
 }
 
 /// Deletes the rows with these raw keys, which are there.
-pub(super) fn delete_raw(session: &mut Session, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
+pub(super) fn delete_raw(session: &mut MysqlSession, plan: &Plan, raws: &[Vec<Sql>]) -> Result<()> {
     for portion in raws.chunks(KEYS) {
         let mut arguments = Vec::new();
         let condition = any_raw(plan, portion, &mut arguments);

@@ -13,19 +13,19 @@
 //! Rows are found by their canonical keys once, and then by where they are: what PostgreSQL takes for equal
 //! does not matter. If a unique value was in the way, it may be that of a row that changes or goes, too: then
 //! doomed rows go first, and those that change are taken out and put back by one statement; where others refer to
-//! them, only their values are put out of the way ([`park`](super::park)).
+//! them, only their values are put out of the way ([`set_placeholders`](super::set_placeholders)).
 //!
 //! Foreign keys are enforced, and triggers run. `session_replication_role` would turn off both.
 
 use std::collections::HashMap;
 
+use super::encode;
 use super::failure::{forbidden, is_taken, refused, value_taken, would_cascade};
 use super::guard::{self, at};
-use super::park::park;
-use super::read::{Place, Reading, tid};
-use super::relation::{Planned, Reference, Relation};
-use super::session::{Session, quote};
-use super::written;
+use super::placeholders::set_placeholders;
+use super::read::{RowLocation, TableReader, tid};
+use super::relation::{IncomingKey, Planned, Relation};
+use super::session::{EndpointSession, quote};
 use crate::change::{Value, quoted};
 use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row};
 use crate::error::{Error, Kind, Result};
@@ -36,33 +36,33 @@ const STATE: &str =
 const MANY: usize = 200;
 
 /// A batch, its table, and the session that writes.
-pub(super) struct Applying<'a> {
-    pub session: &'a mut Session,
+pub(super) struct BatchWriter<'a> {
+    pub session: &'a mut EndpointSession,
     pub relation: &'a Relation,
     pub batch: &'a Batch<'a>,
 }
 
 /// How rows come to be as they must.
 #[derive(Clone, Copy, PartialEq)]
-enum Way {
+enum PostgresStrategy {
     /// One after another.
     InPlace,
     /// Doomed rows go first, and changed ones are taken out and put back: unique values may have changed
     /// places.
-    AsideFirst,
+    Reinsert,
     /// Changed ones stay, because others refer to them, and only their unique values are put out of the way.
-    ParkedFirst,
+    Placeholders,
 }
 
 /// What is to be done.
-struct Work {
+struct BatchChanges {
     insert: Vec<Vec<Value>>,
-    update: Vec<Change>,
-    delete: Vec<Place>,
+    update: Vec<RowUpdate>,
+    delete: Vec<RowLocation>,
     equal: u64,
 }
 
-impl Work {
+impl BatchChanges {
     /// The rows that are written.
     fn written(&self) -> impl Iterator<Item = &Vec<Value>> {
         self.insert.iter().chain(self.update.iter().map(|change| &change.new))
@@ -70,35 +70,37 @@ impl Work {
 }
 
 /// A row that differs.
-pub(super) struct Change {
-    pub place: Place,
+pub(super) struct RowUpdate {
+    pub place: RowLocation,
     pub old: Vec<Value>,
     pub new: Vec<Value>,
 }
 
-impl Applying<'_> {
+impl BatchWriter<'_> {
     /// Applies the batch; where a unique value was in the way, in another way.
     pub fn run(&mut self) -> Result<Applied> {
         let several = self.batch.puts.len() + self.batch.deletes.len() > 1;
-        let applied = match self.try_to(Way::InPlace) {
-            Err(error) if is_taken(&error) && several => match self.try_to(Way::AsideFirst) {
-                // Others refer to the rows. If that fails, too, the value in the way is what is wrong.
-                Err(second) if second.kind() == Kind::Behind && !is_taken(&second) => {
-                    self.try_to(Way::ParkedFirst).map_err(|third| match third.kind() {
-                        Kind::Behind | Kind::Invalid => error,
-                        _ => third,
-                    })
+        let applied = match self.try_to(PostgresStrategy::InPlace) {
+            Err(error) if is_taken(&error) && several => {
+                match self.try_to(PostgresStrategy::Reinsert) {
+                    // Others refer to the rows. If that fails, too, the value in the way is what is wrong.
+                    Err(second) if second.kind() == Kind::Behind && !is_taken(&second) => self
+                        .try_to(PostgresStrategy::Placeholders)
+                        .map_err(|third| match third.kind() {
+                            Kind::Behind | Kind::Invalid => error,
+                            _ => third,
+                        }),
+                    applied => applied,
                 }
-                applied => applied,
-            },
+            }
             applied => applied,
         };
         applied.map_err(|error| self.explained(error))
     }
 
-    fn try_to(&mut self, way: Way) -> Result<Applied> {
+    fn try_to(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
         self.session.begin_batch()?;
-        let applied = self.in_transaction(way);
+        let applied = self.in_transaction(strategy);
         let applied = applied.and_then(|applied| {
             let state = self.state_sql()?;
             self.session.commit(&state)?;
@@ -134,7 +136,7 @@ impl Applying<'_> {
         }
     }
 
-    fn in_transaction(&mut self, way: Way) -> Result<Applied> {
+    fn in_transaction(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
         let plan = self.batch.plan;
         let columns = self.relation.planned(plan)?;
         let mut work = match plan.is_multiset() {
@@ -142,25 +144,25 @@ impl Applying<'_> {
             false => self.keyed_work()?,
         };
         self.guard_changes(&columns, &work.update)?;
-        match way {
-            Way::InPlace => {
+        match strategy {
+            PostgresStrategy::InPlace => {
                 self.insert(&columns, &work.insert)?;
                 self.update(&columns, &work.update)?;
                 self.delete(&work.delete)?;
             }
-            Way::AsideFirst => {
+            PostgresStrategy::Reinsert => {
                 self.delete(&work.delete)?;
                 self.put_back(&columns, &work.update)?;
                 self.insert(&columns, &work.insert)?;
             }
-            Way::ParkedFirst => {
+            PostgresStrategy::Placeholders => {
                 self.delete(&work.delete)?;
-                park(self.session, self.relation, &columns, &mut work.update)?;
+                set_placeholders(self.session, self.relation, &columns, &mut work.update)?;
                 self.update(&columns, &work.update)?;
                 self.insert(&columns, &work.insert)?;
             }
         }
-        self.must_be_kept(&columns, work.written())?;
+        self.verify_stored(&columns, work.written())?;
         self.advance_sequences(&columns, &work)?;
         Ok(Applied {
             inserted: work.insert.len() as u64,
@@ -175,27 +177,27 @@ impl Applying<'_> {
         Plan { filter: None, ..self.batch.plan.clone() }
     }
 
-    fn keyed_work(&mut self) -> Result<Work> {
+    fn keyed_work(&mut self) -> Result<BatchChanges> {
         let plan = self.unfiltered();
         let keys = self.batch.puts.iter().map(|(key, _)| key).chain(self.batch.deletes);
         let keys: Vec<Key> = keys.cloned().collect();
-        let mut there: HashMap<Key, (Place, Row)> = HashMap::new();
-        let reading = Reading { relation: self.relation, plan: &plan };
-        if keys.len() < MANY || reading.may_hold(self.session, &keys)? {
-            reading.places(self.session, &keys, &mut |place, key, row| {
+        let mut there: HashMap<Key, (RowLocation, Row)> = HashMap::new();
+        let reader = TableReader { relation: self.relation, plan: &plan };
+        if keys.len() < MANY || reader.may_hold(self.session, &keys)? {
+            reader.places(self.session, &keys, &mut |place, key, row| {
                 there.insert(key.to_vec(), (place, row.to_vec()));
                 Ok(())
             })?;
         }
         let (insert, update, delete) = Default::default();
-        let mut work = Work { insert, update, delete, equal: 0 };
+        let mut work = BatchChanges { insert, update, delete, equal: 0 };
         for (key, row) in self.batch.puts {
             match there.remove(key) {
                 None => work.insert.push(plan.values(row)?),
                 Some((_, old)) if old == *row => work.equal += 1,
                 Some((place, old)) => {
                     let (old, new) = (plan.values(&old)?, plan.values(row)?);
-                    work.update.push(Change { place, old, new });
+                    work.update.push(RowUpdate { place, old, new });
                 }
             }
         }
@@ -205,17 +207,17 @@ impl Applying<'_> {
     }
 
     /// Of equal rows it does not matter which ones go, only how many.
-    fn multiset_work(&mut self) -> Result<Work> {
+    fn multiset_work(&mut self) -> Result<BatchChanges> {
         let plan = self.batch.plan;
         let insert = self.batch.puts.iter().map(|(_, row)| plan.values(row));
         let insert = insert.collect::<Result<Vec<_>>>()?;
         let mut delete = Vec::new();
         if !self.batch.deletes.is_empty() {
-            let mut equal: HashMap<Vec<u8>, Vec<Place>> = HashMap::new();
+            let mut equal: HashMap<Vec<u8>, Vec<RowLocation>> = HashMap::new();
             let hashes = self.batch.deletes.iter().map(|key| (hash_of(key).to_vec(), Vec::new()));
             equal.extend(hashes);
-            let reading = Reading { relation: self.relation, plan };
-            reading.all_placed(self.session, &mut |place, _, row| {
+            let reader = TableReader { relation: self.relation, plan };
+            reader.all_placed(self.session, &mut |place, _, row| {
                 if let Some(places) = equal.get_mut(&plan.hash(row).to_bytes()[..]) {
                     places.push(place);
                 }
@@ -226,7 +228,7 @@ impl Applying<'_> {
                 delete.extend(equal[hash_of(key)].get(nth as usize));
             }
         }
-        Ok(Work { insert, update: Vec::new(), delete, equal: 0 })
+        Ok(BatchChanges { insert, update: Vec::new(), delete, equal: 0 })
     }
 
     fn insert(&mut self, columns: &[Planned<'_>], rows: &[Vec<Value>]) -> Result<()> {
@@ -235,7 +237,7 @@ impl Applying<'_> {
         }
         let copy = format!("COPY {} ({}) FROM STDIN", self.relation.sql, names(columns));
         let written = self.session.copy_in(&copy, rows, |text, values| {
-            written::add_row(text, &written::row(self.relation, columns, values)?);
+            encode::add_row(text, &encode::row(self.relation, columns, values)?);
             Ok(())
         })?;
         self.must_be(written, rows.len())
@@ -251,7 +253,7 @@ impl Applying<'_> {
         }
     }
 
-    fn update(&mut self, columns: &[Planned<'_>], changes: &[Change]) -> Result<()> {
+    fn update(&mut self, columns: &[Planned<'_>], changes: &[RowUpdate]) -> Result<()> {
         let places = changed(changes);
         if places.iter().any(|place| columns[*place].1.identity) {
             // Such a column takes a value only with a whole row.
@@ -261,8 +263,8 @@ impl Applying<'_> {
             return Ok(());
         }
         let set = places.iter().enumerate().map(|(i, place)| {
-            let (column, held) = columns[*place];
-            format!("{} = v.c{i}::{}", quoted(&column.name), held.cast)
+            let (column, storage) = columns[*place];
+            format!("{} = v.c{i}::{}", quoted(&column.name), storage.cast)
         });
         let set = set.collect::<Vec<_>>().join(", ");
         let (source, parameters) = self.values(columns, &places, changes)?;
@@ -279,16 +281,16 @@ impl Applying<'_> {
         &self,
         columns: &[Planned<'_>],
         places: &[usize],
-        changes: &[Change],
+        changes: &[RowUpdate],
     ) -> Result<(String, Vec<Vec<Option<String>>>)> {
         let mut parameters: Vec<Vec<Option<String>>> = vec![
             changes.iter().map(|change| Some(change.place.0.to_string())).collect(),
             changes.iter().map(|change| Some(tid(change.place))).collect(),
         ];
         for place in places {
-            let texts = changes.iter().map(|change| {
-                written::written(self.relation, columns[*place], &change.new[*place])
-            });
+            let texts = changes
+                .iter()
+                .map(|change| encode::written(self.relation, columns[*place], &change.new[*place]));
             parameters.push(texts.collect::<Result<_>>()?);
         }
         let arrays = (1..=parameters.len()).map(|n| format!("${n}"));
@@ -297,11 +299,11 @@ impl Applying<'_> {
         Ok((format!("unnest({arrays}) AS v(rel, tid{names})"), parameters))
     }
 
-    fn delete(&mut self, places: &[Place]) -> Result<()> {
+    fn delete(&mut self, places: &[RowLocation]) -> Result<()> {
         if places.is_empty() {
             return Ok(());
         }
-        let cascades = |reference: &Reference| reference.on_delete == OnDelete::Cascade;
+        let cascades = |reference: &IncomingKey| reference.on_delete == OnDelete::Cascade;
         guard::check(self.session, self.relation, places, cascades)?;
         let sql = format!("DELETE FROM {} WHERE {}", self.relation.from(), at("", places));
         let gone = self.session.execute(&sql, &[])?;
@@ -310,12 +312,12 @@ impl Applying<'_> {
 
     /// Takes rows out and puts them back as they must be, with what nobody compares. The order makes the server
     /// take out all of them before the first one comes back.
-    fn put_back(&mut self, columns: &[Planned<'_>], changes: &[Change]) -> Result<()> {
+    fn put_back(&mut self, columns: &[Planned<'_>], changes: &[RowUpdate]) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
         }
-        let places: Vec<Place> = changes.iter().map(|change| change.place).collect();
-        let acts = |r: &Reference| r.on_delete == OnDelete::Cascade || r.restricts;
+        let places: Vec<RowLocation> = changes.iter().map(|change| change.place).collect();
+        let acts = |r: &IncomingKey| r.on_delete == OnDelete::Cascade || r.restricts;
         guard::check(self.session, self.relation, &places, acts)?;
         let set = changed(changes);
         let (source, parameters) = self.values(columns, &set, changes)?;
@@ -347,20 +349,20 @@ impl Applying<'_> {
     }
 
     /// A foreign key may change children with what they refer to, if that is not the key.
-    fn guard_changes(&mut self, columns: &[Planned<'_>], changes: &[Change]) -> Result<()> {
+    fn guard_changes(&mut self, columns: &[Planned<'_>], changes: &[RowUpdate]) -> Result<()> {
         for reference in &self.relation.referenced {
             if reference.on_update != OnDelete::Cascade {
                 continue;
             }
             let refers = |place: &usize| reference.parent_columns.contains(&columns[*place].0.name);
-            let moved = |change: &&Change| {
+            let moved = |change: &&RowUpdate| {
                 (0..columns.len())
                     .filter(refers)
                     .any(|place| change.old[place] != change.new[place])
             };
-            let places: Vec<Place> = changes.iter().filter(moved).map(|c| c.place).collect();
+            let places: Vec<RowLocation> = changes.iter().filter(moved).map(|c| c.place).collect();
             if !places.is_empty() {
-                let this = |other: &Reference| {
+                let this = |other: &IncomingKey| {
                     other.name == reference.name && other.child == reference.child
                 };
                 guard::check(self.session, self.relation, &places, this)?;
@@ -370,9 +372,9 @@ impl Applying<'_> {
     }
 
     /// Sequences that belong to columns go on behind what was written; never back.
-    fn advance_sequences(&mut self, columns: &[Planned<'_>], work: &Work) -> Result<()> {
-        for (place, (_, held)) in columns.iter().enumerate() {
-            let Some(sequence) = &held.sequence else { continue };
+    fn advance_sequences(&mut self, columns: &[Planned<'_>], work: &BatchChanges) -> Result<()> {
+        for (place, (_, storage)) in columns.iter().enumerate() {
+            let Some(sequence) = &storage.sequence else { continue };
             let numbers = work.written().filter_map(|row| match row[place] {
                 Value::Integer(n) => Some(n),
                 _ => None,
@@ -421,18 +423,18 @@ fn names(columns: &[Planned<'_>]) -> String {
 }
 
 /// The columns in which any row differs.
-fn changed(changes: &[Change]) -> Vec<usize> {
+fn changed(changes: &[RowUpdate]) -> Vec<usize> {
     let columns = changes.first().map_or(0, |change| change.new.len());
     (0..columns).filter(|place| changes.iter().any(|c| c.old[*place] != c.new[*place])).collect()
 }
 
-fn has_state(session: &mut Session) -> Result<bool> {
+fn has_state(session: &mut EndpointSession) -> Result<bool> {
     let sql = "SELECT 1 WHERE to_regclass(quote_ident(current_schema()) || '._syncline_sync') IS NOT NULL";
     Ok(!session.rows(sql)?.is_empty())
 }
 
 /// The entries of the state whose names begin so.
-pub(super) fn state(session: &mut Session, prefix: &str) -> Result<Vec<(String, String)>> {
+pub(super) fn state(session: &mut EndpointSession, prefix: &str) -> Result<Vec<(String, String)>> {
     if !has_state(session)? {
         return Ok(Vec::new());
     }

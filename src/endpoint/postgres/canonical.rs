@@ -10,14 +10,14 @@ use std::fmt::Write as _;
 use super::base::Base;
 use super::failure::lost;
 use super::relation::Planned;
-use super::tuples::Fields;
+use super::tuples::TupleFields;
 use crate::change::ValueRef;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::{Key, Plan, Row, Type};
 use crate::error::{Error, Result};
 
 /// Renders the rows of a plan.
-pub(super) struct Renderer {
+pub(super) struct PostgresRenderer {
     columns: Vec<(Base, Type, bool)>,
     key_columns: usize,
     key: Key,
@@ -30,19 +30,20 @@ pub(super) fn is_text(base: Base) -> bool {
     matches!(base, Base::Json | Base::Other)
 }
 
-impl Renderer {
+impl PostgresRenderer {
     /// For rows of these columns.
-    pub fn new(plan: &Plan, columns: &[Planned<'_>]) -> Renderer {
-        let columns = columns.iter().map(|(column, held)| {
-            let exact = held.base.is_exact(held.digits, column.agreed) && !is_text(held.base);
-            (held.base, column.agreed, exact)
+    pub fn new(plan: &Plan, columns: &[Planned<'_>]) -> PostgresRenderer {
+        let columns = columns.iter().map(|(column, storage)| {
+            let exact =
+                storage.base.is_exact(storage.digits, column.agreed) && !is_text(storage.base);
+            (storage.base, column.agreed, exact)
         });
         let (key, row, scratch) = Default::default();
-        Renderer { columns: columns.collect(), key_columns: plan.key, key, row, scratch }
+        PostgresRenderer { columns: columns.collect(), key_columns: plan.key, key, row, scratch }
     }
 
     /// Key and row.
-    pub fn render(&mut self, fields: &mut Fields<'_>) -> Result<(&[u8], &[u8])> {
+    pub fn render(&mut self, fields: &mut TupleFields<'_>) -> Result<(&[u8], &[u8])> {
         self.key.clear();
         self.row.clear();
         for (i, (base, agreed, exact)) in self.columns.iter().enumerate() {

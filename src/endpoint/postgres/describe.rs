@@ -10,8 +10,8 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 
 use super::base::Base;
-use super::relation::{Held, Reference, Relation};
-use super::session::{Session, quote};
+use super::relation::{ColumnStorage, IncomingKey, Relation};
+use super::session::{EndpointSession, quote};
 use crate::change::quoted;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 use crate::error::Result;
@@ -25,7 +25,10 @@ const SQL: &str = "format('%I.%I', n.nspname, c.relname)";
 const ROWID: &str = "_syncline_rowid";
 
 /// All tables, by name, or the one of this name.
-pub(super) fn relations(session: &mut Session, name: Option<&str>) -> Result<Vec<Relation>> {
+pub(super) fn relations(
+    session: &mut EndpointSession,
+    name: Option<&str>,
+) -> Result<Vec<Relation>> {
     let mut relations = tables(session, name)?;
     let oids: Vec<String> = relations.iter().map(|r| r.oid.to_string()).collect();
     if oids.is_empty() {
@@ -33,7 +36,7 @@ pub(super) fn relations(session: &mut Session, name: Option<&str>) -> Result<Vec
     }
     let oids = oids.join(",");
     let places = relations.iter().enumerate().map(|(i, r)| (r.oid, i)).collect();
-    let of = Of { places, oids };
+    let of = RelationSet { places, oids };
     columns(session, &of, &mut relations)?;
     keys(session, &of, &mut relations)?;
     foreign_keys(session, &of, &mut relations)?;
@@ -42,12 +45,12 @@ pub(super) fn relations(session: &mut Session, name: Option<&str>) -> Result<Vec
 }
 
 /// The tables that are asked for.
-struct Of {
+struct RelationSet {
     places: HashMap<u32, usize>,
     oids: String,
 }
 
-impl Of {
+impl RelationSet {
     fn place(&self, row: &Row) -> usize {
         self.places[&oid(row, 0)]
     }
@@ -57,7 +60,7 @@ fn oid(row: &Row, place: usize) -> u32 {
     row.get::<_, u32>(place)
 }
 
-fn tables(session: &mut Session, name: Option<&str>) -> Result<Vec<Relation>> {
+fn tables(session: &mut EndpointSession, name: Option<&str>) -> Result<Vec<Relation>> {
     let named = name.map_or("true".into(), |name| format!("{NAME} = {}", quote(name)));
     let sql = format!(
         "SELECT c.oid, {NAME}, {SQL}, c.relkind = 'p', \
@@ -75,7 +78,7 @@ fn tables(session: &mut Session, name: Option<&str>) -> Result<Vec<Relation>> {
 }
 
 /// Views, materialized ones, and tables of other servers; but none that belongs to an extension.
-pub(super) fn skipped(session: &mut Session) -> Result<Vec<Skipped>> {
+pub(super) fn skipped(session: &mut EndpointSession) -> Result<Vec<Skipped>> {
     let sql = format!(
         "SELECT {NAME}, c.relkind::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('v', 'm', 'f') AND NOT c.relispartition AND n.nspname !~ '^pg_' \
@@ -112,7 +115,7 @@ fn relation(row: &Row) -> Relation {
         oid: oid(row, 0),
         sql: row.get(2),
         partitioned: row.get(3),
-        held: Vec::new(),
+        storage: Vec::new(),
         referenced: Vec::new(),
         rules: row.get(6),
     }
@@ -124,7 +127,11 @@ const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
         UNION ALL SELECT d.oid, t.typbasetype, CASE WHEN d.typmod >= 0 THEN d.typmod ELSE t.typtypmod END, \
             d.not_null OR t.typnotnull FROM d JOIN pg_type t ON t.oid = d.base AND t.typtype = 'd')";
 
-fn columns(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result<()> {
+fn columns(
+    session: &mut EndpointSession,
+    of: &RelationSet,
+    relations: &mut [Relation],
+) -> Result<()> {
     let sql = format!(
         "{DOMAINS} SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod), \
             format_type(a.atttypid, -1), \
@@ -151,14 +158,14 @@ fn columns(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result
     );
     for row in session.rows(&sql)? {
         let relation = &mut relations[of.place(&row)];
-        let (column, held) = column(&row);
+        let (column, storage) = column(&row);
         relation.table.columns.push(column);
-        relation.held.push(held);
+        relation.storage.push(storage);
     }
     Ok(())
 }
 
-fn column(row: &Row) -> (Column, Held) {
+fn column(row: &Row) -> (Column, ColumnStorage) {
     let under: &str = row.get(4);
     let base = Base::named(under);
     let typmod: i32 = row.get(5);
@@ -174,7 +181,7 @@ fn column(row: &Row) -> (Column, Held) {
         size,
         scale,
     };
-    let held = Held {
+    let storage = ColumnStorage {
         base,
         cast: row.get(3),
         digits,
@@ -186,7 +193,7 @@ fn column(row: &Row) -> (Column, Held) {
         readable: row.get(12),
         verbatim: base != Base::Other || under == "citext" || row.get(13),
     };
-    (column, held)
+    (column, storage)
 }
 
 /// The numbers in a type's brackets, as its modifier holds them.
@@ -203,7 +210,7 @@ fn sizes(base: Base, typmod: i32) -> (Option<u32>, Option<u32>) {
     }
 }
 
-fn keys(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result<()> {
+fn keys(session: &mut EndpointSession, of: &RelationSet, relations: &mut [Relation]) -> Result<()> {
     let sql = format!(
         "SELECT i.indrelid, i.indisprimary, i.indimmediate, \
             ARRAY(SELECT a.attname::text FROM unnest(i.indkey::int2[]) WITH ORDINALITY k(n, place) \
@@ -232,7 +239,11 @@ fn keys(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result<()
     Ok(())
 }
 
-fn foreign_keys(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result<()> {
+fn foreign_keys(
+    session: &mut EndpointSession,
+    of: &RelationSet,
+    relations: &mut [Relation],
+) -> Result<()> {
     let names = |table: &str, numbers: &str| {
         format!(
             "ARRAY(SELECT a.attname::text FROM unnest(f.{numbers}) WITH ORDINALITY k(n, place) \
@@ -267,13 +278,13 @@ fn foreign_keys(session: &mut Session, of: &Of, relations: &mut [Relation]) -> R
     Ok(())
 }
 
-fn reference(row: &Row) -> Reference {
+fn reference(row: &Row) -> IncomingKey {
     let then = |action: &str| match action {
         "a" | "r" => OnDelete::Refuse,
         _ => OnDelete::Cascade,
     };
     let deleted: &str = row.get(5);
-    Reference {
+    IncomingKey {
         name: row.get(2),
         child: oid(row, 0),
         child_sql: row.get(8),
@@ -285,7 +296,11 @@ fn reference(row: &Row) -> Reference {
     }
 }
 
-fn triggers(session: &mut Session, of: &Of, relations: &mut [Relation]) -> Result<()> {
+fn triggers(
+    session: &mut EndpointSession,
+    of: &RelationSet,
+    relations: &mut [Relation],
+) -> Result<()> {
     // Of INSERT, DELETE or UPDATE; those that run only in replicas do not run here.
     let sql = format!(
         "SELECT tgrelid, tgname::text FROM pg_trigger WHERE tgrelid IN ({}) AND NOT tgisinternal \

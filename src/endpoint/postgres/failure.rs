@@ -2,7 +2,9 @@
 
 use tokio_postgres::error::SqlState;
 
-use crate::dial::postgres::{PostgresPlace, Reason, SessionErrors, said, state, untrusted};
+use crate::dial::postgres::{
+    FailureCause, PostgresPlace, SessionErrors, error_text, state, untrusted,
+};
 use crate::error::{Error, Kind};
 
 pub(super) const ERRORS: SessionErrors = SessionErrors {
@@ -41,40 +43,40 @@ pub(super) fn would_cascade(what: impl Into<String>) -> Error {
 
 /// What a call of the client library failed by.
 pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
-    let said = said(&cause);
-    let error = match Reason::of(&cause) {
-        Reason::Unreachable => lost(said),
-        Reason::Untrusted => untrusted(said),
-        Reason::Login => Error::new(Kind::Forbidden, "ENDPOINT_LOGIN", said)
+    let text = error_text(&cause);
+    let error = match FailureCause::of(&cause) {
+        FailureCause::Unreachable => lost(text),
+        FailureCause::Untrusted => untrusted(text),
+        FailureCause::Login => Error::new(Kind::Forbidden, "ENDPOINT_LOGIN", text)
             .hint("check user and password in the URL, and pg_hba.conf on the server"),
-        Reason::NoDatabase => Error::invalid("ENDPOINT_NOT_FOUND", said)
+        FailureCause::NoDatabase => Error::invalid("ENDPOINT_NOT_FOUND", text)
             .hint("check the database's name in the URL, or create it"),
-        Reason::Forbidden => forbidden(said, "GRANT the user in the URL what it lacks"),
-        Reason::ReadOnly => Error::unavailable("ENDPOINT_READ_ONLY", said)
+        FailureCause::Forbidden => forbidden(text, "GRANT the user in the URL what it lacks"),
+        FailureCause::ReadOnly => Error::unavailable("ENDPOINT_READ_ONLY", text)
             .hint("the server is a standby or set to read only: name the primary in the URL"),
-        Reason::DiskFull => Error::unavailable("DISK_FULL", said)
+        FailureCause::DiskFull => Error::unavailable("DISK_FULL", text)
             .hint("free space on the server's disk, and run the same command again"),
-        Reason::Locked => Error::retry("ENDPOINT_BUSY", said)
+        FailureCause::Locked => Error::retry("ENDPOINT_BUSY", text)
             .hint("another session holds what is needed: see pg_locks on the server"),
-        Reason::Conflict => {
-            Error::retry("ENDPOINT_CONFLICT", format!("another transaction was in the way: {said}"))
+        FailureCause::Conflict => {
+            Error::retry("ENDPOINT_CONFLICT", format!("another transaction was in the way: {text}"))
         }
-        Reason::Unable if is_cancelled(&cause) => {
-            Error::retry("ENDPOINT_TIMEOUT", format!("the server gave up a statement: {said}"))
+        FailureCause::Unable if is_cancelled(&cause) => {
+            Error::retry("ENDPOINT_TIMEOUT", format!("the server gave up a statement: {text}"))
         }
-        Reason::Unable => {
-            Error::unavailable("ENDPOINT_UNABLE", format!("the server cannot now: {said}"))
+        FailureCause::Unable => {
+            Error::unavailable("ENDPOINT_UNABLE", format!("the server cannot now: {text}"))
                 .hint("see its log, and run the same command again")
         }
-        Reason::Value => of_row(&cause, said),
-        Reason::Statement => Error::invalid(
+        FailureCause::Value => of_row(&cause, text),
+        FailureCause::Statement => Error::invalid(
             "ENDPOINT_STATEMENT",
-            format!("the server does not know what was asked: {said}"),
+            format!("the server does not know what was asked: {text}"),
         )
         .hint("is the table still as it was described, and the filter SQL of PostgreSQL's?"),
-        Reason::Other if is_refusal(&cause) => refused(said),
-        Reason::Other => {
-            Error::unavailable("ENDPOINT_FAILED", format!("the server failed: {said}"))
+        FailureCause::Other if is_refusal(&cause) => refused(text),
+        FailureCause::Other => {
+            Error::unavailable("ENDPOINT_FAILED", format!("the server failed: {text}"))
                 .hint("see the server's log")
         }
     };
@@ -85,14 +87,14 @@ fn is_cancelled(cause: &tokio_postgres::Error) -> bool {
     cause.code() == Some(&SqlState::QUERY_CANCELED)
 }
 
-fn of_row(cause: &tokio_postgres::Error, said: String) -> Error {
+fn of_row(cause: &tokio_postgres::Error, text: String) -> Error {
     match cause.code() {
         Some(state) if *state == SqlState::FOREIGN_KEY_VIOLATION => {
-            Error::new(Kind::Behind, "PARENT_MISSING", said)
+            Error::new(Kind::Behind, "PARENT_MISSING", text)
                 .hint("rows that others refer to must be there first")
         }
-        Some(state) if TAKEN.contains(state) => value_taken(said),
-        _ => refused(said),
+        Some(state) if TAKEN.contains(state) => value_taken(text),
+        _ => refused(text),
     }
 }
 
@@ -119,8 +121,8 @@ pub(super) fn not_reached(place: &PostgresPlace, cause: Option<tokio_postgres::E
     };
     match cause {
         None => unreachable(format!("{place} does not answer within {:?}", place.limit())),
-        Some(cause) if Reason::of(&cause) == Reason::Unreachable => {
-            unreachable(format!("{place} cannot be reached: {}", said(&cause))).source(cause)
+        Some(cause) if FailureCause::of(&cause) == FailureCause::Unreachable => {
+            unreachable(format!("{place} cannot be reached: {}", error_text(&cause))).source(cause)
         }
         Some(cause) => place.not_reached(failed(cause)),
     }

@@ -5,14 +5,14 @@
 //! server finds it while it cascades, and ends a REPEATABLE READ transaction with an error.
 
 use super::failure::would_cascade;
-use super::read::{Place, tid};
-use super::relation::{Reference, Relation};
-use super::session::{Session, quote, quote_array};
+use super::read::{RowLocation, tid};
+use super::relation::{IncomingKey, Relation};
+use super::session::{EndpointSession, quote, quote_array};
 use crate::change::quoted;
 use crate::error::Result;
 
 /// The rows of one table or partition: `tableoid = … AND ctid = ANY(…)`, of this alias.
-pub(super) fn at(alias: &str, places: &[Place]) -> String {
+pub(super) fn at(alias: &str, places: &[RowLocation]) -> String {
     let mut tables: Vec<u32> = places.iter().map(|place| place.0).collect();
     tables.sort_unstable();
     tables.dedup();
@@ -27,10 +27,10 @@ pub(super) fn at(alias: &str, places: &[Place]) -> String {
 
 /// Refuses to remove these rows if others refer to them by a foreign key of this kind.
 pub(super) fn check(
-    session: &mut Session,
+    session: &mut EndpointSession,
     relation: &Relation,
-    places: &[Place],
-    concerns: impl Fn(&Reference) -> bool,
+    places: &[RowLocation],
+    concerns: impl Fn(&IncomingKey) -> bool,
 ) -> Result<()> {
     for reference in relation.referenced.iter().filter(|reference| concerns(reference)) {
         let pairs = reference.columns.iter().zip(&reference.parent_columns);

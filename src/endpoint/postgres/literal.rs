@@ -5,7 +5,7 @@
 //! compares by himself.
 
 use super::base::Base;
-use super::relation::{Held, Planned};
+use super::relation::{ColumnStorage, Planned};
 use super::session::quote;
 use crate::change::{Value, ValueRef, hex};
 use crate::endpoint::Type;
@@ -13,30 +13,30 @@ use crate::endpoint::canon::form;
 
 /// The expression by which a column's values have the order of their canonical keys; none if there is none.
 pub(super) fn ordered(column: Planned<'_>, quoted: &str) -> Option<String> {
-    let (planned, held) = column;
-    let exact = held.base.is_exact(held.digits, planned.agreed);
-    match held.base {
+    let (planned, storage) = column;
+    let exact = storage.base.is_exact(storage.digits, planned.agreed);
+    match storage.base {
         _ if !exact => None,
         // Their canonical text does not compare as they do.
         Base::Numeric | Base::Json => None,
         Base::Other => Some(format!("{quoted}::text COLLATE \"C\"")),
-        Base::Text | Base::Char if !held.bytewise => Some(format!("{quoted} COLLATE \"C\"")),
+        Base::Text | Base::Char if !storage.bytewise => Some(format!("{quoted} COLLATE \"C\"")),
         _ => Some(quoted.to_owned()),
     }
 }
 
 /// Whether equal canonical values are equal to PostgreSQL, and the other way round but for case.
 pub(super) fn is_comparable(column: Planned<'_>) -> bool {
-    let (planned, held) = column;
-    held.base.is_exact(held.digits, planned.agreed)
+    let (planned, storage) = column;
+    storage.base.is_exact(storage.digits, planned.agreed)
 }
 
 /// Whether of two values the lower one is nowhere the higher one under the agreed type: digits of a second that are
 /// cut off make equal what was not, and no more.
 pub(super) fn keeps_order(column: Planned<'_>) -> bool {
-    let (planned, held) = column;
+    let (planned, storage) = column;
     matches!(
-        (held.base, planned.agreed),
+        (storage.base, planned.agreed),
         (Base::Timestamp | Base::Timestamptz, Type::Timestamptz { .. })
             | (Base::Timestamp, Type::Timestamp { .. })
     )
@@ -44,9 +44,9 @@ pub(super) fn keeps_order(column: Planned<'_>) -> bool {
 
 /// Whether the index of a key has the order of [`ordered`].
 pub(super) fn is_indexed(column: &Planned<'_>) -> bool {
-    let held = column.1;
-    match held.base {
-        Base::Text | Base::Char => held.bytewise,
+    let storage = column.1;
+    match storage.base {
+        Base::Text | Base::Char => storage.bytewise,
         base => base != Base::Other,
     }
 }
@@ -54,9 +54,9 @@ pub(super) fn is_indexed(column: &Planned<'_>) -> bool {
 /// Whether the order is that of canonical keys for all values, and an index has it. (Of dates, those before
 /// Christ come out of order.)
 pub(super) fn is_total(column: &Planned<'_>) -> bool {
-    let held = column.1;
-    match held.base {
-        Base::Text | Base::Char => held.bytewise,
+    let storage = column.1;
+    match storage.base {
+        Base::Text | Base::Char => storage.bytewise,
         Base::Date | Base::Time | Base::Timestamp | Base::Timestamptz => false,
         base => !matches!(base, Base::Numeric | Base::Json | Base::Other),
     }
@@ -124,13 +124,13 @@ fn is_of(base: Base, text: &str) -> bool {
 }
 
 /// The value as SQL writes it, to be compared with what [`ordered`] orders by.
-pub(super) fn of(held: &Held, value: &Value) -> Option<String> {
-    let text = text(held.base, value)?;
-    let literal = format!("{}::{}", quote(&text), held.base.literal());
-    Some(match held.base {
+pub(super) fn of(storage: &ColumnStorage, value: &Value) -> Option<String> {
+    let text = text(storage.base, value)?;
+    let literal = format!("{}::{}", quote(&text), storage.base.literal());
+    Some(match storage.base {
         Base::Other => format!("{literal} COLLATE \"C\""),
         // A collation that is said would not be that of the index, even if it is the same.
-        Base::Text | Base::Char if !held.bytewise => format!("{literal} COLLATE \"C\""),
+        Base::Text | Base::Char if !storage.bytewise => format!("{literal} COLLATE \"C\""),
         _ => literal,
     })
 }

@@ -25,20 +25,20 @@ mod apply;
 mod base;
 mod canonical;
 mod create;
+mod definition;
 mod describe;
+mod encode;
 mod failure;
 mod guard;
-mod kept;
 mod literal;
-mod made_by;
-mod park;
+mod placeholders;
 mod read;
+mod read_back;
 mod relation;
 mod session;
 #[cfg(test)]
 mod tests;
 mod tuples;
-mod written;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -51,17 +51,17 @@ use super::{
 };
 use crate::dial::postgres::PostgresPlace;
 use crate::error::{Error, Result};
-use apply::Applying;
-use read::Reading;
+use apply::BatchWriter;
+use read::TableReader;
 use relation::Relation;
-use session::Session;
+use session::EndpointSession;
 
 /// A database on a PostgreSQL server.
 pub struct PostgresEndpoint {
     address: String,
     place: PostgresPlace,
     access: Access,
-    session: Session,
+    session: EndpointSession,
     /// What was sent over sessions that are gone.
     before: Traffic,
     relations: HashMap<String, Arc<Relation>>,
@@ -74,7 +74,7 @@ impl PostgresEndpoint {
     /// Connects to the database that a URL names, and looks whether it is there.
     pub fn open(url: &str, access: Access) -> Result<PostgresEndpoint> {
         let place = PostgresPlace::read(url)?;
-        let session = Session::open(&place, access)?;
+        let session = EndpointSession::open(&place, access)?;
         let address = format!("postgres://{place}");
         let (before, relations, leaves, unordered) = Default::default();
         Ok(PostgresEndpoint {
@@ -90,13 +90,13 @@ impl PostgresEndpoint {
     }
 
     /// A session that answers. With one that broke off its snapshot is gone, and no other may pass for it.
-    fn session(&mut self) -> Result<&mut Session> {
+    fn session(&mut self) -> Result<&mut EndpointSession> {
         if self.session.is_lost() {
             if self.session.is_in_transaction() {
                 return Err(failure::lost("its snapshot is gone"));
             }
             let gone = self.traffic();
-            self.session = Session::open(&self.place, self.access)?;
+            self.session = EndpointSession::open(&self.place, self.access)?;
             self.before = gone;
             self.relations.clear();
         }
@@ -121,7 +121,7 @@ impl PostgresEndpoint {
     /// The table of a plan, if the user may read it.
     fn readable(&mut self, plan: &Plan) -> Result<Arc<Relation>> {
         let relation = self.relation(&plan.table)?;
-        match relation.planned(plan)?.iter().all(|(_, held)| held.readable) {
+        match relation.planned(plan)?.iter().all(|(_, storage)| storage.readable) {
             true => Ok(relation),
             false => {
                 self.relations.remove(&plan.table);
@@ -192,13 +192,13 @@ impl Endpoint for PostgresEndpoint {
     fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()> {
         let relation = self.readable(plan)?;
         self.session()?;
-        let reading = Reading { relation: &relation, plan };
-        reading.ranges(&mut self.session, &mut self.unordered, ranges, sink)
+        let reader = TableReader { relation: &relation, plan };
+        reader.ranges(&mut self.session, &mut self.unordered, ranges, sink)
     }
 
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
         let relation = self.readable(plan)?;
-        Reading { relation: &relation, plan }.keys(self.session()?, keys, sink)
+        TableReader { relation: &relation, plan }.keys(self.session()?, keys, sink)
     }
 
     fn digest(&mut self, plan: &Plan, ranges: &[Range], bits: u32) -> Result<Vec<Vec<Chunk>>> {
@@ -207,9 +207,9 @@ impl Endpoint for PostgresEndpoint {
             self.leaves.forget();
         }
         let (session, unordered) = (&mut self.session, &mut self.unordered);
-        let reading = Reading { relation: &relation, plan };
+        let reader = TableReader { relation: &relation, plan };
         self.leaves.digest(plan, ranges, bits, |ranges, sink| {
-            reading.ranges(session, unordered, ranges, sink)
+            reader.ranges(session, unordered, ranges, sink)
         })
     }
 
@@ -221,12 +221,12 @@ impl Endpoint for PostgresEndpoint {
         sink: &mut Sink<'_>,
     ) -> Result<()> {
         let relation = self.readable(plan)?;
-        Reading { relation: &relation, plan }.since(self.session()?, version, strict, sink)
+        TableReader { relation: &relation, plan }.since(self.session()?, version, strict, sink)
     }
 
     fn newest(&mut self, plan: &Plan) -> Result<Option<Key>> {
         let relation = self.readable(plan)?;
-        Reading { relation: &relation, plan }.newest(self.session()?)
+        TableReader { relation: &relation, plan }.newest(self.session()?)
     }
 
     fn count(&mut self, plan: &Plan) -> Result<Option<u64>> {
@@ -241,8 +241,8 @@ impl Endpoint for PostgresEndpoint {
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
         let relation = self.readable(plan)?;
         self.session()?;
-        let reading = Reading { relation: &relation, plan };
-        reading.nth_key(&mut self.session, &mut self.unordered, after, n)
+        let reader = TableReader { relation: &relation, plan };
+        reader.nth_key(&mut self.session, &mut self.unordered, after, n)
     }
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
@@ -253,7 +253,7 @@ impl Endpoint for PostgresEndpoint {
             false => Err(error),
         })?;
         let relation = self.readable(batch.plan)?;
-        let applied = Applying { session: self.session()?, relation: &relation, batch }.run();
+        let applied = BatchWriter { session: self.session()?, relation: &relation, batch }.run();
         if applied.is_err() {
             self.forget();
         }
@@ -265,7 +265,7 @@ impl Endpoint for PostgresEndpoint {
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
-        made_by::told(self.session()?, tables)
+        definition::with_definitions(self.session()?, tables)
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {

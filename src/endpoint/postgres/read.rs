@@ -13,11 +13,11 @@
 
 use std::collections::HashSet;
 
-use super::canonical::{Renderer, is_text};
+use super::canonical::{PostgresRenderer, is_text};
 use super::literal;
 use super::relation::{Planned, Relation};
-use super::session::{Session, quote_array};
-use super::tuples::Fields;
+use super::session::{EndpointSession, quote_array};
+use super::tuples::TupleFields;
 use crate::change::{Value, quoted};
 use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
@@ -35,17 +35,17 @@ const KEYS: usize = 5000;
 
 /// What is read, of which table.
 #[derive(Clone, Copy)]
-pub(super) struct Reading<'a> {
+pub(super) struct TableReader<'a> {
     pub relation: &'a Relation,
     pub plan: &'a Plan,
 }
 
 /// Where a row is: the table or partition, and the place in it.
-pub(super) type Place = (u32, u64);
+pub(super) type RowLocation = (u32, u64);
 /// Takes rows one after another: place, key and row.
-type PlacedSink<'a> = dyn FnMut(Place, &[u8], &[u8]) -> Result<()> + 'a;
+type LocatedSink<'a> = dyn FnMut(RowLocation, &[u8], &[u8]) -> Result<()> + 'a;
 
-impl<'a> Reading<'a> {
+impl<'a> TableReader<'a> {
     fn columns(&self) -> Result<Vec<Planned<'a>>> {
         self.relation.planned(self.plan)
     }
@@ -60,9 +60,9 @@ impl<'a> Reading<'a> {
 
     fn copy_out(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         select: &str,
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
         match self.plan.probe(&self.relation.from()) {
             None => session.copy_out(select, each),
@@ -71,8 +71,8 @@ impl<'a> Reading<'a> {
     }
 
     /// Hands on the rows of a SELECT.
-    fn each(&self, session: &mut Session, select: &str, then: &mut Sink<'_>) -> Result<()> {
-        let mut renderer = Renderer::new(self.plan, &self.columns()?);
+    fn each(&self, session: &mut EndpointSession, select: &str, then: &mut Sink<'_>) -> Result<()> {
+        let mut renderer = PostgresRenderer::new(self.plan, &self.columns()?);
         self.copy_out(session, select, &mut |mut fields| {
             let (key, row) = renderer.render(&mut fields)?;
             then(key, row)
@@ -95,7 +95,7 @@ impl<'a> Reading<'a> {
     /// The rows of ranges, in the order of their keys.
     pub fn ranges(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         unordered: &mut HashSet<String>,
         ranges: &[Range],
         sink: &mut Sink<'_>,
@@ -104,7 +104,7 @@ impl<'a> Reading<'a> {
         let order = self.order()?.filter(|_| !unordered.contains(table));
         let Some(order) = order else {
             let read = |plan: &Plan, sink: &mut Sink<'_>| {
-                let all = Reading { plan, ..*self };
+                let all = TableReader { plan, ..*self };
                 all.each(session, &all.select("", &[])?, sink)
             };
             let own = |column: &PlannedColumn| self.relation.own_kind(column);
@@ -125,13 +125,13 @@ impl<'a> Reading<'a> {
     /// The key of the n-th row behind a key: the server counts, and only that key comes over the line.
     pub fn nth_key(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         unordered: &mut HashSet<String>,
         after: Option<&Key>,
         n: usize,
     ) -> Result<Option<Key>> {
         if let Some(select) = self.select_nth(unordered, after, n)? {
-            let keys = Reading { plan: &self.plan.only_key(), ..*self };
+            let keys = TableReader { plan: &self.plan.only_key(), ..*self };
             let mut nth: Option<Key> = None;
             keys.each(session, &select, &mut |key, _| {
                 nth = Some(key.to_vec());
@@ -161,13 +161,13 @@ impl<'a> Reading<'a> {
             return Ok(None);
         }
         let plan = self.plan.only_key();
-        let select = Reading { plan: &plan, ..*self }.select("", &Vec::from_iter(behind))?;
+        let select = TableReader { plan: &plan, ..*self }.select("", &Vec::from_iter(behind))?;
         Ok(Some(format!("{select} ORDER BY {} OFFSET {} LIMIT 1", order.join(", "), n - 1)))
     }
 
     fn in_order(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         order: &[String],
         ranges: &[Range],
         last: &mut Option<Key>,
@@ -192,32 +192,37 @@ impl<'a> Reading<'a> {
     }
 
     /// The rows with these keys.
-    pub fn keys(&self, session: &mut Session, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
+    pub fn keys(
+        &self,
+        session: &mut EndpointSession,
+        keys: &[Key],
+        sink: &mut Sink<'_>,
+    ) -> Result<()> {
         self.keys_with(session, "", keys, &mut |_, key, row| sink(key, row))
     }
 
     /// … and where they are.
     pub fn places(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         keys: &[Key],
-        sink: &mut PlacedSink<'_>,
+        sink: &mut LocatedSink<'_>,
     ) -> Result<()> {
         self.keys_with(session, "tableoid, ctid, ", keys, sink)
     }
 
     fn keys_with(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         before: &str,
         keys: &[Key],
-        sink: &mut PlacedSink<'_>,
+        sink: &mut LocatedSink<'_>,
     ) -> Result<()> {
         let columns = self.columns()?;
         let comparable =
             columns[..self.plan.key].iter().all(|column| literal::is_comparable(*column));
         let wanted: HashSet<&[u8]> = keys.iter().map(Vec::as_slice).collect();
-        let mut matching = |place: Place, key: &[u8], row: &[u8]| match wanted.contains(key) {
+        let mut matching = |place: RowLocation, key: &[u8], row: &[u8]| match wanted.contains(key) {
             true => sink(place, key, row),
             false => Ok(()),
         };
@@ -225,7 +230,7 @@ impl<'a> Reading<'a> {
             let all = self.select("", &[])?;
             let read = |sink: &mut Sink<'_>| self.each(session, &all, sink);
             return sorted(self.plan, &[Range::ALL], read, &mut |key, row| {
-                matching(Place::default(), key, row)
+                matching(RowLocation::default(), key, row)
             });
         }
         if !comparable {
@@ -244,7 +249,7 @@ impl<'a> Reading<'a> {
 
     /// Whether there may be rows between the first and the last of these keys, both included: where a table is
     /// filled in the order of its keys there are none, and nothing more needs to be asked.
-    pub fn may_hold(&self, session: &mut Session, keys: &[Key]) -> Result<bool> {
+    pub fn may_hold(&self, session: &mut EndpointSession, keys: &[Key]) -> Result<bool> {
         let columns = self.columns()?;
         let key = &columns[..self.plan.key];
         let order = self.order()?.filter(|_| key.iter().all(literal::is_total));
@@ -260,7 +265,7 @@ impl<'a> Reading<'a> {
     }
 
     /// The rows that the transaction that runs has written.
-    pub fn written_now(&self, session: &mut Session, then: &mut Sink<'_>) -> Result<()> {
+    pub fn written_now(&self, session: &mut EndpointSession, then: &mut Sink<'_>) -> Result<()> {
         // Older servers than 13 know the transaction's number by this name only. Rows keep its lower half.
         let here = "xmin::text::bigint = txid_current() & 4294967295".into();
         let select = self.select("", &[here])?;
@@ -268,7 +273,11 @@ impl<'a> Reading<'a> {
     }
 
     /// All rows, with where they are.
-    pub fn all_placed(&self, session: &mut Session, then: &mut PlacedSink<'_>) -> Result<()> {
+    pub fn all_placed(
+        &self,
+        session: &mut EndpointSession,
+        then: &mut LocatedSink<'_>,
+    ) -> Result<()> {
         let before = "tableoid, ctid, ";
         let select = self.select(before, &[])?;
         self.each_placed(session, before, &select, then)
@@ -276,14 +285,14 @@ impl<'a> Reading<'a> {
 
     fn each_placed(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         before: &str,
         select: &str,
-        then: &mut PlacedSink<'_>,
+        then: &mut LocatedSink<'_>,
     ) -> Result<()> {
-        let mut renderer = Renderer::new(self.plan, &self.columns()?);
+        let mut renderer = PostgresRenderer::new(self.plan, &self.columns()?);
         self.copy_out(session, select, &mut |mut fields| {
-            let mut place = Place::default();
+            let mut place = RowLocation::default();
             if !before.is_empty() {
                 let (table, tuple) = (fields.next().unwrap_or(&[]), fields.next().unwrap_or(&[]));
                 place = (number(table) as u32, number(tuple));
@@ -296,7 +305,7 @@ impl<'a> Reading<'a> {
     /// The rows from a version on, in the order of versions.
     pub fn since(
         &self,
-        session: &mut Session,
+        session: &mut EndpointSession,
         version: Option<&[u8]>,
         strict: bool,
         sink: &mut Sink<'_>,
@@ -319,14 +328,14 @@ impl<'a> Reading<'a> {
     }
 
     /// The highest version.
-    pub fn newest(&self, session: &mut Session) -> Result<Option<Key>> {
+    pub fn newest(&self, session: &mut EndpointSession) -> Result<Option<Key>> {
         let (name, _) = self.version()?;
         let plan = self.plan.only_versions();
-        let reading = Reading { plan: &plan, ..*self };
-        let there = reading.select("", &[format!("{name} IS NOT NULL")])?;
+        let reader = TableReader { plan: &plan, ..*self };
+        let there = reader.select("", &[format!("{name} IS NOT NULL")])?;
         version::highest(&plan, |most, sink| {
             let most = most.map_or(String::new(), |most| format!(" LIMIT {most}"));
-            reading.each(session, &format!("{there} ORDER BY {name} DESC{most}"), sink)
+            reader.each(session, &format!("{there} ORDER BY {name} DESC{most}"), sink)
         })
     }
 
@@ -359,7 +368,7 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 /// A place as `tid` is written.
-pub(super) fn tid(place: Place) -> String {
+pub(super) fn tid(place: RowLocation) -> String {
     format!("({},{})", place.1 >> 16, place.1 & 0xffff)
 }
 
@@ -406,7 +415,8 @@ fn bounded(
     for (bound, operator) in by {
         let Some(bound) = bound else { continue };
         let values = canon::decode_key(bound)?;
-        let literals = key.iter().zip(&values).map(|((_, held), value)| literal::of(held, value));
+        let literals =
+            key.iter().zip(&values).map(|((_, storage), value)| literal::of(storage, value));
         if let Some(literals) = literals.collect::<Option<Vec<_>>>() {
             let (order, literals) = (order.join(", "), literals.join(", "));
             bounds.push(format!("ROW({order}) {operator} ROW({literals})"));
@@ -420,18 +430,18 @@ fn among(key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
     let mut texts: Vec<Vec<String>> = vec![Vec::new(); key.len()];
     for wanted in keys {
         let values: Vec<Value> = canon::decode_key(wanted)?;
-        let held = key.iter().zip(&values);
-        let held = held.map(|((_, held), value)| literal::text(held.base, value));
-        if let Some(held) = held.collect::<Option<Vec<_>>>() {
-            texts.iter_mut().zip(held).for_each(|(column, text)| column.push(text));
+        let storage = key.iter().zip(&values);
+        let storage = storage.map(|((_, storage), value)| literal::text(storage.base, value));
+        if let Some(storage) = storage.collect::<Option<Vec<_>>>() {
+            texts.iter_mut().zip(storage).for_each(|(column, text)| column.push(text));
         }
     }
     if texts.iter().all(Vec::is_empty) {
         return Ok(None);
     }
-    let arrays = key.iter().zip(&texts).map(|((_, held), texts)| {
+    let arrays = key.iter().zip(&texts).map(|((_, storage), texts)| {
         let array = quote_array(texts.iter().map(String::as_str));
-        format!("{array}::{}[]", held.base.literal())
+        format!("{array}::{}[]", storage.base.literal())
     });
     let arrays: Vec<String> = arrays.collect();
     // Enumerations and others are compared as what they are read as.
@@ -443,6 +453,6 @@ fn among(key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
 }
 
 /// The expression by which a column is read.
-fn selected((column, held): &Planned<'_>) -> String {
-    quoted(&column.name) + if is_text(held.base) { "::text" } else { "" }
+fn selected((column, storage): &Planned<'_>) -> String {
+    quoted(&column.name) + if is_text(storage.base) { "::text" } else { "" }
 }

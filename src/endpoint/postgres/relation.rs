@@ -15,16 +15,16 @@ pub(super) struct Relation {
     /// Its rows lie in other tables.
     pub partitioned: bool,
     /// What belongs to the table's columns, in their order.
-    pub held: Vec<Held>,
+    pub storage: Vec<ColumnStorage>,
     /// References from other tables, and from itself.
-    pub referenced: Vec<Reference>,
+    pub referenced: Vec<IncomingKey>,
     /// Rules that rewrite what is written to it.
     pub rules: Vec<String>,
 }
 
 /// What is in a column.
 #[derive(Debug, Clone)]
-pub(super) struct Held {
+pub(super) struct ColumnStorage {
     pub base: Base,
     /// The type to cast text to: without a length, so that what is too long is refused and not cut.
     pub cast: String,
@@ -48,7 +48,7 @@ pub(super) struct Held {
 
 /// A foreign key of another table, or of this one, that refers to this one.
 #[derive(Debug, Clone)]
-pub(super) struct Reference {
+pub(super) struct IncomingKey {
     pub name: String,
     pub child: u32,
     /// The child as SQL names it.
@@ -63,7 +63,7 @@ pub(super) struct Reference {
 }
 
 /// A column of a plan, and what is in it.
-pub(super) type Planned<'a> = (&'a PlannedColumn, &'a Held);
+pub(super) type Planned<'a> = (&'a PlannedColumn, &'a ColumnStorage);
 
 impl Relation {
     /// What follows FROM. The rows of tables that inherit from this one are theirs.
@@ -75,8 +75,10 @@ impl Relation {
     pub fn planned<'a>(&'a self, plan: &'a Plan) -> Result<Vec<Planned<'a>>> {
         let columns = plan.columns.iter().map(|column| {
             let place = self.table.columns.iter().position(|c| c.name == column.name);
-            let held = place.map(|place| &self.held[place]);
-            held.map(|held| (column, held)).ok_or_else(|| self.no_such_column(&column.name))
+            let storage = place.map(|place| &self.storage[place]);
+            storage
+                .map(|storage| (column, storage))
+                .ok_or_else(|| self.no_such_column(&column.name))
         });
         columns.collect()
     }

@@ -19,38 +19,38 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{CopyOutStream, Row};
 
 use super::failure::ERRORS;
-use super::tuples::{Fields, Tuples};
+use super::tuples::{TupleFields, Tuples};
 use crate::dial;
-use crate::dial::postgres::{Answer, PostgresPlace, PostgresSession};
+use crate::dial::postgres::{DriverResult, PostgresPlace, PostgresSession};
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
 
 /// As long as the server may think about rows before it sends the next one. One that is gone is noticed by
 /// its silence on the wire long before.
-const THINKING: Duration = Duration::from_secs(6 * 3600);
+const READ_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// How long a batch's statement may take on the server; ours waits a little longer.
-const STATEMENT: Duration = Duration::from_secs(120);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long locks of others are waited for.
-const LOCK: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of an answer that nobody wants any more, which are taken all the same.
-const ENOUGH: usize = 1 << 20;
+const DRAIN_BYTES: usize = 1 << 20;
 /// As if nothing had been done since the savepoint.
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
 
 /// A connection to the server.
-pub(super) struct Session {
+pub(super) struct EndpointSession {
     inner: PostgresSession,
     place: PostgresPlace,
-    open: Option<Transaction>,
+    open: Option<TransactionKind>,
     traffic: Traffic,
 }
 
 /// What an open transaction is for.
 #[derive(Clone, Copy, PartialEq)]
-enum Transaction {
+enum TransactionKind {
     /// A snapshot: it stays, whatever a read comes to.
     Snapshot,
     /// A batch: any error ends it.
@@ -82,12 +82,12 @@ pub(super) fn quote_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> Strin
     quote(&array)
 }
 
-impl Session {
+impl EndpointSession {
     /// Connects. A session that is only to read can do nothing else.
-    pub fn open(place: &PostgresPlace, access: Access) -> Result<Session> {
+    pub fn open(place: &PostgresPlace, access: Access) -> Result<EndpointSession> {
         let inner = PostgresSession::open(place, &ERRORS, None)?;
         let (place, traffic) = (place.clone(), Traffic::default());
-        let mut session = Session { inner, place, open: None, traffic };
+        let mut session = EndpointSession { inner, place, open: None, traffic };
         session.set_up(access)?;
         Ok(session)
     }
@@ -105,7 +105,7 @@ impl Session {
              SET datestyle = 'ISO, YMD'; SET timezone = 'UTC'; SET intervalstyle = 'postgres'; \
              SET extra_float_digits = 3; SET bytea_output = 'hex'; SET row_security = off; \
              SET client_min_messages = warning; SET default_transaction_deferrable = off",
-            LOCK.as_millis()
+            LOCK_TIMEOUT.as_millis()
         ))
     }
 
@@ -124,18 +124,18 @@ impl Session {
         self.traffic
     }
 
-    fn wait<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T> {
-        self.inner.wait(STATEMENT + self.place.limit(), call)
+    fn wait<T>(&self, call: impl Future<Output = DriverResult<T>>) -> Result<T> {
+        self.inner.wait(STATEMENT_TIMEOUT + self.place.limit(), call)
     }
 
-    fn asked(&mut self, sql: &str) {
+    fn count_request(&mut self, sql: &str) {
         self.traffic.bytes += sql.len() as u64;
         self.traffic.round_trips += 1;
     }
 
     /// Runs statements that give no rows.
     pub fn batch(&mut self, sql: &str) -> Result<()> {
-        self.asked(sql);
+        self.count_request(sql);
         self.wait(self.inner.client.batch_execute(sql))
     }
 
@@ -146,22 +146,22 @@ impl Session {
 
     /// Runs one statement over columns of texts and gives how many rows it changed.
     pub fn execute(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<u64> {
-        let parameters = self.asked_over(sql, columns);
+        let parameters = self.bind_columns(sql, columns);
         self.wait(self.inner.client.execute_typed(sql, &parameters))
     }
 
     /// … and gives its few rows.
     pub fn rows_over(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<Vec<Row>> {
-        let parameters = self.asked_over(sql, columns);
+        let parameters = self.bind_columns(sql, columns);
         self.wait(self.inner.client.query_typed(sql, &parameters))
     }
 
-    fn asked_over<'c>(
+    fn bind_columns<'c>(
         &mut self,
         sql: &str,
         columns: &'c [Vec<Option<String>>],
     ) -> Vec<(&'c (dyn ToSql + Sync), Type)> {
-        self.asked(sql);
+        self.count_request(sql);
         let sent = columns.iter().flatten().flatten().map(String::len).sum::<usize>();
         self.traffic.bytes += sent as u64;
         columns.iter().map(|column| (column as _, Type::TEXT_ARRAY)).collect()
@@ -171,19 +171,19 @@ impl Session {
     pub fn begin_snapshot(&mut self) -> Result<()> {
         self.rollback()?;
         self.batch("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")?;
-        self.open = Some(Transaction::Snapshot);
+        self.open = Some(TransactionKind::Snapshot);
         Ok(())
     }
 
     /// Begins one that writes. Nobody's lock, and no statement of ours, keeps it for long.
     pub fn begin_batch(&mut self) -> Result<()> {
         self.rollback()?;
-        let limit = STATEMENT.as_millis();
+        let limit = STATEMENT_TIMEOUT.as_millis();
         self.batch(&format!(
             "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL statement_timeout = {limit}; \
              SET CONSTRAINTS ALL DEFERRED"
         ))?;
-        self.open = Some(Transaction::Batch);
+        self.open = Some(TransactionKind::Batch);
         Ok(())
     }
 
@@ -211,12 +211,15 @@ impl Session {
     ///
     /// Of a table that grows while it is filled the server knows so little that it would scan all of it for
     /// every batch.
-    pub fn by_index<T>(&mut self, work: impl FnOnce(&mut Session) -> Result<T>) -> Result<T> {
+    pub fn by_index<T>(
+        &mut self,
+        work: impl FnOnce(&mut EndpointSession) -> Result<T>,
+    ) -> Result<T> {
         self.batch("SET enable_seqscan = off")?;
         let done = work(self);
         // What has failed in a batch is rolled back with it.
         match &done {
-            Err(_) if self.is_lost() || self.open == Some(Transaction::Batch) => {}
+            Err(_) if self.is_lost() || self.open == Some(TransactionKind::Batch) => {}
             _ => self.batch("SET enable_seqscan = on")?,
         }
         done
@@ -226,13 +229,13 @@ impl Session {
     pub fn copy_out(
         &mut self,
         select: &str,
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.asked(select);
+        self.count_request(select);
         match self.open {
-            Some(Transaction::Snapshot) => {
+            Some(TransactionKind::Snapshot) => {
                 self.batch("SAVEPOINT reading")?;
-                self.aside("RELEASE reading", |session| session.stream_out(select, each))
+                self.in_savepoint("RELEASE reading", |session| session.stream_out(select, each))
             }
             _ => self.stream_out(select, each),
         }
@@ -248,16 +251,16 @@ impl Session {
         &mut self,
         probe: &str,
         select: &str,
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
         let alone = self.open.is_none();
         if alone {
             self.begin_snapshot()?;
         }
-        self.asked(select);
+        self.count_request(select);
         // A batch does not only read, but this does.
         self.batch("SAVEPOINT reading; SET LOCAL transaction_read_only = on")?;
-        let read = self.aside(UNDO, |session| {
+        let read = self.in_savepoint(UNDO, |session| {
             session.rows(&format!("EXPLAIN {probe}"))?;
             session.stream_out(select, each)
         });
@@ -266,7 +269,11 @@ impl Session {
     }
 
     /// Does something behind a savepoint: what was before stays, whatever it comes to.
-    fn aside(&mut self, end: &str, work: impl FnOnce(&mut Session) -> Result<()>) -> Result<()> {
+    fn in_savepoint(
+        &mut self,
+        end: &str,
+        work: impl FnOnce(&mut EndpointSession) -> Result<()>,
+    ) -> Result<()> {
         let read = work(self);
         match &read {
             _ if self.is_lost() => {}
@@ -279,12 +286,12 @@ impl Session {
     fn stream_out(
         &mut self,
         select: &str,
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
         let copy = format!("COPY ({select}) TO STDOUT (FORMAT binary)");
-        let mut stream = pin!(self.inner.wait(THINKING, self.inner.client.copy_out(&copy))?);
+        let mut stream = pin!(self.inner.wait(READ_TIMEOUT, self.inner.client.copy_out(&copy))?);
         let mut tuples = Tuples::default();
-        while let Some(message) = self.inner.next(THINKING, stream.as_mut())? {
+        while let Some(message) = self.inner.next(READ_TIMEOUT, stream.as_mut())? {
             self.traffic.bytes += message.len() as u64 + 5;
             if let Err(error) = tuples.feed(&message, each) {
                 self.stop(&mut stream);
@@ -300,7 +307,7 @@ impl Session {
     /// next question would be stopped. So a short answer is taken to its end, and behind a long one that ended
     /// all the same a question waits that may well be stopped.
     fn stop(&mut self, stream: &mut Pin<&mut CopyOutStream>) {
-        if self.drain(stream, ENOUGH).is_some() {
+        if self.drain(stream, DRAIN_BYTES).is_some() {
             return;
         }
         let asked = self.place.cancel(&self.inner.client);
@@ -316,7 +323,7 @@ impl Session {
     fn drain(&mut self, stream: &mut Pin<&mut CopyOutStream>, bytes: usize) -> Option<bool> {
         let mut taken = 0;
         while taken < bytes {
-            match self.inner.next(THINKING, stream.as_mut()) {
+            match self.inner.next(READ_TIMEOUT, stream.as_mut()) {
                 Ok(Some(message)) => taken += message.len(),
                 Ok(None) => return Some(true),
                 Err(_) => return Some(false),
@@ -333,12 +340,12 @@ impl Session {
         rows: impl IntoIterator<Item = R>,
         text: impl Fn(&mut Vec<u8>, R) -> Result<()>,
     ) -> Result<u64> {
-        self.asked(copy);
+        self.count_request(copy);
         // If the sink is dropped unfinished, the server discards all of its rows.
         let mut sink = pin!(self.wait(self.inner.client.copy_in::<_, Bytes>(copy))?);
         let mut feed = |chunk: Vec<u8>| {
             self.traffic.bytes += chunk.len() as u64;
-            self.inner.wait(STATEMENT, sink.feed(Bytes::from(chunk)))
+            self.inner.wait(STATEMENT_TIMEOUT, sink.feed(Bytes::from(chunk)))
         };
         let mut chunk = Vec::with_capacity(CHUNK);
         for row in rows {

@@ -23,9 +23,9 @@ pub(super) struct Tuples {
 }
 
 /// The fields of a row, from first to last.
-pub(super) struct Fields<'a>(&'a [u8]);
+pub(super) struct TupleFields<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> TupleFields<'a> {
     /// The next one; none if it is NULL.
     pub fn next(&mut self) -> Option<&'a [u8]> {
         let (length, rest) = self.0.split_first_chunk::<4>().expect("the row is whole");
@@ -45,7 +45,7 @@ impl Tuples {
     pub fn feed(
         &mut self,
         message: &[u8],
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
         if self.carry.is_empty() {
             let left = self.take(message, each)?;
@@ -64,7 +64,7 @@ impl Tuples {
     fn take(
         &mut self,
         mut bytes: &[u8],
-        each: &mut dyn FnMut(Fields<'_>) -> Result<()>,
+        each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<usize> {
         if !self.begun {
             match header(bytes)? {
@@ -80,7 +80,7 @@ impl Tuples {
                 return Ok(0);
             }
             let Some(length) = whole(rest, columns)? else { break };
-            each(Fields(&rest[..length]))?;
+            each(TupleFields(&rest[..length]))?;
             bytes = &rest[length..];
         }
         Ok(bytes.len())
@@ -141,7 +141,7 @@ mod tests {
         let bytes = stream();
         for size in 1..=bytes.len() {
             let (mut tuples, mut rows) = (Tuples::default(), Vec::new());
-            let mut each = |mut fields: Fields<'_>| {
+            let mut each = |mut fields: TupleFields<'_>| {
                 rows.push([fields.next().map(<[u8]>::to_vec), fields.next().map(<[u8]>::to_vec)]);
                 Ok(())
             };

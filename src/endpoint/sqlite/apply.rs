@@ -10,7 +10,7 @@ use rusqlite::{params, params_from_iter};
 
 use super::affinity::Affinity;
 use super::failure::{failed, is_taken};
-use super::read::{self, Bound, Lookup};
+use super::read::{self, Bound, KeyLookup};
 use crate::change::{Digest, Value, quoted};
 use crate::endpoint::canon::{self, form::uuid_bytes};
 use crate::endpoint::table::list;
@@ -22,57 +22,61 @@ const STATE: &str =
 
 /// Applies a batch; where unique values change places among its rows, in a second way.
 pub(super) fn apply(connection: &mut Connection, batch: &Batch<'_>) -> Result<Applied> {
-    let applied = match apply_in(connection, batch, Way::InPlace) {
-        Err(Failed::Sqlite(error)) if is_taken(&error) && batch.puts.len() > 1 => {
-            apply_in(connection, batch, Way::AsideFirst)
+    let applied = match apply_in(connection, batch, SqliteStrategy::InPlace) {
+        Err(WriteError::Sqlite(error)) if is_taken(&error) && batch.puts.len() > 1 => {
+            apply_in(connection, batch, SqliteStrategy::Reinsert)
         }
         applied => applied,
     };
-    applied.map_err(Failed::into_error)
+    applied.map_err(WriteError::into_error)
 }
 
 /// How rows that differ are brought up to date.
 #[derive(Clone, Copy, PartialEq)]
-enum Way {
+enum SqliteStrategy {
     /// One after another.
     InPlace,
     /// All of them are taken out first, and put back as they must be: their unique values may have changed
     /// places.
-    AsideFirst,
+    Reinsert,
 }
 
-enum Failed {
+enum WriteError {
     Sqlite(rusqlite::Error),
     Ours(Error),
 }
 
-impl From<rusqlite::Error> for Failed {
-    fn from(error: rusqlite::Error) -> Failed {
-        Failed::Sqlite(error)
+impl From<rusqlite::Error> for WriteError {
+    fn from(error: rusqlite::Error) -> WriteError {
+        WriteError::Sqlite(error)
     }
 }
 
-impl From<Error> for Failed {
-    fn from(error: Error) -> Failed {
-        Failed::Ours(error)
+impl From<Error> for WriteError {
+    fn from(error: Error) -> WriteError {
+        WriteError::Ours(error)
     }
 }
 
-impl Failed {
+impl WriteError {
     fn into_error(self) -> Error {
         match self {
-            Failed::Sqlite(error) => failed(error),
-            Failed::Ours(error) => error,
+            WriteError::Sqlite(error) => failed(error),
+            WriteError::Ours(error) => error,
         }
     }
 }
 
-fn apply_in(connection: &mut Connection, batch: &Batch<'_>, way: Way) -> Result<Applied, Failed> {
+fn apply_in(
+    connection: &mut Connection,
+    batch: &Batch<'_>,
+    strategy: SqliteStrategy,
+) -> Result<Applied, WriteError> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let mut applied = Applied::default();
     // Deletes come first: a row that is put may need a unique value of one that goes.
     delete(&transaction, batch.plan, batch.deletes, &mut applied)?;
-    put(&transaction, batch.plan, batch.puts, way, &mut applied)?;
+    put(&transaction, batch.plan, batch.puts, strategy, &mut applied)?;
     keep_state(&transaction, batch.state)?;
     transaction.commit()?;
     Ok(applied)
@@ -83,13 +87,13 @@ fn put(
     transaction: &Transaction<'_>,
     plan: &Plan,
     puts: &[(Key, Row)],
-    way: Way,
+    strategy: SqliteStrategy,
     applied: &mut Applied,
-) -> Result<(), Failed> {
-    let insert = Writer::new(plan, insert_sql(plan));
-    let update = Writer::new(plan, update_sql(plan));
-    let mut lookup = Lookup::new(transaction, plan)?;
-    let mut aside = Vec::new();
+) -> Result<(), WriteError> {
+    let insert = RowWriter::new(plan, insert_sql(plan));
+    let update = RowWriter::new(plan, update_sql(plan));
+    let mut lookup = KeyLookup::new(transaction, plan)?;
+    let mut removed = Vec::new();
     for (key, row) in puts {
         let there = match plan.is_multiset() {
             true => None,
@@ -104,16 +108,16 @@ fn put(
             Some(_) => applied.updated += 1,
             None => applied.inserted += 1,
         }
-        match (there, way) {
-            (there, Way::AsideFirst) => {
+        match (there, strategy) {
+            (there, SqliteStrategy::Reinsert) => {
                 let old = there.map(|_| take_out(transaction, plan, &values)).transpose()?;
-                aside.push((values, old, row));
+                removed.push((values, old, row));
             }
-            (None, Way::InPlace) => insert.write(transaction, &values, row)?,
-            (Some(_), Way::InPlace) => update.write(transaction, &values, row)?,
+            (None, SqliteStrategy::InPlace) => insert.write(transaction, &values, row)?,
+            (Some(_), SqliteStrategy::InPlace) => update.write(transaction, &values, row)?,
         }
     }
-    for (values, old, row) in aside {
+    for (values, old, row) in removed {
         match old {
             None => insert.write(transaction, &values, row)?,
             Some(old) => old.put_back(transaction, plan, values, row)?,
@@ -123,7 +127,7 @@ fn put(
 }
 
 /// A statement that writes one row.
-struct Writer<'a> {
+struct RowWriter<'a> {
     plan: &'a Plan,
     plain: String,
     /// It gives back what the file keeps of the row, which takes longer.
@@ -131,11 +135,11 @@ struct Writer<'a> {
     affinities: Vec<Affinity>,
 }
 
-impl<'a> Writer<'a> {
-    fn new(plan: &'a Plan, plain: String) -> Writer<'a> {
+impl<'a> RowWriter<'a> {
+    fn new(plan: &'a Plan, plain: String) -> RowWriter<'a> {
         let checked = format!("{plain} RETURNING {}", read::listed(plan));
         let affinities = plan.columns.iter().map(|column| Affinity::of(&column.declared)).collect();
-        Writer { plan, plain, checked, affinities }
+        RowWriter { plan, plain, checked, affinities }
     }
 
     /// Writes a row, and sees that what the file keeps of it is what was asked: SQLite makes NULL of NaN, and a
@@ -145,7 +149,7 @@ impl<'a> Writer<'a> {
         transaction: &Transaction<'_>,
         values: &[Value],
         wanted: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), WriteError> {
         if self.affinities.iter().zip(values).all(|(column, value)| column.keeps(value)) {
             let mut statement = transaction.prepare_cached(&self.plain)?;
             statement.execute(params_from_iter(values.iter().map(Bound)))?;
@@ -159,14 +163,14 @@ impl<'a> Writer<'a> {
         transaction: &Transaction<'_>,
         values: &[Value],
         wanted: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), WriteError> {
         let mut statement = transaction.prepare_cached(&self.checked)?;
         let mut written = statement.query(params_from_iter(values.iter().map(Bound)))?;
-        let mut renderer = read::Renderer::new(self.plan);
+        let mut renderer = read::SqliteRenderer::new(self.plan);
         while let Some(row) = written.next()? {
             let kept = renderer.render_sql(row)?.1;
             if kept != wanted {
-                return Err(Failed::Ours(altered(self.plan, kept, wanted)?));
+                return Err(WriteError::Ours(altered(self.plan, kept, wanted)?));
             }
         }
         Ok(())
@@ -187,12 +191,16 @@ fn altered(plan: &Plan, kept: &[u8], wanted: &[u8]) -> Result<Error> {
 }
 
 /// A row that was taken out, with the columns that nobody compares.
-struct Aside {
+struct RemovedRow {
     names: Vec<String>,
     values: Vec<Value>,
 }
 
-fn take_out(transaction: &Transaction<'_>, plan: &Plan, values: &[Value]) -> Result<Aside, Failed> {
+fn take_out(
+    transaction: &Transaction<'_>,
+    plan: &Plan,
+    values: &[Value],
+) -> Result<RemovedRow, WriteError> {
     let (table, condition) = (quoted(&plan.table), key_condition(plan));
     let names = stored_columns(transaction, &plan.table)?;
     let sql = format!("SELECT {} FROM {table} WHERE {condition}", list(&names));
@@ -203,10 +211,10 @@ fn take_out(transaction: &Transaction<'_>, plan: &Plan, values: &[Value]) -> Res
     })?;
     let delete = format!("DELETE FROM {table} WHERE {condition}");
     transaction.prepare_cached(&delete)?.execute(params_from_iter(key.iter().map(Bound)))?;
-    Ok(Aside { names, values })
+    Ok(RemovedRow { names, values })
 }
 
-impl Aside {
+impl RemovedRow {
     /// Puts the row back, with these values in the plan's columns.
     fn put_back(
         mut self,
@@ -214,7 +222,7 @@ impl Aside {
         plan: &Plan,
         values: Vec<Value>,
         wanted: &[u8],
-    ) -> Result<(), Failed> {
+    ) -> Result<(), WriteError> {
         for (column, value) in plan.columns.iter().zip(values) {
             let place = self.names.iter().position(|name| *name == column.name);
             self.values[place.expect("the table has the plan's columns")] = value;
@@ -225,12 +233,12 @@ impl Aside {
             quoted(&plan.table),
             list(&self.names)
         );
-        Writer::new(plan, sql).write_checked(transaction, &self.values, wanted)
+        RowWriter::new(plan, sql).write_checked(transaction, &self.values, wanted)
     }
 }
 
 /// The columns that hold values of their own.
-fn stored_columns(transaction: &Transaction<'_>, table: &str) -> Result<Vec<String>, Failed> {
+fn stored_columns(transaction: &Transaction<'_>, table: &str) -> Result<Vec<String>, WriteError> {
     let sql = "SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0";
     let mut select = transaction.prepare_cached(sql)?;
     let names = select.query_map([table], |row| row.get(0))?;
@@ -260,7 +268,7 @@ fn update_sql(plan: &Plan) -> String {
 }
 
 /// The values of a canonical row as this file's columns keep them.
-fn to_store(plan: &Plan, row: &[u8]) -> Result<Vec<Value>, Failed> {
+fn to_store(plan: &Plan, row: &[u8]) -> Result<Vec<Value>, WriteError> {
     let values = plan.values(row)?;
     Ok(values
         .into_iter()
@@ -290,13 +298,13 @@ fn delete(
     plan: &Plan,
     keys: &[Key],
     applied: &mut Applied,
-) -> Result<(), Failed> {
+) -> Result<(), WriteError> {
     if plan.is_multiset() {
         return delete_multiset(transaction, plan, keys, applied);
     }
     let sql = format!("DELETE FROM {} WHERE {}", quoted(&plan.table), key_condition(plan));
     let mut delete = transaction.prepare_cached(&sql)?;
-    let mut lookup = Lookup::new(transaction, plan)?;
+    let mut lookup = KeyLookup::new(transaction, plan)?;
     for key in keys {
         let Some(row) = lookup.find(key)? else { continue };
         let values = to_store(plan, &row)?;
@@ -312,19 +320,19 @@ fn delete_multiset(
     plan: &Plan,
     keys: &[Key],
     applied: &mut Applied,
-) -> Result<(), Failed> {
+) -> Result<(), WriteError> {
     if keys.is_empty() {
         return Ok(());
     }
-    let mut doomed: HashMap<Digest, Vec<u32>> = HashMap::new();
+    let mut to_delete: HashMap<Digest, Vec<u32>> = HashMap::new();
     for key in keys {
         let (hash, nth) = canon::split_multiset_key(key)?;
-        doomed.entry(hash).or_default().push(nth);
+        to_delete.entry(hash).or_default().push(nth);
     }
-    let there = read::rowids(transaction, plan, |hash| doomed.contains_key(&hash))?;
+    let there = read::rowids(transaction, plan, |hash| to_delete.contains_key(&hash))?;
     let sql = format!("DELETE FROM {} WHERE rowid = ?", quoted(&plan.table));
     let mut delete = transaction.prepare_cached(&sql)?;
-    for (hash, nths) in doomed {
+    for (hash, nths) in to_delete {
         let Some(rowids) = there.get(&hash) else { continue };
         for rowid in nths.iter().filter_map(|nth| rowids.get(*nth as usize)) {
             applied.deleted += delete.execute([rowid])? as u64;
@@ -336,7 +344,7 @@ fn delete_multiset(
 fn keep_state(
     transaction: &Transaction<'_>,
     state: &[(String, Option<String>)],
-) -> Result<(), Failed> {
+) -> Result<(), WriteError> {
     if state.is_empty() {
         return Ok(());
     }

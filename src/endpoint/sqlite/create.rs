@@ -11,7 +11,7 @@ use rusqlite::limits::Limit;
 use rusqlite::{Connection, MAIN_DB, ffi};
 
 use crate::change::quoted;
-use crate::endpoint::made::{Carried, CarriedColumn, Value};
+use crate::endpoint::ddl::{Carried, CarriedColumn, DefaultValue};
 use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, Table, Type};
 
@@ -70,7 +70,7 @@ pub(super) fn run(connection: &mut Connection, statements: &[String]) -> rusqlit
     if connection.is_readonly(MAIN_DB)? {
         return Err(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_READONLY), None));
     }
-    connection.authorizer(Some(only_makes))?;
+    connection.authorizer(Some(authorize_ddl))?;
     let ran = run_guarded(connection, statements);
     connection.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)?;
     ran
@@ -83,7 +83,7 @@ fn run_guarded(connection: &mut Connection, statements: &[String]) -> rusqlite::
     transaction.commit()
 }
 
-fn only_makes(context: AuthContext<'_>) -> Authorization {
+fn authorize_ddl(context: AuthContext<'_>) -> Authorization {
     use AuthAction::*;
     let makes = match context.action {
         Transaction { .. } | Read { .. } | Reindex { .. } => true,
@@ -110,14 +110,14 @@ fn makes_the_table(table: &Table) -> bool {
     let Some((first, indexes)) = table.made_by.split_first() else { return false };
     begins(first, "CREATE TABLE ")
         && indexes.iter().all(|sql| begins(sql, "CREATE UNIQUE INDEX "))
-        && run_apart(table).is_ok_and(|made| made == [table.name.clone()])
+        && run_in_memory(table).is_ok_and(|made| made == [table.name.clone()])
 }
 
 /// Runs them on nothing: the tables that there are then. A second statement behind one of them is an error.
-fn run_apart(table: &Table) -> rusqlite::Result<Vec<String>> {
+fn run_in_memory(table: &Table) -> rusqlite::Result<Vec<String>> {
     let mut empty = Connection::open_in_memory()?;
     never_attach(&empty)?;
-    empty.authorizer(Some(only_makes))?;
+    empty.authorizer(Some(authorize_ddl))?;
     table.made_by.iter().try_for_each(|sql| empty.execute(sql, []).map(drop))?;
     let mut select = empty.prepare(
         "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\'",
@@ -156,7 +156,9 @@ fn value(column: &CarriedColumn) -> String {
     match (&column.generated, &column.default) {
         (Some(expression), _) => format!(" GENERATED ALWAYS AS ({expression}) STORED"),
         _ if column.is_numbered => " PRIMARY KEY AUTOINCREMENT".into(),
-        (_, Some(Value::Literal(sql) | Value::Expression(sql))) => format!(" DEFAULT ({sql})"),
+        (_, Some(DefaultValue::Literal(sql) | DefaultValue::Expression(sql))) => {
+            format!(" DEFAULT ({sql})")
+        }
         (None, None) => String::new(),
     }
 }

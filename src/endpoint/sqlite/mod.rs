@@ -8,16 +8,16 @@
 //! timestamps, `UUID`, `JSON`, `DECIMAL(10,2)` and so on ([`describe`]).
 
 mod affinity;
-mod apart;
 mod apply;
 mod create;
 mod describe;
 mod failure;
 mod filter;
-mod medium;
 mod pages;
 mod read;
+mod read_only;
 mod record;
+mod snapshot_copy;
 #[cfg(test)]
 mod tests;
 
@@ -29,7 +29,7 @@ use std::time::Duration;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, InterruptHandle, OpenFlags};
 
-pub use medium::open_to_read;
+pub use read_only::open_to_read;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
@@ -145,10 +145,10 @@ impl Endpoint for SqliteEndpoint {
 
     fn begin_apart(&mut self) -> Result<Horizon> {
         self.end()?;
-        if !apart::keeps_others_out(&self.connection).map_err(failed)? {
+        if !snapshot_copy::blocks_writers(&self.connection).map_err(failed)? {
             return self.begin();
         }
-        let copied = apart::copy(&self.connection, BUSY);
+        let copied = snapshot_copy::copy(&self.connection, BUSY);
         // Without space for a copy the file itself is read, and `snapshot_warning` says what that means.
         let Ok(copy) = copied else { return self.begin() };
         prepare(&copy).map_err(failed)?;
@@ -169,8 +169,8 @@ impl Endpoint for SqliteEndpoint {
 
     fn snapshot_warning(&mut self) -> Result<Option<String>> {
         let address = &self.address;
-        let is_locked =
-            self.own.is_none() && apart::keeps_others_out(&self.connection).map_err(failed)?;
+        let is_locked = self.own.is_none()
+            && snapshot_copy::blocks_writers(&self.connection).map_err(failed)?;
         Ok(is_locked.then(|| {
             format!(
                 "no other program can write to {address} until this has ended, since there is no room for a copy in {}; \

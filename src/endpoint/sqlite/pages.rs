@@ -42,7 +42,7 @@ pub(super) struct Rowids {
 }
 
 /// What is done with a row.
-pub(super) type Then<'a> = dyn FnMut(i64, &[u8]) -> Result<()> + 'a;
+pub(super) type RecordSink<'a> = dyn FnMut(i64, &[u8]) -> Result<()> + 'a;
 
 impl<'c> Pages<'c> {
     /// None where this SQLite, or this connection, shows no pages.
@@ -60,7 +60,7 @@ impl<'c> Pages<'c> {
     }
 
     /// All rows of a table between two rowids, in their order.
-    pub fn walk(&mut self, root: u32, rowids: Rowids, then: &mut Then<'_>) -> Result<()> {
+    pub fn walk(&mut self, root: u32, rowids: Rowids, then: &mut RecordSink<'_>) -> Result<()> {
         self.subtree(root, 0, rowids, then)
     }
 
@@ -78,7 +78,7 @@ impl<'c> Pages<'c> {
         number: u32,
         depth: usize,
         rowids: Rowids,
-        then: &mut Then<'_>,
+        then: &mut RecordSink<'_>,
     ) -> Result<()> {
         if depth >= DEPTH {
             return Err(damaged());
@@ -101,7 +101,7 @@ impl<'c> Pages<'c> {
         page: &[u8],
         depth: usize,
         rowids: Rowids,
-        then: &mut Then<'_>,
+        then: &mut RecordSink<'_>,
     ) -> Result<()> {
         for at in cells(page, 12)? {
             let mut cell = page.get(at..).ok_or_else(damaged)?;
@@ -119,7 +119,7 @@ impl<'c> Pages<'c> {
         self.subtree(u32_at(page, 8)?, depth + 1, rowids, then)
     }
 
-    fn leaf(&mut self, page: &[u8], rowids: Rowids, then: &mut Then<'_>) -> Result<()> {
+    fn leaf(&mut self, page: &[u8], rowids: Rowids, then: &mut RecordSink<'_>) -> Result<()> {
         for at in cells(page, 8)? {
             let mut cell = page.get(at..).ok_or_else(damaged)?;
             let length = usize::try_from(varint(&mut cell)?).map_err(|_| damaged())?;
@@ -155,7 +155,7 @@ impl<'c> Pages<'c> {
         cell: &[u8],
         local: usize,
         length: usize,
-        then: &mut Then<'_>,
+        then: &mut RecordSink<'_>,
     ) -> Result<()> {
         let (mut record, mut page) =
             (std::mem::take(&mut self.record), std::mem::take(&mut self.overflow));

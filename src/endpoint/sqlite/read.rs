@@ -8,7 +8,7 @@ use rusqlite::{CachedStatement, Connection, Row as SqlRow, Statement, params_fro
 use super::affinity::compares_as_agreed;
 use super::failure::failed;
 use super::pages::Rowids;
-use super::record::Records;
+use super::record::RecordReader;
 use crate::change::{Digest, Value, ValueRef, quoted};
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
@@ -53,7 +53,7 @@ fn key_columns(plan: &Plan) -> Vec<String> {
 }
 
 /// Renders rows of a plan.
-pub(super) struct Renderer<'a> {
+pub(super) struct SqliteRenderer<'a> {
     plan: &'a Plan,
     /// For each column, whether it [`holds_texts`] among numbers.
     texts: Vec<bool>,
@@ -61,10 +61,10 @@ pub(super) struct Renderer<'a> {
     row: Vec<u8>,
 }
 
-impl<'a> Renderer<'a> {
-    pub fn new(plan: &'a Plan) -> Renderer<'a> {
+impl<'a> SqliteRenderer<'a> {
+    pub fn new(plan: &'a Plan) -> SqliteRenderer<'a> {
         let texts = plan.columns.iter().map(holds_texts).collect();
-        Renderer { plan, texts, key: Vec::new(), row: Vec::new() }
+        SqliteRenderer { plan, texts, key: Vec::new(), row: Vec::new() }
     }
 
     /// Key and row of what SQL answered.
@@ -131,7 +131,7 @@ fn each(
     arguments: &[Value],
     mut then: impl FnMut(&[u8], &[u8]) -> Result<()>,
 ) -> Result<()> {
-    let mut renderer = Renderer::new(plan);
+    let mut renderer = SqliteRenderer::new(plan);
     let mut rows = select.query(params_from_iter(arguments.iter().map(Bound))).map_err(failed)?;
     while let Some(row) = rows.next().map_err(failed)? {
         let (key, row) = renderer.render_sql(row)?;
@@ -142,7 +142,7 @@ fn each(
 
 /// All rows, in no order.
 fn every(connection: &Connection, plan: &Plan, sink: &mut Sink<'_>) -> Result<()> {
-    if let Some(mut records) = Records::of(connection, plan)? {
+    if let Some(mut records) = RecordReader::of(connection, plan)? {
         return records.each(plan, Rowids { after: None, upto: None }, sink);
     }
     let mut all = connection.prepare_cached(&selection(plan, &[])).map_err(failed)?;
@@ -158,7 +158,7 @@ pub(super) fn rowids(
     let sql = selected(plan, &format!("{}, rowid", listed(plan)), &[]);
     let mut select = connection.prepare(&sql).map_err(failed)?;
     let mut rows = select.query([]).map_err(failed)?;
-    let mut renderer = Renderer::new(plan);
+    let mut renderer = SqliteRenderer::new(plan);
     let mut found: HashMap<Digest, Vec<i64>> = HashMap::new();
     while let Some(row) = rows.next().map_err(failed)? {
         let hash = plan.hash(renderer.render_sql(row)?.1);
@@ -200,10 +200,10 @@ fn in_order(
     ranges: &[Range],
     sink: &mut Sink<'_>,
 ) -> Result<()> {
-    let mut records = Records::of(connection, plan)?;
+    let mut records = RecordReader::of(connection, plan)?;
     let mut last: Option<Key> = None;
     for range in ranges {
-        if let (Some(records), Some(rowids)) = (&mut records, Records::rowids(range)?) {
+        if let (Some(records), Some(rowids)) = (&mut records, RecordReader::rowids(range)?) {
             records.each(plan, rowids, sink)?;
             continue;
         }
@@ -232,16 +232,16 @@ fn selection_in(plan: &Plan, range: &Range) -> Result<(String, Vec<Value>)> {
 }
 
 /// Finds rows by their keys, whatever the filter says.
-pub(super) struct Lookup<'a> {
+pub(super) struct KeyLookup<'a> {
     plan: &'a Plan,
     select: CachedStatement<'a>,
 }
 
-impl<'a> Lookup<'a> {
-    pub fn new(connection: &'a Connection, plan: &'a Plan) -> Result<Lookup<'a>> {
+impl<'a> KeyLookup<'a> {
+    pub fn new(connection: &'a Connection, plan: &'a Plan) -> Result<KeyLookup<'a>> {
         let everything = Plan { filter: None, ..plan.clone() };
         let select = connection.prepare_cached(&by_key(&everything)).map_err(failed)?;
-        Ok(Lookup { plan, select })
+        Ok(KeyLookup { plan, select })
     }
 
     /// The row with this key, as it is now.

@@ -15,7 +15,7 @@ use rusqlite::{Connection, OptionalExtension};
 use super::affinity::Affinity;
 use super::failure::failed;
 use super::pages::{Pages, Rowids, damaged, varint};
-use super::read::{self, Renderer};
+use super::read::{self, SqliteRenderer};
 use crate::change::{Value, ValueRef, quoted};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};
@@ -25,37 +25,37 @@ use crate::error::Result;
 const ROWID: &str = "_rowid_";
 
 /// Where a column of the plan is found.
-enum Place {
+enum ColumnSource {
     Rowid,
     Field { index: usize, is_real: bool },
 }
 
-impl Place {
+impl ColumnSource {
     /// As many fields has a record at least that holds it.
     fn width(&self) -> usize {
         match self {
-            Place::Rowid => 0,
-            Place::Field { index, .. } => index + 1,
+            ColumnSource::Rowid => 0,
+            ColumnSource::Field { index, .. } => index + 1,
         }
     }
 }
 
 /// A table whose rows can be read from its pages, in the order of the plan's key.
-pub(super) struct Records<'c> {
+pub(super) struct RecordReader<'c> {
     connection: &'c Connection,
     pages: Pages<'c>,
     root: u32,
-    places: Vec<Place>,
+    places: Vec<ColumnSource>,
     /// As many fields has a record that ends behind the last column of the plan.
     width: usize,
     /// What a column has in records that end before it; known once one was met.
     defaults: Vec<Option<Value>>,
 }
 
-impl<'c> Records<'c> {
+impl<'c> RecordReader<'c> {
     /// None where only SQL can read it: a filter, another order, columns that are computed, text that is not
     /// UTF-8, or no transaction that would hold the pages together.
-    pub fn of(connection: &'c Connection, plan: &Plan) -> Result<Option<Records<'c>>> {
+    pub fn of(connection: &'c Connection, plan: &Plan) -> Result<Option<RecordReader<'c>>> {
         if plan.filter.is_some() || plan.key > 1 || connection.is_autocommit() {
             return Ok(None);
         }
@@ -67,15 +67,15 @@ impl<'c> Records<'c> {
         let Some(places) = places(connection, plan)? else { return Ok(None) };
         if plan.key == 1 {
             let is_in_order = matches!(plan.columns[0].agreed, Type::Integer | Type::Stored)
-                && matches!(places[0], Place::Rowid);
+                && matches!(places[0], ColumnSource::Rowid);
             if !is_in_order {
                 return Ok(None);
             }
         }
         let Some(pages) = Pages::open(connection)? else { return Ok(None) };
-        let width = places.iter().map(Place::width).max().unwrap_or(0);
+        let width = places.iter().map(ColumnSource::width).max().unwrap_or(0);
         let defaults = places.iter().map(|_| None).collect();
-        Ok(Some(Records { connection, pages, root, places, width, defaults }))
+        Ok(Some(RecordReader { connection, pages, root, places, width, defaults }))
     }
 
     /// The rowids of a range. None if its ends are none: they may be keys of the other side.
@@ -87,7 +87,7 @@ impl<'c> Records<'c> {
     /// The rows between two rowids.
     pub fn each(&mut self, plan: &Plan, rowids: Rowids, sink: &mut Sink<'_>) -> Result<()> {
         let (connection, places, defaults) = (self.connection, &self.places, &mut self.defaults);
-        let (mut renderer, mut fields, mut last) = (Renderer::new(plan), Vec::new(), None);
+        let (mut renderer, mut fields, mut last) = (SqliteRenderer::new(plan), Vec::new(), None);
         self.pages.walk(self.root, rowids, &mut |rowid, record| {
             if last.replace(rowid).is_some_and(|last| last >= rowid) {
                 return Err(damaged());
@@ -97,7 +97,7 @@ impl<'c> Records<'c> {
                 learn(connection, plan, (places, &mut *defaults), fields.len(), rowid)?;
             }
             let value = |at: usize| {
-                let Place::Field { index, is_real } = places[at] else {
+                let ColumnSource::Field { index, is_real } = places[at] else {
                     return Ok(ValueRef::Integer(rowid));
                 };
                 match fields.get(index) {
@@ -129,7 +129,7 @@ fn root(connection: &Connection, table: &str) -> Result<Option<u32>> {
 }
 
 /// Where the plan's columns stand in a record. None if the table computes columns, which moves the others.
-fn places(connection: &Connection, plan: &Plan) -> Result<Option<Vec<Place>>> {
+fn places(connection: &Connection, plan: &Plan) -> Result<Option<Vec<ColumnSource>>> {
     let alias = rowid_column(connection, &plan.table)?;
     let mut select = connection
         .prepare_cached("SELECT name, type, hidden, cid FROM pragma_table_xinfo(?)")
@@ -144,8 +144,8 @@ fn places(connection: &Connection, plan: &Plan) -> Result<Option<Vec<Place>>> {
     let place = |wanted: &String| {
         let (name, declared, _, index) = columns.iter().find(|column| column.0 == *wanted)?;
         Some(match alias.as_ref() == Some(name) {
-            true => Place::Rowid,
-            false => Place::Field {
+            true => ColumnSource::Rowid,
+            false => ColumnSource::Field {
                 index: *index as usize,
                 is_real: Affinity::of(declared) == Affinity::Real,
             },
@@ -166,7 +166,7 @@ fn rowid_column(connection: &Connection, table: &str) -> Result<Option<String>> 
 fn learn(
     connection: &Connection,
     plan: &Plan,
-    (places, defaults): (&[Place], &mut [Option<Value>]),
+    (places, defaults): (&[ColumnSource], &mut [Option<Value>]),
     fields: usize,
     rowid: i64,
 ) -> Result<()> {
@@ -282,7 +282,8 @@ mod tests {
     }
 
     fn from_pages(connection: &Connection, plan: &Plan, rowids: Rowids) -> Rows {
-        let mut records = Records::of(connection, plan).unwrap().expect("pages give its order");
+        let mut records =
+            RecordReader::of(connection, plan).unwrap().expect("pages give its order");
         collected(|sink| records.each(plan, rowids, sink))
     }
 
@@ -295,7 +296,7 @@ mod tests {
         );
         let mut select = connection.prepare(&sql).unwrap();
         let mut rows = select.query((rowids.after, rowids.upto)).unwrap();
-        let mut renderer = Renderer::new(plan);
+        let mut renderer = SqliteRenderer::new(plan);
         let mut all = Rows::new();
         while let Some(row) = rows.next().unwrap() {
             let (key, row) = renderer.render_sql(row).unwrap();
@@ -413,7 +414,7 @@ mod tests {
                    CREATE TABLE computed (id INTEGER PRIMARY KEY, v AS (id + 1), w); \
                    CREATE TABLE taken (id INTEGER PRIMARY KEY, _rowid_); BEGIN";
         connection.execute_batch(sql).unwrap();
-        let is_read = |plan: &Plan| Records::of(&connection, plan).unwrap().is_some();
+        let is_read = |plan: &Plan| RecordReader::of(&connection, plan).unwrap().is_some();
         assert!(is_read(&plan(&connection, "plain", 1)));
         assert!(is_read(&plan(&connection, "word", 0)), "without a key, order does not matter");
         for table in ["word", "other", "pair", "without", "computed", "taken"] {
@@ -433,7 +434,7 @@ mod tests {
                 "PRAGMA encoding = 'UTF-16'; CREATE TABLE plain (id INTEGER PRIMARY KEY, v); BEGIN",
             )
             .unwrap();
-        assert!(Records::of(&utf16, &plain).unwrap().is_none());
+        assert!(RecordReader::of(&utf16, &plain).unwrap().is_none());
     }
 
     /// Every byte of the table's pages, changed one at a time: an error or other rows, and no panic, no endless loop.
@@ -453,7 +454,7 @@ mod tests {
             let connection = Connection::open(file.path()).unwrap();
             connection.execute_batch("BEGIN").unwrap();
             let plan = plan(&connection, "t", 1);
-            let mut records = Records::of(&connection, &plan).unwrap().unwrap();
+            let mut records = RecordReader::of(&connection, &plan).unwrap().unwrap();
             let mut rows = 0;
             let read = records.each(&plan, EVERY, &mut |_, _| {
                 rows += 1;

@@ -10,11 +10,11 @@
 //!
 //! Left out: adopting what is left out later. Release, and adopt again.
 
-use super::connect::{Purpose, Session};
+use super::connect::{Purpose, StoreSession};
 use super::parameter::{Parameter, bytes};
 use super::state;
 use super::survey::{self, adopted_already, count_exactly};
-use super::tables::{self, Table};
+use super::tables::{self, StoredTable};
 use crate::change::{DatabaseDigest, Position};
 use crate::dial::postgres::PostgresPlace;
 use crate::error::{Error, Result};
@@ -28,7 +28,7 @@ pub(crate) fn adopt(place: &PostgresPlace, plan: &Adoption) -> Result<Position> 
             .hint("a writer makes what it needs in an empty database: just start it"));
     }
     let catalogue = Catalogue::of(plan.tables.iter().map(|table| &table.object))?;
-    let mut session = Session::open(place, Purpose::Write)?;
+    let mut session = StoreSession::open(place, Purpose::Write)?;
     session.begin("")?;
     let done = adopt_inside(&mut session, place, plan, &catalogue)
         .and_then(|position| session.commit().map(|()| position));
@@ -36,12 +36,12 @@ pub(crate) fn adopt(place: &PostgresPlace, plan: &Adoption) -> Result<Position> 
 }
 
 fn adopt_inside(
-    session: &mut Session,
+    session: &mut StoreSession,
     place: &PostgresPlace,
     plan: &Adoption,
     catalogue: &Catalogue,
 ) -> Result<Position> {
-    session.take_your_time()?;
+    session.disable_timeouts()?;
     let tables = survey::tables(session, catalogue, plan)?;
     let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
     session.batch(&format!("LOCK TABLE {} IN SHARE MODE", names.join(", ")))?;
@@ -69,7 +69,7 @@ const ADOPTED: &str = "SELECT c.relname::text FROM pg_index i \
     (SELECT name FROM _syncline_schema WHERE kind = 'table') ORDER BY 1 LIMIT 1";
 
 /// Fails if an adopted table would be dropped and made anew: what hangs on it is not Syncline's to lose.
-pub(crate) fn refuse_to_remake(session: &mut Session) -> Result<()> {
+pub(crate) fn refuse_to_remake(session: &mut StoreSession) -> Result<()> {
     let adopted = session.query(ADOPTED, &[])?;
     let Some(table) = adopted.first().map(|row| row.get::<_, String>(0)) else { return Ok(()) };
     let message = format!(
@@ -83,7 +83,7 @@ pub(crate) fn refuse_to_remake(session: &mut Session) -> Result<()> {
 }
 
 /// Adds up the tables, as long as they are what was planned.
-fn count_all(session: &mut Session, all: &[Table]) -> Result<DatabaseDigest> {
+fn count_all(session: &mut StoreSession, all: &[StoredTable]) -> Result<DatabaseDigest> {
     let reported = tables::reported(session)?;
     let mut sums = Vec::new();
     for table in all {

@@ -17,9 +17,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::parameter::{Parameter, Sent};
-use super::pipeline::{Expect, Pipeline};
-use super::tables::Table;
+use super::parameter::{BoundValue, Parameter};
+use super::pipeline::{Expect, StatementPipeline};
+use super::tables::StoredTable;
 use super::{PostgresStore, copy, log, requests, state};
 use crate::change::{
     BodyReader, Change, Commit, DeclaredTable, Decoder, Digest, Lineage, Op, Position, RowChange,
@@ -37,16 +37,16 @@ const RUN_ROWS: usize = 10_000;
 const COPY_ROWS: usize = 1_000;
 
 /// Inserts into one table, column by column.
-struct Run {
-    columns: Vec<Vec<Sent>>,
+struct InsertRun {
+    columns: Vec<Vec<BoundValue>>,
     rows: usize,
     bytes: usize,
     version: Version,
 }
 
-impl Run {
+impl InsertRun {
     /// Row by row, as COPY has it.
-    fn as_text(&self, table: &Table) -> Vec<u8> {
+    fn as_text(&self, table: &StoredTable) -> Vec<u8> {
         let mut text = Vec::with_capacity(self.bytes);
         for row in 0..self.rows {
             let values = self.columns.iter().map(|column| &column[row].0);
@@ -57,14 +57,14 @@ impl Run {
 }
 
 /// An open transaction.
-pub(crate) struct Work {
+pub(crate) struct WriteTransaction {
     /// Where the copy stands once it is committed.
     pub becomes: (Position, Tag),
     pub lineage: Lineage,
     /// The commit whose entries are on their way.
     pub version: Version,
-    pub pipeline: Pipeline,
-    runs: HashMap<String, Run>,
+    pub pipeline: StatementPipeline,
+    runs: HashMap<String, InsertRun>,
     moved: HashMap<String, (i64, Digest)>,
     hasher: RowHasher,
     /// The schema is another than at its beginning.
@@ -74,7 +74,7 @@ pub(crate) struct Work {
 }
 
 /// Whether an error says that the copy and its source parted.
-fn parts_ways(error: &Error) -> bool {
+fn is_divergence(error: &Error) -> bool {
     error.code() == "DIVERGED"
 }
 
@@ -88,13 +88,13 @@ impl PostgresStore {
         parts: Parts<'_>,
     ) -> Result<Position> {
         let error = match self.try_apply(lineage, commits, parts, None) {
-            Err(error) if parts_ways(&error) && !commits.is_empty() => error,
+            Err(error) if is_divergence(&error) && !commits.is_empty() => error,
             done => return done,
         };
         let mut fitting = 0;
         if commits.len() > 1 {
             match self.try_apply(lineage, commits, parts, Some(&mut fitting)) {
-                Err(exact) if parts_ways(&exact) => {
+                Err(exact) if is_divergence(&exact) => {
                     if fitting > 0 {
                         self.try_apply(lineage, &commits[..fitting], parts, None)?;
                     }
@@ -124,12 +124,12 @@ impl PostgresStore {
                 store.apply_one(work, &head, lineage, commit, parts)?;
                 head = commit.position();
                 if let Some(fitting) = fitting.as_deref_mut() {
-                    store.settle_rows(work)?;
+                    store.flush_rows(work)?;
                     work.pipeline.finish(store.session()?)?;
                     *fitting += 1;
                 }
             }
-            store.settle_rows(work)?;
+            store.flush_rows(work)?;
             let mut rows = log::append(commits);
             work.logged = rows.pop_if(|(sql, _)| *sql == log::INSERT).map(|(_, row)| row);
             store.requests(work, rows)
@@ -138,7 +138,7 @@ impl PostgresStore {
 
     fn apply_one(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         head: &Position,
         lineage: &Lineage,
         commit: &Commit,
@@ -151,17 +151,17 @@ impl PostgresStore {
         self.each_body(work, commit, parts, |store, work, body| {
             store.apply_body(work, &mut reader, body, h.at)
         })?;
-        self.settle_digests(work);
+        self.update_digests(work);
         history::check_digest(self.ledger.total(), h)
     }
 
     /// Hands over the body of a commit. That of a large one comes in parts, which are stored on the way.
     pub(super) fn each_body(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         commit: &Commit,
         parts: Parts<'_>,
-        mut each: impl FnMut(&mut PostgresStore, &mut Work, &[u8]) -> Result<()>,
+        mut each: impl FnMut(&mut PostgresStore, &mut WriteTransaction, &[u8]) -> Result<()>,
     ) -> Result<()> {
         if commit.parts() == 0 {
             return each(self, work, commit.body());
@@ -170,7 +170,7 @@ impl PostgresStore {
             self.requests(work, [log::append_part(commit.version(), body)])?;
             each(self, work, body)?;
             // Nothing of a large commit is kept longer than it must.
-            self.settle_rows(work)?;
+            self.flush_rows(work)?;
             work.pipeline.finish(self.session()?)
         })
     }
@@ -178,7 +178,7 @@ impl PostgresStore {
     /// Applies the entries of one part, in order.
     fn apply_body(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         reader: &mut BodyReader,
         body: &[u8],
         at: Timestamp,
@@ -192,16 +192,16 @@ impl PostgresStore {
                     self.apply_row(work, reader.table(row.table), &row, &before, &after)?;
                 }
                 Change::Schema(step) => self.apply_step(work, &step)?,
-                other => self.apply_beside_rows(work, other, at)?,
+                other => self.apply_metadata(work, other, at)?,
             }
         }
         Ok(())
     }
 
     /// Applies what a commit says of neither rows nor schema.
-    pub(super) fn apply_beside_rows(
+    pub(super) fn apply_metadata(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         change: Change<'_>,
         at: Timestamp,
     ) -> Result<()> {
@@ -218,7 +218,7 @@ impl PostgresStore {
         self.requests(work, [request])
     }
 
-    fn table_for(&self, declared: &DeclaredTable, version: Version) -> Result<Arc<Table>> {
+    fn table_for(&self, declared: &DeclaredTable, version: Version) -> Result<Arc<StoredTable>> {
         let missing =
             |what: &str| diverged(version, format_args!("the table {:?} {what}", declared.name));
         let table = self.tables.get(&declared.name).ok_or_else(|| missing("is not here"))?;
@@ -234,7 +234,7 @@ impl PostgresStore {
     /// Sends off what one row change means, and adds up its images.
     pub(crate) fn apply_row(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         declared: &DeclaredTable,
         row: &RowChange<'_>,
         before: &[ValueRef<'_>],
@@ -272,7 +272,7 @@ impl PostgresStore {
     /// Adds a row to those that are sent together.
     pub(crate) fn insert_row(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         declared: &DeclaredTable,
         rowid: Option<i64>,
         values: &[ValueRef<'_>],
@@ -284,8 +284,8 @@ impl PostgresStore {
 
     fn send_row(
         &mut self,
-        work: &mut Work,
-        table: &Table,
+        work: &mut WriteTransaction,
+        table: &StoredTable,
         sql: &str,
         values: Vec<ValueRef<'_>>,
     ) -> Result<()> {
@@ -297,20 +297,23 @@ impl PostgresStore {
 
     fn add_to_run(
         &mut self,
-        work: &mut Work,
-        table: &Table,
+        work: &mut WriteTransaction,
+        table: &StoredTable,
         rowid: Option<i64>,
         after: &[ValueRef<'_>],
     ) -> Result<()> {
         let version = work.version;
         if !work.runs.contains_key(&table.shape.name) {
             let columns = table.columns.iter().map(|_| Vec::new()).collect();
-            work.runs.insert(table.shape.name.clone(), Run { columns, rows: 0, bytes: 0, version });
+            work.runs.insert(
+                table.shape.name.clone(),
+                InsertRun { columns, rows: 0, bytes: 0, version },
+            );
         }
         let run = work.runs.get_mut(&table.shape.name).expect("it was put there");
         for (column, value) in run.columns.iter_mut().zip(numbered(rowid, after)) {
             run.bytes += size(value);
-            column.push(Sent(value.to_owned()));
+            column.push(BoundValue(value.to_owned()));
         }
         run.rows += 1;
         match run.rows >= RUN_ROWS || run.bytes >= RUN_BYTES {
@@ -319,7 +322,7 @@ impl PostgresStore {
         }
     }
 
-    fn send_run(&mut self, work: &mut Work, name: &str) -> Result<()> {
+    fn send_run(&mut self, work: &mut WriteTransaction, name: &str) -> Result<()> {
         let Some(run) = work.runs.remove(name) else { return Ok(()) };
         let table = self.tables[name].clone();
         let (count, version) = (run.rows as u64, run.version);
@@ -333,7 +336,7 @@ impl PostgresStore {
     }
 
     /// Where foreign keys look on, a row must not overtake those of other tables.
-    fn keep_order(&mut self, work: &mut Work, name: &str) -> Result<()> {
+    fn keep_order(&mut self, work: &mut WriteTransaction, name: &str) -> Result<()> {
         if !self.has_foreign_keys {
             return Ok(());
         }
@@ -342,13 +345,13 @@ impl PostgresStore {
     }
 
     /// Sends off all rows that wait for others to join them.
-    pub(crate) fn settle_rows(&mut self, work: &mut Work) -> Result<()> {
+    pub(crate) fn flush_rows(&mut self, work: &mut WriteTransaction) -> Result<()> {
         let names: Vec<String> = work.runs.keys().cloned().collect();
         names.iter().try_for_each(|name| self.send_run(work, name))
     }
 
     /// Adds to the digests what the rows since the last call come to.
-    pub(crate) fn settle_digests(&mut self, work: &mut Work) {
+    pub(crate) fn update_digests(&mut self, work: &mut WriteTransaction) {
         for (name, (rows, digest)) in work.moved.drain() {
             let Some(table) = self.tables.get(&name) else { continue };
             let empty = || TableDigest::empty(table.shape.fingerprint());
@@ -361,22 +364,22 @@ impl PostgresStore {
     /// Sends off statements of ours.
     pub(crate) fn requests(
         &mut self,
-        work: &mut Work,
-        requests: impl IntoIterator<Item = state::Request>,
+        work: &mut WriteTransaction,
+        requests: impl IntoIterator<Item = state::BoundStatement>,
     ) -> Result<()> {
         let session = self.session()?;
         requests.into_iter().try_for_each(|request| work.pipeline.request(session, request))
     }
 }
 
-impl Work {
+impl WriteTransaction {
     /// Towards a position, on a lineage.
-    pub fn towards(becomes: (Position, Tag), lineage: Lineage) -> Work {
-        Work {
+    pub fn towards(becomes: (Position, Tag), lineage: Lineage) -> WriteTransaction {
+        WriteTransaction {
             becomes,
             lineage,
             version: Version(0),
-            pipeline: Pipeline::default(),
+            pipeline: StatementPipeline::default(),
             runs: HashMap::new(),
             moved: HashMap::new(),
             hasher: RowHasher::default(),
@@ -388,7 +391,7 @@ impl Work {
     /// Counts a row that came, if the table can hold it.
     fn count_new(
         &mut self,
-        table: &Table,
+        table: &StoredTable,
         rowid: Option<i64>,
         values: &[ValueRef<'_>],
     ) -> Result<()> {
@@ -414,7 +417,7 @@ impl Work {
     }
 }
 
-fn check_width(table: &Table, values: &[ValueRef<'_>], version: Version) -> Result<()> {
+fn check_width(table: &StoredTable, values: &[ValueRef<'_>], version: Version) -> Result<()> {
     if values.len() == table.types.columns.len() {
         return Ok(());
     }
@@ -437,7 +440,7 @@ fn size(value: ValueRef<'_>) -> usize {
 }
 
 /// What sets `user_version` or `application_id`.
-pub(crate) fn write_setting(name: &str, value: i64) -> Result<state::Request> {
+pub(crate) fn write_setting(name: &str, value: i64) -> Result<state::BoundStatement> {
     match name {
         "user_version" | "application_id" => Ok(state::write_setting(name, value)),
         _ => Err(Error::corrupt("FORMAT_CORRUPT", format!("a commit sets the unknown {name:?}"))),

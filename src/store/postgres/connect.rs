@@ -21,48 +21,48 @@ use tokio_postgres::binary_copy::{BinaryCopyOutRow, BinaryCopyOutStream};
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row, Statement};
 
-use super::failure::{self, refused, silent, unavailable};
+use super::failure::{self, refused, timed_out, unavailable};
 use super::parameter::Parameter;
 use crate::dial;
-use crate::dial::postgres::{Answer, PostgresPlace, PostgresSession, is_answer};
+use crate::dial::postgres::{DriverResult, PostgresPlace, PostgresSession, is_statement_error};
 use crate::error::{Error, Result};
 
 /// What an answer came to that is none, or not the one that was expected.
-pub(crate) struct Failed {
+pub(crate) struct CallError {
     pub error: Error,
     /// The session is of no more use.
     pub lost: bool,
 }
 
-impl Failed {
+impl CallError {
     /// By what the server said, or did not say.
-    pub fn of(error: Error) -> Failed {
-        let lost = !is_answer(&error);
-        Failed { error, lost }
+    pub fn of(error: Error) -> CallError {
+        let lost = !is_statement_error(&error);
+        CallError { error, lost }
     }
 }
 
 /// An answer, if it comes within the limit; for futures that run beside the connections.
 pub(crate) async fn within<T>(
     limit: Duration,
-    future: impl Future<Output = Answer<T>>,
-) -> Result<T, Failed> {
+    future: impl Future<Output = DriverResult<T>>,
+) -> Result<T, CallError> {
     let answer = tokio::time::timeout(limit, future).await;
-    let answer = answer.map_err(|_| silent(limit)).and_then(|a| a.map_err(failure::error));
-    answer.map_err(Failed::of)
+    let answer = answer.map_err(|_| timed_out(limit)).and_then(|a| a.map_err(failure::error));
+    answer.map_err(CallError::of)
 }
 
 /// Commits. `OUTCOME_UNKNOWN` if the answer is lost.
 ///
 /// A time limit would end the wait for a synchronous standby, and the server would say that all is
 /// well. And where the transaction has failed, COMMIT alone would be a ROLLBACK that nobody notices.
-pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), Failed> {
+pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), CallError> {
     let sql = "SET LOCAL statement_timeout = 0; COMMIT";
     within(limit, client.batch_execute(sql)).await.map_err(|failed| match failed.lost {
         false => failed,
         true => {
             let error = failure::outcome_unknown(&failed.error).source(failed.error);
-            Failed { error, lost: true }
+            CallError { error, lost: true }
         }
     })
 }
@@ -77,7 +77,7 @@ pub(crate) enum Purpose {
 }
 
 /// A connection to the server.
-pub(crate) struct Session {
+pub(crate) struct StoreSession {
     inner: PostgresSession,
     limit: Duration,
     prepared: HashMap<String, Statement>,
@@ -86,22 +86,22 @@ pub(crate) struct Session {
     mark: String,
 }
 
-impl Session {
+impl StoreSession {
     /// Connects, and refuses a server that does not keep what it is given.
-    pub fn open(place: &PostgresPlace, purpose: Purpose) -> Result<Session> {
-        Session::open_heard(place, purpose, None)
+    pub fn open(place: &PostgresPlace, purpose: Purpose) -> Result<StoreSession> {
+        StoreSession::open_listening(place, purpose, None)
     }
 
     /// … and hands on what others NOTIFY.
-    pub fn open_heard(
+    pub fn open_listening(
         place: &PostgresPlace,
         purpose: Purpose,
-        heard: Option<mpsc::Sender<String>>,
-    ) -> Result<Session> {
-        let inner = PostgresSession::open(place, &failure::ERRORS, heard)?;
+        notifications: Option<mpsc::Sender<String>>,
+    ) -> Result<StoreSession> {
+        let inner = PostgresSession::open(place, &failure::ERRORS, notifications)?;
         let (limit, prepared) = (place.limit(), HashMap::new());
         let mark = format!("syncline.session_{:016x}", getrandom::u64().map_err(unavailable)?);
-        let mut session = Session { inner, limit, prepared, version: 0, mark };
+        let mut session = StoreSession { inner, limit, prepared, version: 0, mark };
         session.set_up(purpose)?;
         Ok(session)
     }
@@ -146,7 +146,7 @@ impl Session {
     }
 
     /// The open transaction may last: nobody can be waiting to take over from it.
-    pub fn take_your_time(&mut self) -> Result<()> {
+    pub fn disable_timeouts(&mut self) -> Result<()> {
         let mut sql = "SET LOCAL statement_timeout = 0; \
                        SET LOCAL idle_in_transaction_session_timeout = 0"
             .to_owned();
@@ -161,12 +161,15 @@ impl Session {
         self.inner.is_lost()
     }
 
-    fn wait<T>(&self, call: impl Future<Output = Answer<T>>) -> Result<T> {
+    fn wait<T>(&self, call: impl Future<Output = DriverResult<T>>) -> Result<T> {
         self.inner.wait(self.limit, call)
     }
 
     /// Waits for what goes on beside the connections, and keeps to the limit by itself.
-    pub fn wait_beside(&mut self, work: impl Future<Output = Result<(), Failed>>) -> Result<()> {
+    pub fn wait_for_task(
+        &mut self,
+        work: impl Future<Output = Result<(), CallError>>,
+    ) -> Result<()> {
         if self.inner.is_abandoned() {
             return Err(unavailable("the connection was lost"));
         }
@@ -246,7 +249,7 @@ impl Session {
     }
 
     /// Sends off what begins a transaction.
-    pub fn send_begin(&self) -> impl Future<Output = Answer<u64>> + Send + use<> {
+    pub fn send_begin(&self) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
         let (client, sql) = (self.client(), self.begin_sql(""));
         async move { client.batch_execute(&sql).await.map(|()| 0) }
     }
@@ -256,14 +259,14 @@ impl Session {
         &self,
         statement: &Statement,
         parameters: Vec<Parameter>,
-    ) -> impl Future<Output = Answer<u64>> + Send + use<> {
+    ) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
         let (client, statement) = (self.client(), statement.clone());
         async move { client.execute_raw(&statement, parameters).await }
     }
 
     /// Commits. `OUTCOME_UNKNOWN` if the answer is lost.
     pub fn commit(&mut self) -> Result<()> {
-        self.wait_beside(dial::beside(commit(self.client(), self.limit)))
+        self.wait_for_task(dial::beside(commit(self.client(), self.limit)))
     }
 
     /// Ends the transaction, whatever is left of it.

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-use crate::dial::postgres::{Reason, SessionErrors, said, state, untrusted};
+use crate::dial::postgres::{FailureCause, SessionErrors, error_text, state, untrusted};
 use crate::error::{Error, Kind};
 
 pub(super) const ERRORS: SessionErrors = SessionErrors {
-    connect: |place, cause| place.not_reached(cause.map_or_else(|| silent(place.limit()), error)),
+    connect: |place, cause| {
+        place.not_reached(cause.map_or_else(|| timed_out(place.limit()), error))
+    },
     call: error,
-    timeout: silent,
+    timeout: timed_out,
     closed: || unavailable("the connection was lost"),
 };
 
@@ -21,7 +23,7 @@ pub(crate) fn unavailable(what: impl std::fmt::Display) -> Error {
 }
 
 /// The error of an answer that did not come in time.
-pub(crate) fn silent(limit: Duration) -> Error {
+pub(crate) fn timed_out(limit: Duration) -> Error {
     unavailable(format_args!("it did not answer within {limit:?}"))
 }
 
@@ -35,27 +37,30 @@ pub(crate) fn outcome_unknown(cause: &Error) -> Error {
 
 /// What a call of the client library failed by.
 pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
-    let said = said(&cause);
-    let message = format!("PostgreSQL says: {said}");
-    let error = match Reason::of(&cause) {
-        _ if is_another_sessions(&cause) => pooled(),
-        Reason::Unreachable => unavailable(said),
-        Reason::Untrusted => untrusted(said),
-        Reason::Unable => unavailable(message),
-        Reason::Login | Reason::NoDatabase | Reason::Forbidden | Reason::Statement => {
-            refused(message)
-        }
-        Reason::ReadOnly => read_only(),
-        Reason::DiskFull => Error::unavailable("DISK_FULL", message)
+    let text = error_text(&cause);
+    let message = format!("PostgreSQL says: {text}");
+    let error = match FailureCause::of(&cause) {
+        _ if is_from_other_session(&cause) => pooled(),
+        FailureCause::Unreachable => unavailable(text),
+        FailureCause::Untrusted => untrusted(text),
+        FailureCause::Unable => unavailable(message),
+        FailureCause::Login
+        | FailureCause::NoDatabase
+        | FailureCause::Forbidden
+        | FailureCause::Statement => refused(message),
+        FailureCause::ReadOnly => read_only(),
+        FailureCause::DiskFull => Error::unavailable("DISK_FULL", message)
             .hint("free space on the server's disk; writing resumes by itself"),
-        Reason::Locked => Error::retry(
+        FailureCause::Locked => Error::retry(
             "BACKING_LOCKED",
             format!("another session holds what is needed: {message}"),
         )
         .hint("`SELECT * FROM pg_locks` on the server names it"),
-        Reason::Conflict => Error::retry("BACKING_CONFLICT", message),
-        Reason::Value => Error::invalid("BACKING_CONSTRAINT", message),
-        Reason::Other => Error::storage("BACKING_FAILED", message).hint("see the server's log"),
+        FailureCause::Conflict => Error::retry("BACKING_CONFLICT", message),
+        FailureCause::Value => Error::invalid("BACKING_CONSTRAINT", message),
+        FailureCause::Other => {
+            Error::storage("BACKING_FAILED", message).hint("see the server's log")
+        }
     };
     error.source(cause)
 }
@@ -76,7 +81,7 @@ fn pooled() -> Error {
 }
 
 /// Whether a session was asked for what we gave another one: its mark, or a prepared statement.
-fn is_another_sessions(cause: &tokio_postgres::Error) -> bool {
+fn is_from_other_session(cause: &tokio_postgres::Error) -> bool {
     let prepared = [SqlState::INVALID_SQL_STATEMENT_NAME, SqlState::DUPLICATE_PSTATEMENT];
     cause.as_db_error().is_some_and(|db| {
         prepared.contains(db.code())
@@ -92,7 +97,7 @@ pub(crate) fn refused(what: impl std::fmt::Display) -> Error {
 }
 
 /// An error that the rows are to blame for: what was asked does not fit them.
-pub(crate) fn is_misfit(error: &Error) -> bool {
+pub(crate) fn is_row_mismatch(error: &Error) -> bool {
     state(error).is_some_and(|state| {
         let undefined = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];
         undefined.contains(state)

@@ -7,7 +7,7 @@
 //!
 //! What clients' writes were answered is taken over, too. Left out: what is held here, which stays.
 
-use super::apply::{Work, write_setting};
+use super::apply::{WriteTransaction, write_setting};
 use super::{PostgresStore, adopt, log, requests, state};
 use crate::change::{Commit, DeclaredTable, Position, SchemaStep, ValueRef, Version};
 use crate::error::Result;
@@ -34,14 +34,18 @@ impl PostgresStore {
         self.in_transaction(stays, None, lineage, |store, work| store.replace_inside(work, source))
     }
 
-    fn replace_inside(&mut self, work: &mut Work, source: &mut dyn Source) -> Result<()> {
+    fn replace_inside(
+        &mut self,
+        work: &mut WriteTransaction,
+        source: &mut dyn Source,
+    ) -> Result<()> {
         work.pipeline.finish(self.session()?)?;
         adopt::refuse_to_remake(self.session()?)?;
-        self.session()?.take_your_time()?;
+        self.session()?.disable_timeouts()?;
         self.clear(work)?;
         let standing = source.snapshot(&mut |item| self.take_item(work, item))?;
-        self.settle_rows(work)?;
-        self.settle_digests(work);
+        self.flush_rows(work)?;
+        self.update_digests(work);
         if self.ledger.total() != standing.position.digest {
             return Err(source_damaged(&standing, self.ledger.digest(), &source.digests()?));
         }
@@ -56,7 +60,7 @@ impl PostgresStore {
         Ok(())
     }
 
-    fn clear(&mut self, work: &mut Work) -> Result<()> {
+    fn clear(&mut self, work: &mut WriteTransaction) -> Result<()> {
         work.schema_changed = true;
         for (name, table) in std::mem::take(&mut self.tables) {
             self.session()?.batch(&format!("DROP TABLE IF EXISTS {}", table.name))?;
@@ -68,7 +72,7 @@ impl PostgresStore {
         self.requests(work, all.map(|sql| (sql, Vec::new())))
     }
 
-    fn take_item(&mut self, work: &mut Work, item: SnapshotItem<'_>) -> Result<()> {
+    fn take_item(&mut self, work: &mut WriteTransaction, item: SnapshotItem<'_>) -> Result<()> {
         match item {
             SnapshotItem::Object(object) => {
                 self.apply_step(work, &SchemaStep::Create(object.clone()))
@@ -85,7 +89,7 @@ impl PostgresStore {
 
     fn take_row(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         name: &str,
         rowid: Option<i64>,
         values: &[ValueRef<'_>],
@@ -95,7 +99,12 @@ impl PostgresStore {
     }
 
     /// The log up to `end`, as far as the source has it.
-    fn take_log(&mut self, work: &mut Work, source: &mut dyn Source, end: Version) -> Result<()> {
+    fn take_log(
+        &mut self,
+        work: &mut WriteTransaction,
+        source: &mut dyn Source,
+        end: Version,
+    ) -> Result<()> {
         let Some(oldest) = source.oldest()? else { return Ok(()) };
         let mut last = Version(oldest.0 - 1);
         while last < end {

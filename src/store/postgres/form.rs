@@ -39,7 +39,7 @@ const WORDS: [&str; 7] = ["UUID", "DATE", "TIME", "TIMESTAMP", "TIMESTAMPTZ", "J
 
 /// A type whose values are text, each in one form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum TextForm {
     /// `uuid`.
     Uuid,
     /// `date`.
@@ -56,7 +56,7 @@ pub(crate) enum Form {
     Char(u32),
 }
 
-impl Form {
+impl TextForm {
     /// The second word of `TEXT UUID` and its like, in upper case.
     pub fn word(name: &str) -> Option<&str> {
         let mut words = name.split_ascii_whitespace();
@@ -67,7 +67,7 @@ impl Form {
     }
 
     /// The form of that word, with what stands in parentheses behind it.
-    pub fn of(word: &str, arguments: Option<&str>) -> Option<Form> {
+    pub fn of(word: &str, arguments: Option<&str>) -> Option<TextForm> {
         let number: Option<u32> = match arguments {
             None => None,
             Some(digits) => Some(digits.trim().parse().ok()?),
@@ -75,13 +75,13 @@ impl Form {
         let precision = number.filter(|n| *n <= MOST_DIGITS);
         let fits = precision == number;
         match word {
-            "UUID" if number.is_none() => Some(Form::Uuid),
-            "DATE" if number.is_none() => Some(Form::Date),
-            "JSONB" if number.is_none() => Some(Form::Jsonb),
-            "TIME" if fits => Some(Form::Time(precision)),
-            "TIMESTAMP" if fits => Some(Form::Timestamp(precision)),
-            "TIMESTAMPTZ" if fits => Some(Form::Timestamptz(precision)),
-            "CHAR" => number.filter(|n| (1..=LONGEST_CHAR).contains(n)).map(Form::Char),
+            "UUID" if number.is_none() => Some(TextForm::Uuid),
+            "DATE" if number.is_none() => Some(TextForm::Date),
+            "JSONB" if number.is_none() => Some(TextForm::Jsonb),
+            "TIME" if fits => Some(TextForm::Time(precision)),
+            "TIMESTAMP" if fits => Some(TextForm::Timestamp(precision)),
+            "TIMESTAMPTZ" if fits => Some(TextForm::Timestamptz(precision)),
+            "CHAR" => number.filter(|n| (1..=LONGEST_CHAR).contains(n)).map(TextForm::Char),
             _ => None,
         }
     }
@@ -89,10 +89,10 @@ impl Form {
     /// As PostgreSQL's CREATE TABLE says it, and `format_type`.
     pub fn sql(self) -> Cow<'static, str> {
         let (precision, zone) = match self {
-            Form::Uuid | Form::Date | Form::Jsonb => return self.name().into(),
-            Form::Char(n) => return format!("character({n})").into(),
-            Form::Time(p) | Form::Timestamp(p) => (p, "without"),
-            Form::Timestamptz(p) => (p, "with"),
+            TextForm::Uuid | TextForm::Date | TextForm::Jsonb => return self.name().into(),
+            TextForm::Char(n) => return format!("character({n})").into(),
+            TextForm::Time(p) | TextForm::Timestamp(p) => (p, "without"),
+            TextForm::Timestamptz(p) => (p, "with"),
         };
         let precision = precision.map_or(String::new(), |p| format!("({p})"));
         let name = self.name().trim_end_matches("tz");
@@ -103,7 +103,7 @@ impl Form {
     pub fn declaration(reported: &str) -> Option<String> {
         let arguments = reported.split_once('(').and_then(|(_, rest)| rest.split(')').next());
         let is_it =
-            |word: &&&str| Form::of(word, arguments).is_some_and(|form| form.sql() == reported);
+            |word: &&&str| TextForm::of(word, arguments).is_some_and(|form| form.sql() == reported);
         let word = WORDS.iter().find(is_it)?;
         let arguments = arguments.map_or(String::new(), |arguments| format!("({arguments})"));
         Some(format!("TEXT {word}{arguments}"))
@@ -117,48 +117,52 @@ impl Form {
     /// What makes its value of text.
     pub fn cast(self) -> &'static str {
         match self {
-            Form::Uuid => "::uuid",
-            Form::Date => "::date",
-            Form::Time(_) => "::time",
-            Form::Timestamp(_) => "::timestamp",
-            Form::Timestamptz(_) => "::timestamptz",
-            Form::Jsonb => "::jsonb",
-            Form::Char(_) => "::bpchar",
+            TextForm::Uuid => "::uuid",
+            TextForm::Date => "::date",
+            TextForm::Time(_) => "::time",
+            TextForm::Timestamp(_) => "::timestamp",
+            TextForm::Timestamptz(_) => "::timestamptz",
+            TextForm::Jsonb => "::jsonb",
+            TextForm::Char(_) => "::bpchar",
         }
     }
 
     /// What makes text of its value. As text `char(n)` would lose its blanks; it travels just like text.
     pub fn read_cast(self) -> &'static str {
-        if matches!(self, Form::Char(_)) { "" } else { "::text" }
+        if matches!(self, TextForm::Char(_)) { "" } else { "::text" }
     }
 
     /// Whether PostgreSQL gives this text back as it is.
     pub fn holds(self, text: &str) -> bool {
         match self {
-            Form::Uuid => is_uuid(text.as_bytes()),
-            Form::Date => is_endless(text) || is_date(text.as_bytes()),
-            Form::Time(p) => text == "24:00:00" || is_clock(text, p),
-            Form::Timestamp(p) => is_endless(text) || is_moment(text, p),
-            Form::Timestamptz(p) => {
+            TextForm::Uuid => is_uuid(text.as_bytes()),
+            TextForm::Date => is_endless(text) || is_date(text.as_bytes()),
+            TextForm::Time(p) => text == "24:00:00" || is_clock(text, p),
+            TextForm::Timestamp(p) => is_endless(text) || is_moment(text, p),
+            TextForm::Timestamptz(p) => {
                 is_endless(text) || text.strip_suffix("+00").is_some_and(|text| is_moment(text, p))
             }
-            Form::Jsonb => jsonb::is_canonical(text),
-            Form::Char(n) => !text.contains('\0') && text.chars().count() as u64 == u64::from(n),
+            TextForm::Jsonb => jsonb::is_canonical(text),
+            TextForm::Char(n) => {
+                !text.contains('\0') && text.chars().count() as u64 == u64::from(n)
+            }
         }
     }
 
     /// What to say of a text that it does not hold.
     pub fn holds_only(self) -> &'static str {
         match self {
-            Form::Uuid => "holds a uuid as PostgreSQL writes it only",
-            Form::Date => "holds a date as PostgreSQL writes it only, of the years 1 to 9999",
-            Form::Time(_) => "holds a time as PostgreSQL writes it only, no finer than declared",
-            Form::Timestamp(_) | Form::Timestamptz(_) => {
+            TextForm::Uuid => "holds a uuid as PostgreSQL writes it only",
+            TextForm::Date => "holds a date as PostgreSQL writes it only, of the years 1 to 9999",
+            TextForm::Time(_) => {
+                "holds a time as PostgreSQL writes it only, no finer than declared"
+            }
+            TextForm::Timestamp(_) | TextForm::Timestamptz(_) => {
                 "holds a moment as PostgreSQL writes it only, no finer than declared, \
                  of the years 1 to 9999"
             }
-            Form::Jsonb => "holds JSON as PostgreSQL writes jsonb only, of at most 500 levels",
-            Form::Char(_) => {
+            TextForm::Jsonb => "holds JSON as PostgreSQL writes jsonb only, of at most 500 levels",
+            TextForm::Char(_) => {
                 "holds as many characters as it is declared with, no more and no fewer"
             }
         }
@@ -167,22 +171,24 @@ impl Form {
     /// How to write it instead.
     pub fn example(self) -> &'static str {
         match self {
-            Form::Uuid => "write it like '0e37df36-f698-41e6-8dd4-cb9ced3df976', in lower case",
-            Form::Date => "write it like '2024-05-31', or 'infinity'",
-            Form::Time(_) => "write it like '12:30:00' or '12:30:00.25': no zero ends a fraction",
-            Form::Timestamp(_) => {
+            TextForm::Uuid => "write it like '0e37df36-f698-41e6-8dd4-cb9ced3df976', in lower case",
+            TextForm::Date => "write it like '2024-05-31', or 'infinity'",
+            TextForm::Time(_) => {
+                "write it like '12:30:00' or '12:30:00.25': no zero ends a fraction"
+            }
+            TextForm::Timestamp(_) => {
                 "write it like '2024-05-31 12:30:00' or '2024-05-31 12:30:00.25': a space, no zone, \
                  and no zero that ends a fraction; or 'infinity'"
             }
-            Form::Timestamptz(_) => {
+            TextForm::Timestamptz(_) => {
                 "write it in UTC, like '2024-05-31 12:30:00+00' or '2024-05-31 12:30:00.25+00': a space, \
                  and no zero that ends a fraction; or 'infinity'"
             }
-            Form::Jsonb => {
+            TextForm::Jsonb => {
                 "write it like '{\"b\": [1, 2.50], \"aa\": null}': one space after a colon or comma and none \
                  elsewhere, short keys first, none twice, numbers without an exponent"
             }
-            Form::Char(_) => "fill it up with blanks at the end, as PostgreSQL does",
+            TextForm::Char(_) => "fill it up with blanks at the end, as PostgreSQL does",
         }
     }
 }
@@ -258,9 +264,9 @@ mod tests {
 
     #[test]
     fn a_declared_type_is_two_words() {
-        let of = |name: &str, arguments| Form::of(Form::word(name)?, arguments);
-        assert_eq!(of("TEXT  UUID", None), Some(Form::Uuid));
-        assert_eq!(of("TEXT TIMESTAMPTZ", Some(" 3 ")), Some(Form::Timestamptz(Some(3))));
+        let of = |name: &str, arguments| TextForm::of(TextForm::word(name)?, arguments);
+        assert_eq!(of("TEXT  UUID", None), Some(TextForm::Uuid));
+        assert_eq!(of("TEXT TIMESTAMPTZ", Some(" 3 ")), Some(TextForm::Timestamptz(Some(3))));
         for (name, arguments) in [
             ("TEXT TIME", Some("7")),
             ("TEXT TIME", Some("-1")),
@@ -290,16 +296,16 @@ mod tests {
             ("time with time zone", None),
             ("timestamp(7) with time zone", None),
         ] {
-            assert_eq!(Form::declaration(reported).as_deref(), declared, "{reported}");
+            assert_eq!(TextForm::declaration(reported).as_deref(), declared, "{reported}");
         }
     }
 
     #[test]
     fn there_is_one_way_to_write_a_moment() {
-        let held = |form: Form, text: &str| assert!(form.holds(text), "{form:?} {text}");
-        let refused = |form: Form, text: &str| assert!(!form.holds(text), "{form:?} {text}");
+        let held = |form: TextForm, text: &str| assert!(form.holds(text), "{form:?} {text}");
+        let refused = |form: TextForm, text: &str| assert!(!form.holds(text), "{form:?} {text}");
         for text in ["2024-02-29 00:00:00", "9999-12-31 23:59:59.999999", "-infinity"] {
-            held(Form::Timestamp(None), text);
+            held(TextForm::Timestamp(None), text);
         }
         for text in [
             "2023-02-29 00:00:00",
@@ -318,16 +324,16 @@ mod tests {
             "now",
             "",
         ] {
-            refused(Form::Timestamp(None), text);
+            refused(TextForm::Timestamp(None), text);
         }
-        held(Form::Timestamptz(Some(3)), "2024-05-31 12:30:00.125+00");
-        refused(Form::Timestamptz(Some(3)), "2024-05-31 12:30:00.1255+00");
+        held(TextForm::Timestamptz(Some(3)), "2024-05-31 12:30:00.125+00");
+        refused(TextForm::Timestamptz(Some(3)), "2024-05-31 12:30:00.1255+00");
         for zone in ["", "+02", "Z", "+00:00", "-00"] {
-            refused(Form::Timestamptz(None), &format!("2024-05-31 12:30:00{zone}"));
+            refused(TextForm::Timestamptz(None), &format!("2024-05-31 12:30:00{zone}"));
         }
-        held(Form::Time(None), "24:00:00");
-        refused(Form::Time(None), "24:00:00.1");
-        refused(Form::Uuid, "0E37DF36-F698-41E6-8DD4-CB9CED3DF976");
-        refused(Form::Uuid, "0e37df36f69841e68dd4cb9ced3df976");
+        held(TextForm::Time(None), "24:00:00");
+        refused(TextForm::Time(None), "24:00:00.1");
+        refused(TextForm::Uuid, "0E37DF36-F698-41E6-8DD4-CB9CED3DF976");
+        refused(TextForm::Uuid, "0e37df36f69841e68dd4cb9ced3df976");
     }
 }

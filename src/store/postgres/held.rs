@@ -3,7 +3,7 @@
 use tokio_postgres::Row;
 
 use super::PostgresStore;
-use super::connect::Session;
+use super::connect::StoreSession;
 use super::parameter::{bytes, int, text};
 use super::state::number;
 use crate::change::{Commit, Decoder, Timestamp};
@@ -13,7 +13,7 @@ use crate::store::sqlite::HeldCommit;
 
 /// Keeps a commit with its parts.
 pub(crate) fn hold(
-    session: &mut Session,
+    session: &mut StoreSession,
     commit: &Commit,
     reason: &str,
     at: Timestamp,
@@ -77,7 +77,7 @@ impl PostgresStore {
     /// Forgets a held thing.
     pub fn discard(&mut self, id: i64) -> Result<()> {
         self.held_one(id)?;
-        self.at_once(|session| {
+        self.without_fence(|session| {
             let sql = "DELETE FROM _syncline_held_part WHERE held = $1";
             session.execute(sql, vec![int(id as u64)])?;
             let sql = "DELETE FROM _syncline_held WHERE id = $1";

@@ -21,16 +21,16 @@ const MOST_DIGITS: (usize, usize) = (131_072, 16_383);
 
 /// Whether PostgreSQL gives this text back when it is read as `jsonb`.
 pub(crate) fn is_canonical(text: &str) -> bool {
-    let mut reader = Reader { rest: text.as_bytes() };
+    let mut reader = JsonScanner { rest: text.as_bytes() };
     reader.value(0).is_some() && reader.rest.is_empty()
 }
 
 /// Takes canonical JSON from the front; none where something else stands.
-struct Reader<'a> {
+struct JsonScanner<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> JsonScanner<'a> {
     fn eat(&mut self, word: &[u8]) -> Option<()> {
         self.rest = self.rest.strip_prefix(word)?;
         Some(())

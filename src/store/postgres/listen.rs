@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::connect::{Purpose, Session};
+use super::connect::{Purpose, StoreSession};
 use super::failure::unavailable;
 use crate::dial::postgres::PostgresPlace;
 use crate::error::Result;
@@ -22,27 +22,27 @@ pub(crate) fn channel(schema: &str) -> String {
 
 /// Waits for commits of others.
 pub struct Listener {
-    heard: Receiver<String>,
-    _session: Session,
+    notifications: Receiver<String>,
+    _session: StoreSession,
 }
 
 impl Listener {
     /// Listens from now on.
     pub fn open(place: &PostgresPlace) -> Result<Listener> {
-        let (tell, heard) = mpsc::channel();
-        let mut session = Session::open_heard(place, Purpose::Read, Some(tell))?;
+        let (sender, notifications) = mpsc::channel();
+        let mut session = StoreSession::open_listening(place, Purpose::Read, Some(sender))?;
         let schema = session.current_schema()?;
         session.batch(&format!("LISTEN {}", channel(&schema)))?;
-        Ok(Listener { heard, _session: session })
+        Ok(Listener { notifications, _session: session })
     }
 
     /// Waits until something was committed, at most so long; whether there is news. Fails once the
     /// connection is lost: open another.
     pub fn wait(&mut self, timeout: Duration) -> Result<bool> {
-        match self.heard.recv_timeout(timeout) {
+        match self.notifications.recv_timeout(timeout) {
             Ok(_) => {
                 // One look is enough for all that came so far.
-                while self.heard.try_recv().is_ok() {}
+                while self.notifications.try_recv().is_ok() {}
                 Ok(true)
             }
             Err(RecvTimeoutError::Timeout) => Ok(false),

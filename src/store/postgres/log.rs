@@ -1,8 +1,8 @@
 //! The log: the same bytes as any store's, in a table of PostgreSQL.
 
-use super::connect::Session;
+use super::connect::StoreSession;
 use super::parameter::{bytes, int};
-use super::state::{Request, number};
+use super::state::{BoundStatement, number};
 use crate::change::{Chain, Commit, Position, Timestamp, Version};
 use crate::error::Result;
 use crate::store::frames;
@@ -11,7 +11,11 @@ use crate::store::trim::Trim;
 /// The commits after `after`, at most about `limit` bytes of them, but at least one if there is one.
 ///
 /// Rows are asked for a few at a time, so that a reader far behind does not get the whole log.
-pub(crate) fn after(session: &mut Session, after: Version, limit: usize) -> Result<Vec<Commit>> {
+pub(crate) fn after(
+    session: &mut StoreSession,
+    after: Version,
+    limit: usize,
+) -> Result<Vec<Commit>> {
     let sql = "SELECT version, size, frames FROM _syncline_log WHERE version > $1 \
                ORDER BY version LIMIT 16";
     let mut commits: Vec<Commit> = Vec::new();
@@ -34,14 +38,14 @@ pub(crate) fn after(session: &mut Session, after: Version, limit: usize) -> Resu
 }
 
 /// A part of a large commit's body, from 0.
-pub(crate) fn part(session: &mut Session, version: Version, index: u32) -> Result<Vec<u8>> {
+pub(crate) fn part(session: &mut StoreSession, version: Version, index: u32) -> Result<Vec<u8>> {
     let sql = "SELECT body FROM _syncline_part WHERE version = $1 ORDER BY id LIMIT 1 OFFSET $2";
     let rows = session.query(sql, &[int(version.0), int(index.into())])?;
     rows.first().map(|row| row.get(0)).ok_or_else(|| frames::damaged(version))
 }
 
 /// The commit at `version`, if the log has it.
-fn commit_at(session: &mut Session, version: Version) -> Result<Option<Commit>> {
+fn commit_at(session: &mut StoreSession, version: Version) -> Result<Option<Commit>> {
     let sql = "SELECT frames FROM _syncline_log WHERE version >= $1 ORDER BY version LIMIT 1";
     let rows = session.query(sql, &[int(version.0)])?;
     let Some(row) = rows.first() else { return Ok(None) };
@@ -50,7 +54,7 @@ fn commit_at(session: &mut Session, version: Version) -> Result<Option<Commit>> 
 
 /// The chain at `version`, if the log reaches it.
 pub(crate) fn chain_at(
-    session: &mut Session,
+    session: &mut StoreSession,
     head: &Position,
     version: Version,
 ) -> Result<Option<Chain>> {
@@ -62,18 +66,18 @@ pub(crate) fn chain_at(
 }
 
 /// When the commit at `version` was made, if the log still has it: else the beginning of time.
-pub(crate) fn at(session: &mut Session, version: Version) -> Result<Timestamp> {
+pub(crate) fn at(session: &mut StoreSession, version: Version) -> Result<Timestamp> {
     Ok(commit_at(session, version)?.map_or(Timestamp(0), |c| c.header().at))
 }
 
 /// The first version whose commit the log still has; none if it is empty.
-pub(crate) fn oldest(session: &mut Session) -> Result<Option<Version>> {
+pub(crate) fn oldest(session: &mut StoreSession) -> Result<Option<Version>> {
     let rows = session.query("SELECT first FROM _syncline_log ORDER BY version LIMIT 1", &[])?;
     Ok(rows.first().map(|row| Version(number(row, 0))))
 }
 
 /// What appends commits; the parts of large ones are there already.
-pub(crate) fn append(commits: &[Commit]) -> Vec<Request> {
+pub(crate) fn append(commits: &[Commit]) -> Vec<BoundStatement> {
     frames::rows(commits).into_iter().map(insert).collect()
 }
 
@@ -87,7 +91,7 @@ const INSERT_BESIDE_PARTS: &str = "WITH \
     INSERT INTO _syncline_log (version, first, chain, at, size, frames) \
     VALUES ($1, $2, $3, $4, (SELECT size FROM whole), $6)";
 
-fn insert(row: &[Commit]) -> Request {
+fn insert(row: &[Commit]) -> BoundStatement {
     let (first, last) = (&row[0], &row[row.len() - 1]);
     let sql = if last.parts() == 0 { INSERT } else { INSERT_BESIDE_PARTS };
     let frames = frames::write(row);
@@ -98,13 +102,13 @@ fn insert(row: &[Commit]) -> Request {
 }
 
 /// What stores one part of a large commit.
-pub(crate) fn append_part(version: Version, body: &[u8]) -> Request {
+pub(crate) fn append_part(version: Version, body: &[u8]) -> BoundStatement {
     let sql = "INSERT INTO _syncline_part (version, body) VALUES ($1, $2)";
     (sql, vec![int(version.0), bytes(body)])
 }
 
 /// Asks about each row, from the oldest on, until one stays.
-pub(crate) fn look_through(session: &mut Session, trim: &mut Trim) -> Result<()> {
+pub(crate) fn look_through(session: &mut StoreSession, trim: &mut Trim) -> Result<()> {
     let sql = "SELECT version, at, size FROM _syncline_log WHERE version > $1 \
                ORDER BY version LIMIT 1000";
     let mut last = 0;
@@ -135,7 +139,7 @@ macro_rules! delete {
 }
 
 /// What deletes the rows up to `version`.
-pub(crate) fn delete_to(version: Version) -> [Request; 2] {
+pub(crate) fn delete_to(version: Version) -> [BoundStatement; 2] {
     [
         ("DELETE FROM _syncline_part WHERE version <= $1", vec![int(version.0)]),
         (delete!("version <= $1"), vec![int(version.0)]),
@@ -143,7 +147,10 @@ pub(crate) fn delete_to(version: Version) -> [Request; 2] {
 }
 
 /// What deletes the commits after `version`; a row that holds both sides of it is written again.
-pub(crate) fn delete_after(session: &mut Session, version: Version) -> Result<Vec<Request>> {
+pub(crate) fn delete_after(
+    session: &mut StoreSession,
+    version: Version,
+) -> Result<Vec<BoundStatement>> {
     let sql = "SELECT frames FROM _syncline_log WHERE version > $1 AND first <= $1";
     let rows = session.query(sql, &[int(version.0)])?;
     let mut kept = match rows.first() {
@@ -151,7 +158,7 @@ pub(crate) fn delete_after(session: &mut Session, version: Version) -> Result<Ve
         None => Vec::new(),
     };
     kept.retain(|c| c.version() <= version);
-    let mut requests: Vec<Request> = vec![
+    let mut requests: Vec<BoundStatement> = vec![
         ("DELETE FROM _syncline_part WHERE version > $1", vec![int(version.0)]),
         (delete!("version > $1"), vec![int(version.0)]),
     ];

@@ -57,22 +57,22 @@ use crate::change::{Lineage, Position, Tag, Timestamp};
 use crate::error::Result;
 use crate::store::ledger::Ledger;
 use crate::store::sqlite::Catalogue;
-use apply::Work;
-use connect::{Purpose, Session};
+use apply::WriteTransaction;
+use connect::{Purpose, StoreSession};
 use failure::unavailable;
 use parameter::text;
 use pipeline::Expect;
 use source::Model;
-use tables::Table;
+use tables::StoredTable;
 
 /// A copy of one database in PostgreSQL.
 pub struct PostgresStore {
     place: PostgresPlace,
-    session: Option<Session>,
+    session: Option<StoreSession>,
     /// The PostgreSQL schema that it lies in.
     schema: String,
     catalogue: Catalogue,
-    tables: HashMap<String, Arc<Table>>,
+    tables: HashMap<String, Arc<StoredTable>>,
     /// Somebody gave the tables foreign keys: order counts across them.
     has_foreign_keys: bool,
     /// The catalogue is ahead of the tables: a transaction that changed both was taken back.
@@ -130,7 +130,7 @@ impl PostgresStore {
     fn load_model(&mut self) -> Result<()> {
         let model = Model::read(self.session()?)?;
         self.catalogue = model.catalogue;
-        let named = |table: Table| (table.shape.name.clone(), Arc::new(table));
+        let named = |table: StoredTable| (table.shape.name.clone(), Arc::new(table));
         self.tables = model.tables.into_iter().map(named).collect();
         self.has_foreign_keys = tables::have_foreign_keys(self.session()?)?;
         self.stale = false;
@@ -138,12 +138,12 @@ impl PostgresStore {
     }
 
     /// The session; another one, if it was lost.
-    fn session(&mut self) -> Result<&mut Session> {
-        if self.session.as_ref().is_none_or(Session::is_lost) {
+    fn session(&mut self) -> Result<&mut StoreSession> {
+        if self.session.as_ref().is_none_or(StoreSession::is_lost) {
             if self.open {
                 return Err(unavailable("the connection was lost"));
             }
-            self.session = Some(Session::open(&self.place, Purpose::Write)?);
+            self.session = Some(StoreSession::open(&self.place, Purpose::Write)?);
         }
         Ok(self.session.as_mut().expect("it was put there"))
     }
@@ -167,13 +167,13 @@ impl PostgresStore {
         becomes: (Position, Tag),
         at: Option<Timestamp>,
         lineage: Lineage,
-        work: impl FnOnce(&mut PostgresStore, &mut Work) -> Result<()>,
+        work: impl FnOnce(&mut PostgresStore, &mut WriteTransaction) -> Result<()>,
     ) -> Result<Position> {
         if self.stale {
             self.load_model()?;
         }
         let mark = self.ledger.mark();
-        let mut open = Work::towards(becomes, lineage);
+        let mut open = WriteTransaction::towards(becomes, lineage);
         let done = self.inside(|store| {
             let sent = store.begin(&mut open, at).and_then(|()| work(store, &mut open));
             let sent = sent.and_then(|()| store.end(&mut open));
@@ -197,7 +197,7 @@ impl PostgresStore {
         Ok(self.position)
     }
 
-    fn begin(&mut self, work: &mut Work, at: Option<Timestamp>) -> Result<()> {
+    fn begin(&mut self, work: &mut WriteTransaction, at: Option<Timestamp>) -> Result<()> {
         let (sql, parameters) = state::compare_and_set((self.position, self.tag), work.becomes, at);
         let session = self.session()?;
         work.pipeline.begin(session);
@@ -205,7 +205,7 @@ impl PostgresStore {
     }
 
     /// Sends what follows from the rows that were sent.
-    fn end(&mut self, work: &mut Work) -> Result<()> {
+    fn end(&mut self, work: &mut WriteTransaction) -> Result<()> {
         let changed = self.ledger.changed().into_iter();
         let (there, gone): (Vec<_>, Vec<_>) =
             changed.map(|name| (name, self.ledger.get(name))).partition(|(_, is)| is.is_some());
@@ -224,7 +224,7 @@ impl PostgresStore {
     }
 
     /// Runs `work` in a transaction that asks for no fence: what it does concerns nobody's rows.
-    fn at_once(&mut self, work: impl FnOnce(&mut Session) -> Result<()>) -> Result<()> {
+    fn without_fence(&mut self, work: impl FnOnce(&mut StoreSession) -> Result<()>) -> Result<()> {
         let session = self.session()?;
         session.begin("")?;
         let done = work(session).and_then(|()| session.commit());

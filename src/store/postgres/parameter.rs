@@ -12,18 +12,18 @@ use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use crate::change::{Value, ValueRef, decimal};
 
 /// A value on its way.
-pub(crate) struct Sent(pub Value);
+pub(crate) struct BoundValue(pub Value);
 
 /// What a statement is given.
 #[derive(Debug)]
 pub(crate) enum Parameter {
     /// A value.
-    One(Sent),
+    One(BoundValue),
     /// A column of many rows.
-    Many(Vec<Sent>),
+    Many(Vec<BoundValue>),
 }
 
-impl fmt::Debug for Sent {
+impl fmt::Debug for BoundValue {
     /// Nobody's data belongs in a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("…")
@@ -34,17 +34,19 @@ impl Parameter {
     /// The type that a value of ours has by itself.
     pub fn own_type(&self) -> Type {
         match self {
-            Parameter::One(Sent(Value::Integer(_))) => Type::INT8,
-            Parameter::One(Sent(Value::Real(_))) => Type::FLOAT8,
-            Parameter::One(Sent(Value::Blob(_))) => Type::BYTEA,
-            Parameter::One(Sent(Value::Null | Value::Text(_))) | Parameter::Many(_) => Type::TEXT,
+            Parameter::One(BoundValue(Value::Integer(_))) => Type::INT8,
+            Parameter::One(BoundValue(Value::Real(_))) => Type::FLOAT8,
+            Parameter::One(BoundValue(Value::Blob(_))) => Type::BYTEA,
+            Parameter::One(BoundValue(Value::Null | Value::Text(_))) | Parameter::Many(_) => {
+                Type::TEXT
+            }
         }
     }
 }
 
 impl From<ValueRef<'_>> for Parameter {
     fn from(value: ValueRef<'_>) -> Self {
-        Parameter::One(Sent(value.to_owned()))
+        Parameter::One(BoundValue(value.to_owned()))
     }
 }
 
@@ -63,10 +65,10 @@ pub(crate) fn bytes(bytes: &[u8]) -> Parameter {
     ValueRef::Blob(bytes).into()
 }
 
-type Written = Result<IsNull, Box<dyn StdError + Sync + Send>>;
+type EncodeResult = Result<IsNull, Box<dyn StdError + Sync + Send>>;
 
-impl ToSql for Sent {
-    fn to_sql(&self, to: &Type, out: &mut BytesMut) -> Written {
+impl ToSql for BoundValue {
+    fn to_sql(&self, to: &Type, out: &mut BytesMut) -> EncodeResult {
         let number = matches!(self.0, Value::Integer(_) | Value::Real(_));
         match &self.0 {
             Value::Null => return Ok(IsNull::Yes),
@@ -91,7 +93,7 @@ impl ToSql for Sent {
 }
 
 impl ToSql for Parameter {
-    fn to_sql(&self, to: &Type, out: &mut BytesMut) -> Written {
+    fn to_sql(&self, to: &Type, out: &mut BytesMut) -> EncodeResult {
         match self {
             Parameter::One(value) => value.to_sql(to, out),
             Parameter::Many(values) => values.to_sql(to, out),

@@ -15,24 +15,24 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::connect::{Failed, Session, commit, within};
+use super::connect::{CallError, StoreSession, commit, within};
 use super::failure;
 use super::parameter::Parameter;
-use super::state::Request;
+use super::state::BoundStatement;
 use crate::change::Version;
 use crate::dial::beside;
-use crate::dial::postgres::Answer;
+use crate::dial::postgres::DriverResult;
 use crate::error::{Error, Result};
 use crate::store::history::{diverged, fenced};
 
 /// Answers outstanding at most.
-const MOST: usize = 1000;
+const MAX_IN_FLIGHT: usize = 1000;
 
-type Awaited = Pin<Box<dyn Future<Output = Answer<u64>> + Send>>;
-type Heard = Pin<Box<dyn Future<Output = Result<(), Failed>> + Send>>;
+type Awaited = Pin<Box<dyn Future<Output = DriverResult<u64>> + Send>>;
+type Collected = Pin<Box<dyn Future<Output = Result<(), CallError>> + Send>>;
 
-enum Pending {
-    Answered(Answer<u64>),
+enum InFlight {
+    Answered(DriverResult<u64>),
     Awaited(Awaited),
 }
 
@@ -47,10 +47,10 @@ pub(crate) enum Expect {
 }
 
 impl Expect {
-    fn answered(&self, answer: Result<u64, Failed>) -> Result<(), Failed> {
+    fn answered(&self, answer: Result<u64, CallError>) -> Result<(), CallError> {
         match answer {
-            Ok(changed) => self.check(changed).map_err(|error| Failed { error, lost: false }),
-            Err(Failed { error, lost }) => Err(Failed { error: self.failed(error), lost }),
+            Ok(changed) => self.check(changed).map_err(|error| CallError { error, lost: false }),
+            Err(CallError { error, lost }) => Err(CallError { error: self.failed(error), lost }),
         }
     }
 
@@ -69,7 +69,7 @@ impl Expect {
 
     fn failed(&self, error: Error) -> Error {
         match self {
-            Expect::Rows { table, version, .. } if failure::is_misfit(&error) => {
+            Expect::Rows { table, version, .. } if failure::is_row_mismatch(&error) => {
                 let what = format!("in {table:?}, {}", error.message());
                 diverged(*version, what).source(error)
             }
@@ -79,43 +79,45 @@ impl Expect {
 }
 
 /// Takes in answers, in order, each within the limit: what nobody takes in holds up whatever is behind it.
-async fn hear(
-    mut sent: UnboundedReceiver<(Expect, Pending)>,
+async fn collect(
+    mut sent: UnboundedReceiver<(Expect, InFlight)>,
     limit: Duration,
-) -> Result<(), Failed> {
-    let mut heard = Ok(());
+) -> Result<(), CallError> {
+    let mut outcome = Ok(());
     while let Some((expect, pending)) = sent.recv().await {
         let answer = match pending {
-            Pending::Answered(answer) => answer.map_err(|cause| Failed::of(failure::error(cause))),
-            Pending::Awaited(awaited) => within(limit, awaited).await,
+            InFlight::Answered(answer) => {
+                answer.map_err(|cause| CallError::of(failure::error(cause)))
+            }
+            InFlight::Awaited(awaited) => within(limit, awaited).await,
         };
         let answer = expect.answered(answer);
-        if matches!(&answer, Err(Failed { lost: true, .. })) {
-            return heard.and(answer);
+        if matches!(&answer, Err(CallError { lost: true, .. })) {
+            return outcome.and(answer);
         }
-        heard = heard.and(answer);
+        outcome = outcome.and(answer);
     }
-    heard
+    outcome
 }
 
 /// The statements of a transaction that were sent and not yet answered.
 #[derive(Default)]
-pub(crate) struct Pipeline {
+pub(crate) struct StatementPipeline {
     /// To whoever takes in the answers, and what that came to.
-    hearing: Option<(UnboundedSender<(Expect, Pending)>, Heard)>,
+    collector: Option<(UnboundedSender<(Expect, InFlight)>, Collected)>,
     outstanding: usize,
 }
 
-impl Pipeline {
+impl StatementPipeline {
     /// Sends a statement off.
     pub fn send(
         &mut self,
-        session: &mut Session,
+        session: &mut StoreSession,
         sql: &str,
         parameters: Vec<Parameter>,
         expect: Expect,
     ) -> Result<()> {
-        if self.outstanding >= MOST {
+        if self.outstanding >= MAX_IN_FLIGHT {
             self.finish(session)?;
         }
         let statement = session.prepare(sql).map_err(|error| expect.failed(error))?;
@@ -124,7 +126,7 @@ impl Pipeline {
     }
 
     /// Sends off what begins a transaction.
-    pub fn begin(&mut self, session: &Session) {
+    pub fn begin(&mut self, session: &StoreSession) {
         self.sent(session.limit(), Expect::Done, session.send_begin());
     }
 
@@ -132,32 +134,32 @@ impl Pipeline {
         &mut self,
         limit: Duration,
         expect: Expect,
-        answer: impl Future<Output = Answer<u64>> + Send + 'static,
+        answer: impl Future<Output = DriverResult<u64>> + Send + 'static,
     ) {
         let mut awaited: Awaited = Box::pin(answer);
         // The first look sends it.
         let pending = match awaited.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(answer) => Pending::Answered(answer),
-            Poll::Pending => Pending::Awaited(awaited),
+            Poll::Ready(answer) => InFlight::Answered(answer),
+            Poll::Pending => InFlight::Awaited(awaited),
         };
-        let (hearing, _) = self.hearing.get_or_insert_with(|| {
+        let (collector, _) = self.collector.get_or_insert_with(|| {
             let (sender, sent) = unbounded_channel();
-            (sender, Box::pin(beside(hear(sent, limit))))
+            (sender, Box::pin(beside(collect(sent, limit))))
         });
         // Nobody hears it if the connection was lost, which the end says.
-        let _ = hearing.send((expect, pending));
+        let _ = collector.send((expect, pending));
         self.outstanding += 1;
     }
 
     /// … that must not fail, and may change any number of rows.
-    pub fn request(&mut self, session: &mut Session, request: Request) -> Result<()> {
+    pub fn request(&mut self, session: &mut StoreSession, request: BoundStatement) -> Result<()> {
         self.send(session, request.0, request.1, Expect::Done)
     }
 
     /// Brings rows by COPY, once all that was sent before is answered.
     pub fn copy(
         &mut self,
-        session: &mut Session,
+        session: &mut StoreSession,
         sql: &str,
         rows: Vec<u8>,
         expect: &Expect,
@@ -168,17 +170,17 @@ impl Pipeline {
     }
 
     /// Waits for all answers, and fails with the first that is not as expected.
-    pub fn finish(&mut self, session: &mut Session) -> Result<()> {
+    pub fn finish(&mut self, session: &mut StoreSession) -> Result<()> {
         match self.all() {
-            Some(all) => session.wait_beside(all),
+            Some(all) => session.wait_for_task(all),
             None => Ok(()),
         }
     }
 
     /// … and commits, if all are as expected.
-    pub fn commit(&mut self, session: &mut Session) -> Result<()> {
+    pub fn commit(&mut self, session: &mut StoreSession) -> Result<()> {
         let (all, limit, client) = (self.all(), session.limit(), session.client());
-        session.wait_beside(beside(async move {
+        session.wait_for_task(beside(async move {
             if let Some(all) = all {
                 all.await?;
             }
@@ -186,8 +188,8 @@ impl Pipeline {
         }))
     }
 
-    fn all(&mut self) -> Option<Heard> {
+    fn all(&mut self) -> Option<Collected> {
         self.outstanding = 0;
-        self.hearing.take().map(|(_, heard)| heard)
+        self.collector.take().map(|(_, outcome)| outcome)
     }
 }

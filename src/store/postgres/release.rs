@@ -12,7 +12,7 @@
 //! Left out: views, triggers and indexes that only the nodes had. They are named, so that nobody misses them
 //! unawares.
 
-use super::connect::{Purpose, Session};
+use super::connect::{Purpose, StoreSession};
 use super::source::in_snapshot;
 use super::state;
 use super::types::ROWID;
@@ -27,7 +27,7 @@ pub(crate) fn traces(place: &PostgresPlace) -> Result<Traces> {
     in_snapshot(place, |session| read(session, place))
 }
 
-fn read(session: &mut Session, place: &PostgresPlace) -> Result<Traces> {
+fn read(session: &mut StoreSession, place: &PostgresPlace) -> Result<Traces> {
     if !state::exists(session)? {
         return Err(not_adopted(place));
     }
@@ -61,11 +61,11 @@ const KEYS: &str = "SELECT c.relname::text, k.conname::text FROM pg_constraint k
     WHERE a.attrelid = c.oid AND a.attnum = ANY (k.conkey) AND a.attname = '_syncline_rowid') \
     ORDER BY 1, 2";
 
-fn names(session: &mut Session, sql: &str) -> Result<Vec<String>> {
+fn names(session: &mut StoreSession, sql: &str) -> Result<Vec<String>> {
     Ok(session.query(sql, &[])?.iter().map(|row| row.get(0)).collect())
 }
 
-fn keys(session: &mut Session) -> Result<Vec<(String, String)>> {
+fn keys(session: &mut StoreSession) -> Result<Vec<(String, String)>> {
     Ok(session.query(KEYS, &[])?.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
@@ -76,15 +76,19 @@ fn not_adopted(place: &PostgresPlace) -> Error {
 
 /// Removes every trace, in one transaction.
 pub(crate) fn release(place: &PostgresPlace, now: Timestamp) -> Result<Traces> {
-    let mut session = Session::open(place, Purpose::Write)?;
+    let mut session = StoreSession::open(place, Purpose::Write)?;
     session.begin("")?;
     let done = release_inside(&mut session, place, now)
         .and_then(|traces| session.commit().map(|()| traces));
     done.inspect_err(|_| session.rollback())
 }
 
-fn release_inside(session: &mut Session, place: &PostgresPlace, now: Timestamp) -> Result<Traces> {
-    session.take_your_time()?;
+fn release_inside(
+    session: &mut StoreSession,
+    place: &PostgresPlace,
+    now: Timestamp,
+) -> Result<Traces> {
+    session.disable_timeouts()?;
     if !state::exists(session)? {
         return Err(not_adopted(place));
     }

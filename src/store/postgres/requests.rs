@@ -4,17 +4,17 @@
 
 use tokio_postgres::types::Type;
 
-use super::connect::{Purpose, Session};
+use super::connect::{Purpose, StoreSession};
 use super::failure;
 use super::parameter::{bytes, int, text};
-use super::state::Request;
+use super::state::BoundStatement;
 use crate::change::{RequestId, Timestamp, Version};
 use crate::dial::postgres::PostgresPlace;
 use crate::error::Result;
 use crate::store::answers::{Answer, EACH, KEEP, MOST, STEP};
 
 /// Counts the answers, if nobody has: older versions did not.
-pub(crate) fn count(session: &mut Session) -> Result<()> {
+pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
     let sql = "SELECT 1 FROM _syncline_setting WHERE name = '_syncline_request'";
     if !session.query(sql, &[])?.is_empty() {
         return Ok(());
@@ -33,7 +33,7 @@ pub(crate) const FORGET_ALL: [&str; 2] = [
 ];
 
 /// Adds to what the answers come to, and takes off what the one with this id did.
-fn grow(id: &RequestId, by: u64) -> Request {
+fn grow(id: &RequestId, by: u64) -> BoundStatement {
     let sql = "UPDATE _syncline_setting SET value = value + $3::bigint - coalesce( \
                    (SELECT $4::bigint + length(response) FROM _syncline_request \
                     WHERE client = $1 AND sequence = $2), 0) \
@@ -42,7 +42,7 @@ fn grow(id: &RequestId, by: u64) -> Request {
 }
 
 /// What keeps an answer, whatever else is kept.
-pub(crate) fn keep(answer: Answer<'_>) -> [Request; 2] {
+pub(crate) fn keep(answer: Answer<'_>) -> [BoundStatement; 2] {
     let sql = "INSERT INTO _syncline_request (client, sequence, version, at, response) \
                VALUES ($1, $2, $3, $4, $5) ON CONFLICT (client, sequence) \
                DO UPDATE SET version = $3, at = $4, response = $5";
@@ -52,13 +52,13 @@ pub(crate) fn keep(answer: Answer<'_>) -> [Request; 2] {
 }
 
 /// What forgets the answer to a write that is undone.
-pub(crate) fn forget(id: &RequestId) -> [Request; 2] {
+pub(crate) fn forget(id: &RequestId) -> [BoundStatement; 2] {
     let sql = "DELETE FROM _syncline_request WHERE client = $1 AND sequence = $2";
     [grow(id, 0), (sql, vec![text(&id.client), int(id.sequence)])]
 }
 
 /// What the commit of `version`, made at `at`, makes this copy forget.
-pub(crate) fn forget_old(version: Version, at: Timestamp) -> Request {
+pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
     let sql = "WITH oldest AS ( \
                    SELECT client, sequence, at, $2::bigint + length(response) AS size FROM _syncline_request \
                    WHERE version <> $1 ORDER BY at, client, sequence LIMIT $3), \
@@ -88,7 +88,7 @@ pub(crate) fn each(
         end.0 as i64
     );
     let types = [Type::TEXT, Type::INT8, Type::INT8, Type::INT8, Type::BYTEA];
-    Session::open(place, Purpose::Read)?.copy_out(&sql, &types, |row| {
+    StoreSession::open(place, Purpose::Read)?.copy_out(&sql, &types, |row| {
         let client: &str = row.try_get(0).map_err(failure::error)?;
         let number = |place| row.try_get::<i64>(place).map(|n| n as u64).map_err(failure::error);
         let id = RequestId { client: client.to_owned(), sequence: number(1)? };

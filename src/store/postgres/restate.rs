@@ -11,7 +11,7 @@
 //! Left out: counting only the tables that the commit names. Its digest is that of all tables, and says
 //! nothing of one alone.
 
-use super::apply::Work;
+use super::apply::WriteTransaction;
 use super::source::{Model, altered};
 use super::survey::count_exactly;
 use super::{PostgresStore, log, state};
@@ -70,7 +70,7 @@ impl PostgresStore {
     fn count_locked(&mut self) -> Result<DatabaseDigest> {
         let names: Vec<String> = self.tables.values().map(|table| table.name.clone()).collect();
         let session = self.session()?;
-        session.take_your_time()?;
+        session.disable_timeouts()?;
         if !names.is_empty() {
             session.batch(&format!("LOCK TABLE {} IN SHARE MODE", names.join(", ")))?;
         }
@@ -89,14 +89,14 @@ impl PostgresStore {
 
     fn restate_body(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         reader: &mut BodyReader,
         body: &[u8],
         at: Timestamp,
     ) -> Result<()> {
         let mut decoder = Decoder(body);
         while let Some(change) = reader.next(&mut decoder)? {
-            self.apply_beside_rows(work, change, at)?;
+            self.apply_metadata(work, change, at)?;
         }
         Ok(())
     }

@@ -9,8 +9,8 @@
 use tokio_postgres::binary_copy::BinaryCopyOutRow;
 use tokio_postgres::types::Type;
 
-use super::connect::{Purpose, Session};
-use super::tables::{self, Table};
+use super::connect::{Purpose, StoreSession};
+use super::tables::{self, StoredTable};
 use super::types::ColumnType;
 use super::{failure, log, requests, state};
 use crate::change::{
@@ -52,14 +52,14 @@ pub(crate) fn read_value(
 }
 
 /// The types in which the columns of a table come.
-pub(crate) fn wire_types(table: &Table) -> Vec<Type> {
+pub(crate) fn wire_types(table: &StoredTable) -> Vec<Type> {
     table.columns.iter().map(|(_, kind)| kind.wire_type()).collect()
 }
 
 /// Hands over every row of a table: rowid, if it is the key, and the stored values.
 fn each_row(
-    session: &mut Session,
-    table: &Table,
+    session: &mut StoreSession,
+    table: &StoredTable,
     mut each: impl FnMut(Option<i64>, &[ValueRef<'_>]) -> Result<()>,
 ) -> Result<()> {
     let types = wire_types(table);
@@ -78,7 +78,7 @@ fn each_row(
 }
 
 /// Adds up one table.
-pub(crate) fn count(session: &mut Session, table: &Table) -> Result<TableDigest> {
+pub(crate) fn count(session: &mut StoreSession, table: &StoredTable) -> Result<TableDigest> {
     let mut sum = TableDigest::empty(table.shape.fingerprint());
     if table.altered {
         return Ok(TableDigest { fingerprint: Fingerprint::default(), ..sum });
@@ -98,12 +98,12 @@ pub(crate) fn count(session: &mut Session, table: &Table) -> Result<TableDigest>
 pub(crate) struct Model {
     pub catalogue: Catalogue,
     /// In the order in which they were made.
-    pub tables: Vec<Table>,
+    pub tables: Vec<StoredTable>,
 }
 
 impl Model {
     /// Reads it, in the session's transaction.
-    pub fn read(session: &mut Session) -> Result<Model> {
+    pub fn read(session: &mut StoreSession) -> Result<Model> {
         let schema = session.current_schema()?;
         let catalogue = Catalogue::of(&state::objects(session)?)?;
         let reported = tables::reported(session)?;
@@ -111,14 +111,14 @@ impl Model {
         for object in catalogue.objects() {
             let shape = catalogue.shape(&object.name).filter(|_| object.kind == ObjectKind::Table);
             let Some(shape) = shape else { continue };
-            let mut table = Table::of(&schema, &catalogue, shape)?;
+            let mut table = StoredTable::of(&schema, &catalogue, shape)?;
             table.altered = !table.is_as(reported.get(&object.name));
             tables.push(table);
         }
         Ok(Model { catalogue, tables })
     }
 
-    fn object(&self, table: &Table) -> Option<&Object> {
+    fn object(&self, table: &StoredTable) -> Option<&Object> {
         let is_it =
             |object: &&Object| object.kind == ObjectKind::Table && object.name == table.shape.name;
         self.catalogue.objects().find(is_it)
@@ -128,9 +128,9 @@ impl Model {
 /// Runs `work` in one read transaction on a connection of its own.
 pub(crate) fn in_snapshot<T>(
     place: &PostgresPlace,
-    work: impl FnOnce(&mut Session) -> Result<T>,
+    work: impl FnOnce(&mut StoreSession) -> Result<T>,
 ) -> Result<T> {
-    let mut session = Session::open(place, Purpose::Read)?;
+    let mut session = StoreSession::open(place, Purpose::Read)?;
     session.begin("ISOLATION LEVEL REPEATABLE READ READ ONLY")?;
     let done = work(&mut session)?;
     session.batch("COMMIT")?;
@@ -141,7 +141,7 @@ pub(crate) fn in_snapshot<T>(
 pub(crate) fn recount(place: &PostgresPlace) -> Result<DatabaseDigest> {
     in_snapshot(place, |session| {
         let model = Model::read(session)?;
-        let sum = |table: &Table| Ok((table.shape.name.clone(), count(session, table)?));
+        let sum = |table: &StoredTable| Ok((table.shape.name.clone(), count(session, table)?));
         model.tables.iter().map(sum).collect()
     })
 }
@@ -179,7 +179,7 @@ pub(crate) fn snapshot(
     })
 }
 
-pub(crate) fn altered(table: &Table) -> Error {
+pub(crate) fn altered(table: &StoredTable) -> Error {
     let message = format!("the table {:?} was altered in PostgreSQL", table.shape.name);
     Error::corrupt("SOURCE_DAMAGED", message)
         .hint("give it back the columns and the key that it had, or heal this copy from another")
@@ -188,7 +188,7 @@ pub(crate) fn altered(table: &Table) -> Error {
 /// The reading half of a store, for those that do not write.
 pub struct PostgresSource {
     place: PostgresPlace,
-    session: Option<Session>,
+    session: Option<StoreSession>,
 }
 
 impl PostgresSource {
@@ -205,16 +205,16 @@ impl PostgresSource {
         }
     }
 
-    fn session(&mut self) -> Result<&mut Session> {
-        if self.session.as_ref().is_none_or(Session::is_lost) {
-            self.session = Some(Session::open(&self.place, Purpose::Read)?);
+    fn session(&mut self) -> Result<&mut StoreSession> {
+        if self.session.as_ref().is_none_or(StoreSession::is_lost) {
+            self.session = Some(StoreSession::open(&self.place, Purpose::Read)?);
         }
         Ok(self.session.as_mut().expect("it was put there"))
     }
 }
 
 /// The chain at `version`. The position is read first: what comes meanwhile does not matter.
-pub(crate) fn chain_at(session: &mut Session, version: Version) -> Result<Option<Chain>> {
+pub(crate) fn chain_at(session: &mut StoreSession, version: Version) -> Result<Option<Chain>> {
     let head = state::standing(session)?.position;
     log::chain_at(session, &head, version)
 }

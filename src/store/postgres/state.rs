@@ -18,8 +18,8 @@
 
 use tokio_postgres::Row;
 
-use super::connect::Session;
-use super::parameter::{Parameter, Sent, bytes, int, text};
+use super::connect::StoreSession;
+use super::parameter::{BoundValue, Parameter, bytes, int, text};
 use super::requests;
 use crate::change::{
     Chain, DatabaseDigest, Digest, Epoch, Fingerprint, Lineage, LineageEntry, Object, ObjectKind,
@@ -71,7 +71,7 @@ CREATE SEQUENCE IF NOT EXISTS _syncline_key_name;
 "#;
 
 /// Makes the tables, with a position before the first commit, unless they are there.
-pub(crate) fn create(session: &mut Session) -> Result<()> {
+pub(crate) fn create(session: &mut StoreSession) -> Result<()> {
     let work = match exists(session)? {
         true if counts_log(session)? => return requests::count(session),
         true => count_log,
@@ -84,7 +84,7 @@ pub(crate) fn create(session: &mut Session) -> Result<()> {
 }
 
 /// Makes them in the open transaction, and lets nobody else do so meanwhile.
-pub(crate) fn make(session: &mut Session) -> Result<()> {
+pub(crate) fn make(session: &mut StoreSession) -> Result<()> {
     session.batch("SELECT pg_advisory_xact_lock(hashtext('syncline ' || current_schema()))")?;
     session.batch(TABLES)?;
     let zero = "'\\x00000000000000000000000000000000'";
@@ -95,14 +95,14 @@ pub(crate) fn make(session: &mut Session) -> Result<()> {
     ))
 }
 
-fn counts_log(session: &mut Session) -> Result<bool> {
+fn counts_log(session: &mut StoreSession) -> Result<bool> {
     let sql = "SELECT 1 FROM pg_attribute WHERE attrelid = '_syncline_position'::regclass \
                AND attname = 'log'";
     Ok(!session.query(sql, &[])?.is_empty())
 }
 
 /// Counts a log that older versions wrote: they did not keep its size.
-fn count_log(session: &mut Session) -> Result<()> {
+fn count_log(session: &mut StoreSession) -> Result<()> {
     session.batch(
         "ALTER TABLE _syncline_position ADD COLUMN IF NOT EXISTS log bigint NOT NULL DEFAULT 0; \
          UPDATE _syncline_position SET log = (SELECT coalesce(sum(size), 0) FROM _syncline_log)",
@@ -110,13 +110,13 @@ fn count_log(session: &mut Session) -> Result<()> {
 }
 
 /// How many bytes the log keeps.
-pub(crate) fn log_bytes(session: &mut Session) -> Result<u64> {
+pub(crate) fn log_bytes(session: &mut StoreSession) -> Result<u64> {
     let rows = session.query("SELECT log FROM _syncline_position", &[])?;
     Ok(rows.first().map_or(0, |row| number(row, 0)))
 }
 
 /// Whether the tables are there. `sync` may have left one of its own, which makes no backing database.
-pub(crate) fn exists(session: &mut Session) -> Result<bool> {
+pub(crate) fn exists(session: &mut StoreSession) -> Result<bool> {
     let sql = "SELECT 1 FROM pg_tables WHERE schemaname = current_schema() \
                AND tablename = '_syncline_position'";
     Ok(!session.query(sql, &[])?.is_empty())
@@ -142,7 +142,7 @@ const STANDING: &str = "SELECT epoch, tag, version, chain, digest, at, verified,
     ARRAY(SELECT first FROM _syncline_lineage ORDER BY epoch) FROM _syncline_position";
 
 /// What is stored beside the rows, as one statement sees it.
-pub(crate) fn standing(session: &mut Session) -> Result<Standing> {
+pub(crate) fn standing(session: &mut StoreSession) -> Result<Standing> {
     let rows = session.query(STANDING, &[])?;
     let row = rows.first();
     let row =
@@ -190,7 +190,7 @@ fn lineage(row: &Row) -> Lineage {
 }
 
 /// The stored digests.
-pub(crate) fn digests(session: &mut Session) -> Result<DatabaseDigest> {
+pub(crate) fn digests(session: &mut StoreSession) -> Result<DatabaseDigest> {
     let rows =
         session.query("SELECT name, rows, digest, fingerprint FROM _syncline_tables", &[])?;
     let table = |row: &Row| {
@@ -202,7 +202,7 @@ pub(crate) fn digests(session: &mut Session) -> Result<DatabaseDigest> {
 }
 
 /// SQLite's schema, in order.
-pub(crate) fn objects(session: &mut Session) -> Result<Vec<Object>> {
+pub(crate) fn objects(session: &mut StoreSession) -> Result<Vec<Object>> {
     let rows = session
         .query("SELECT kind, name, tbl_name, sql FROM _syncline_schema ORDER BY place", &[])?;
     let object = |row: &Row| {
@@ -219,14 +219,14 @@ pub(crate) fn objects(session: &mut Session) -> Result<Vec<Object>> {
 }
 
 /// A statement with its parameters.
-pub(crate) type Request = (&'static str, Vec<Parameter>);
+pub(crate) type BoundStatement = (&'static str, Vec<Parameter>);
 
 /// The fence: moves the position row, if it is as this handle last saw it.
 pub(crate) fn compare_and_set(
     seen: (Position, Tag),
     becomes: (Position, Tag),
     at: Option<Timestamp>,
-) -> Request {
+) -> BoundStatement {
     let sql = "UPDATE _syncline_position SET epoch = $1, tag = $2, version = $3, chain = $4, \
                digest = $5, at = coalesce($6, at) \
                WHERE id = 1 AND epoch = $7 AND tag = $8 AND version = $9 AND chain = $10";
@@ -241,17 +241,17 @@ pub(crate) fn compare_and_set(
 }
 
 /// What notes that all rows were counted and agreed at this version.
-pub(crate) fn verified(version: Version) -> Request {
+pub(crate) fn verified(version: Version) -> BoundStatement {
     ("UPDATE _syncline_position SET verified = $1", vec![int(version.0)])
 }
 
 /// What makes the stored epochs those of `new`, from the first that differs.
-pub(crate) fn write_lineage(old: &Lineage, new: &Lineage) -> Vec<Request> {
+pub(crate) fn write_lineage(old: &Lineage, new: &Lineage) -> Vec<BoundStatement> {
     let shared = old.0.iter().zip(&new.0).take_while(|(a, b)| a == b).count();
-    let gone = old.0[shared..].iter().map(|entry| -> Request {
+    let gone = old.0[shared..].iter().map(|entry| -> BoundStatement {
         ("DELETE FROM _syncline_lineage WHERE epoch = $1", vec![int(entry.epoch.0)])
     });
-    let come = new.0[shared..].iter().map(|entry| -> Request {
+    let come = new.0[shared..].iter().map(|entry| -> BoundStatement {
         let sql = "INSERT INTO _syncline_lineage (epoch, tag, first) VALUES ($1, $2, $3)";
         (sql, vec![int(entry.epoch.0), int(entry.tag.0), int(entry.first.0)])
     });
@@ -259,7 +259,7 @@ pub(crate) fn write_lineage(old: &Lineage, new: &Lineage) -> Vec<Request> {
 }
 
 /// What forgets a table's digest.
-pub(crate) fn forget_digest(name: &str) -> Request {
+pub(crate) fn forget_digest(name: &str) -> BoundStatement {
     ("DELETE FROM _syncline_tables WHERE name = $1", vec![text(name)])
 }
 
@@ -268,10 +268,10 @@ pub(crate) fn digest_columns<'a>(
     tables: impl Iterator<Item = (&'a str, &'a TableDigest)>,
 ) -> [Parameter; 4] {
     let (mut names, mut rows, mut digests, mut fingerprints) = (vec![], vec![], vec![], vec![]);
-    let blob = |bytes: [u8; 16]| Sent(Value::Blob(bytes.into()));
+    let blob = |bytes: [u8; 16]| BoundValue(Value::Blob(bytes.into()));
     for (name, table) in tables {
-        names.push(Sent(Value::Text(name.into())));
-        rows.push(Sent(Value::Integer(table.rows as i64)));
+        names.push(BoundValue(Value::Text(name.into())));
+        rows.push(BoundValue(Value::Integer(table.rows as i64)));
         digests.push(blob(table.digest.to_bytes()));
         fingerprints.push(blob(table.fingerprint.0.to_be_bytes()));
     }
@@ -305,14 +305,14 @@ pub(crate) fn end(
     digests: [Parameter; 4],
     news: [Parameter; 2],
     logged: Option<Vec<Parameter>>,
-) -> Request {
+) -> BoundStatement {
     let sql = if logged.is_some() { LOGGED_END } else { END };
     (sql, digests.into_iter().chain(news).chain(logged.into_iter().flatten()).collect())
 }
 
 /// What makes the stored schema this one.
-pub(crate) fn write_objects<'a>(objects: impl Iterator<Item = &'a Object>) -> Vec<Request> {
-    let mut requests: Vec<Request> = vec![("DELETE FROM _syncline_schema", Vec::new())];
+pub(crate) fn write_objects<'a>(objects: impl Iterator<Item = &'a Object>) -> Vec<BoundStatement> {
+    let mut requests: Vec<BoundStatement> = vec![("DELETE FROM _syncline_schema", Vec::new())];
     for (place, object) in objects.enumerate() {
         let sql = "INSERT INTO _syncline_schema (place, kind, name, tbl_name, sql) \
                    VALUES ($1, $2, $3, $4, $5)";
@@ -324,7 +324,7 @@ pub(crate) fn write_objects<'a>(objects: impl Iterator<Item = &'a Object>) -> Ve
 }
 
 /// What sets an entry of `sqlite_sequence`, or forgets it.
-pub(crate) fn write_sequence(table: &str, seq: Option<i64>) -> Request {
+pub(crate) fn write_sequence(table: &str, seq: Option<i64>) -> BoundStatement {
     match seq {
         None => ("DELETE FROM _syncline_sequence WHERE name = $1", vec![text(table)]),
         Some(seq) => (
@@ -336,7 +336,7 @@ pub(crate) fn write_sequence(table: &str, seq: Option<i64>) -> Request {
 }
 
 /// What sets `user_version` or `application_id`.
-pub(crate) fn write_setting(name: &str, value: i64) -> Request {
+pub(crate) fn write_setting(name: &str, value: i64) -> BoundStatement {
     let sql = "INSERT INTO _syncline_setting (name, value) VALUES ($1, $2) \
                ON CONFLICT (name) DO UPDATE SET value = $2";
     (sql, vec![text(name), int(value as u64)])

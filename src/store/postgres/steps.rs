@@ -19,10 +19,10 @@
 use std::sync::Arc;
 
 use super::PostgresStore;
-use super::apply::Work;
+use super::apply::WriteTransaction;
 use super::parameter::{Parameter, text};
 use super::state;
-use super::tables::Table;
+use super::tables::StoredTable;
 use super::types::{ColumnType, ROWID};
 use crate::change::{Object, ObjectKind, SchemaStep, TableDigest, TableShape, quoted};
 use crate::error::{Error, Result};
@@ -36,10 +36,14 @@ fn is_table(object: &Object) -> bool {
 
 impl PostgresStore {
     /// Carries out a step, and follows it in tables and digests.
-    pub(crate) fn apply_step(&mut self, work: &mut Work, step: &SchemaStep) -> Result<()> {
+    pub(crate) fn apply_step(
+        &mut self,
+        work: &mut WriteTransaction,
+        step: &SchemaStep,
+    ) -> Result<()> {
         refuse_virtual(step)?;
-        self.settle_rows(work)?;
-        self.settle_digests(work);
+        self.flush_rows(work)?;
+        self.update_digests(work);
         work.pipeline.finish(self.session()?)?;
         work.schema_changed = true;
         let old: Vec<TableShape> = self.catalogue.shapes().cloned().collect();
@@ -69,14 +73,14 @@ impl PostgresStore {
     }
 
     /// Reads a table anew from the catalogue.
-    fn retable(&mut self, name: &str) -> Result<Arc<Table>> {
+    fn retable(&mut self, name: &str) -> Result<Arc<StoredTable>> {
         let shape = self.shape(name)?;
-        let table = Arc::new(Table::of(&self.schema, &self.catalogue, &shape)?);
+        let table = Arc::new(StoredTable::of(&self.schema, &self.catalogue, &shape)?);
         self.tables.insert(name.to_owned(), table.clone());
         Ok(table)
     }
 
-    fn create_table(&mut self, work: &mut Work, object: &Object) -> Result<()> {
+    fn create_table(&mut self, work: &mut WriteTransaction, object: &Object) -> Result<()> {
         let table = self.retable(&object.name)?;
         let mut columns = Vec::new();
         for (i, (column, kind)) in table.columns.iter().enumerate() {
@@ -97,7 +101,7 @@ impl PostgresStore {
         self.follow_keys(&object.name, ObjectKind::Index)
     }
 
-    fn drop_table(&mut self, work: &mut Work, object: &Object) -> Result<()> {
+    fn drop_table(&mut self, work: &mut WriteTransaction, object: &Object) -> Result<()> {
         if let Some(table) = self.tables.remove(&object.name) {
             self.session()?.batch(&format!("DROP TABLE IF EXISTS {}", table.name))?;
         }
@@ -107,7 +111,7 @@ impl PostgresStore {
 
     fn alter_table(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         old: &TableShape,
         name: &str,
         dropped: Option<&str>,
@@ -145,7 +149,7 @@ impl PostgresStore {
     }
 
     /// The primary key takes no NULL any more: it addresses the rows from now on.
-    fn key_by_columns(&mut self, table: &Table) -> Result<()> {
+    fn key_by_columns(&mut self, table: &StoredTable) -> Result<()> {
         let constraint = self.new_key_name()?;
         let sql = format!(
             "ALTER TABLE {} DROP COLUMN {ROWID}, ADD CONSTRAINT {constraint} PRIMARY KEY ({})",
@@ -155,7 +159,12 @@ impl PostgresStore {
         self.session()?.batch(&sql)
     }
 
-    fn alter_columns(&mut self, was: &Table, table: &Table, dropped: Option<&str>) -> Result<()> {
+    fn alter_columns(
+        &mut self,
+        was: &StoredTable,
+        table: &StoredTable,
+        dropped: Option<&str>,
+    ) -> Result<()> {
         let dropped = dropped.map(quoted);
         let mut kept = Vec::new();
         // The step may alter other tables, too, which have a column of that name and keep it.
@@ -189,7 +198,7 @@ impl PostgresStore {
     }
 
     /// Gives the rows that were there what they read in a new column.
-    fn fill_column(&mut self, table: &Table, column: &str, kind: ColumnType) -> Result<()> {
+    fn fill_column(&mut self, table: &StoredTable, column: &str, kind: ColumnType) -> Result<()> {
         let places = table.shape.columns.iter();
         let place = places.enumerate().find(|(_, c)| quoted(&c.name) == column).map(|(i, _)| i);
         let default = self.catalogue.default_of(&table.shape, place.expect("it is one of them"))?;
@@ -254,7 +263,7 @@ impl PostgresStore {
 
     /// The unique keys that PostgreSQL can check, as names of columns. SQLite's may name a column more than once, with
     /// other collations; here texts are compared by their bytes, and once says the same.
-    fn wanted_keys(&self, table: &Table) -> Result<Vec<Vec<String>>> {
+    fn wanted_keys(&self, table: &StoredTable) -> Result<Vec<Vec<String>>> {
         let mut wanted = Vec::new();
         for key in self.catalogue.unique_keys(&table.shape)? {
             let mut names: Vec<String> = Vec::new();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::connect::Session;
+use super::connect::StoreSession;
 use super::parameter::{int, text};
 use super::refusals::PostgresRefusals;
 use super::state;
@@ -151,7 +151,7 @@ impl ServerStore for PostgresStore {
     }
 
     fn is_cut_off(&self) -> bool {
-        self.session.as_ref().is_some_and(Session::is_lost)
+        self.session.as_ref().is_some_and(StoreSession::is_lost)
     }
 
     fn replace(&mut self, source: &mut dyn Source) -> Result<Position> {
@@ -217,7 +217,10 @@ impl News for Listener {
 
 impl PostgresStore {
     /// Runs statements of ours in a transaction behind the fence.
-    fn behind_fence(&mut self, requests: impl IntoIterator<Item = state::Request>) -> Result<()> {
+    fn behind_fence(
+        &mut self,
+        requests: impl IntoIterator<Item = state::BoundStatement>,
+    ) -> Result<()> {
         let (stays, lineage) = ((self.position, self.tag), self.lineage.clone());
         self.in_transaction(stays, None, lineage, |store, work| store.requests(work, requests))
             .map(|_| ())

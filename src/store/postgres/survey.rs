@@ -18,11 +18,11 @@
 use tokio_postgres::Row;
 use tokio_postgres::binary_copy::BinaryCopyOutRow;
 
-use super::connect::Session;
+use super::connect::StoreSession;
 use super::parameter::int;
 use super::source::{in_snapshot, read_value, wire_types};
 use super::state;
-use super::tables::{COLUMN_TYPE, Table};
+use super::tables::{COLUMN_TYPE, StoredTable};
 use super::types::ColumnType;
 use crate::change::{Object, ObjectKind, RowHasher, TableDigest, ValueRef, decimal, quoted};
 use crate::dial::postgres::PostgresPlace;
@@ -134,7 +134,7 @@ fn has_twin(name: &str, found: &[Row], exclude: &[String]) -> bool {
 /// The table as SQLite will have it, or why there is none. The rows of one that is excluded anyway are not
 /// read.
 fn table(
-    session: &mut Session,
+    session: &mut StoreSession,
     schema: &str,
     row: &Row,
     twin: bool,
@@ -174,9 +174,9 @@ fn table(
 }
 
 /// Columns, and whether each is NOT NULL; or why one cannot be adopted.
-type Columns = Vec<(AdoptedColumn, bool)>;
+type SurveyedColumns = Vec<(AdoptedColumn, bool)>;
 
-fn columns(session: &mut Session, oid: i64) -> Result<Result<Columns, String>> {
+fn columns(session: &mut StoreSession, oid: i64) -> Result<Result<SurveyedColumns, String>> {
     let mut columns = Vec::new();
     let sql = format!("SELECT a.attname::text, {COLUMN_TYPE}, {COLUMNS}");
     for row in session.query(&sql, &[int(oid as u64)])? {
@@ -195,13 +195,13 @@ fn columns(session: &mut Session, oid: i64) -> Result<Result<Columns, String>> {
 }
 
 /// Unique keys as names of columns, and whether each is the table's own.
-fn keys(session: &mut Session, oid: i64) -> Result<Vec<(bool, Vec<String>)>> {
+fn keys(session: &mut StoreSession, oid: i64) -> Result<Vec<(bool, Vec<String>)>> {
     let rows = session.query(KEYS, &[int(oid as u64)])?;
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
 }
 
 /// The table's text for SQLite. A `bigint` that is the whole key numbers itself there.
-fn create_table(name: &str, columns: &Columns, keys: &[(bool, Vec<String>)]) -> String {
+fn create_table(name: &str, columns: &SurveyedColumns, keys: &[(bool, Vec<String>)]) -> String {
     let own = keys.iter().find(|(is_own, _)| *is_own).map(|(_, key)| key);
     let mut parts = Vec::new();
     for (column, required) in columns {
@@ -222,7 +222,7 @@ fn create_table(name: &str, columns: &Columns, keys: &[(bool, Vec<String>)]) -> 
 }
 
 /// What SQLite and the store make of it.
-fn model(schema: &str, name: &str, text: &str) -> Result<(Object, Table)> {
+fn model(schema: &str, name: &str, text: &str) -> Result<(Object, StoredTable)> {
     let object = Object {
         kind: ObjectKind::Table,
         name: name.to_owned(),
@@ -233,13 +233,13 @@ fn model(schema: &str, name: &str, text: &str) -> Result<(Object, Table)> {
     let shape = catalogue.shape(name).ok_or_else(|| {
         Error::invalid("NAME_UNSUPPORTED", format!("SQLite keeps the name {name:?} for itself"))
     })?;
-    Ok((object, Table::of(schema, &catalogue, shape)?))
+    Ok((object, StoredTable::of(schema, &catalogue, shape)?))
 }
 
 /// Adds up a table that others have written to; or says which value SQLite would not give back.
 pub(crate) fn count_exactly(
-    session: &mut Session,
-    table: &Table,
+    session: &mut StoreSession,
+    table: &StoredTable,
 ) -> Result<Result<TableDigest, String>> {
     let mut sum = TableDigest::empty(table.shape.fingerprint());
     let (mut hasher, mut refused) = (RowHasher::default(), None);
@@ -268,7 +268,7 @@ pub(crate) fn count_exactly(
 /// Why a row would not come back as it is; its values begin at a place of it.
 fn inexact(
     row: &BinaryCopyOutRow,
-    table: &Table,
+    table: &StoredTable,
     (first, values): (usize, &[ValueRef<'_>]),
 ) -> Option<String> {
     for (i, column) in table.types.columns.iter().enumerate() {
@@ -310,15 +310,15 @@ fn significant(text: &str) -> &str {
 
 /// The tables of a plan, as a session would read them.
 pub(crate) fn tables(
-    session: &mut Session,
+    session: &mut StoreSession,
     catalogue: &Catalogue,
     adoption: &Adoption,
-) -> Result<Vec<Table>> {
+) -> Result<Vec<StoredTable>> {
     let schema = session.current_schema()?;
     let shape = |table: &Adoptable| {
         let name = &table.object.name;
         let shape = catalogue.shape(name).expect("the catalogue has what it was given");
-        Table::of(&schema, catalogue, shape)
+        StoredTable::of(&schema, catalogue, shape)
     };
     adoption.tables.iter().map(shape).collect()
 }

@@ -7,14 +7,14 @@
 
 use std::collections::HashMap;
 
-use super::connect::Session;
+use super::connect::StoreSession;
 use super::types::{ColumnType, ROWID, TableTypes};
 use crate::change::{KeyKind, TableShape, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Catalogue;
 
 /// One table.
-pub(crate) struct Table {
+pub(crate) struct StoredTable {
     pub shape: TableShape,
     pub types: TableTypes,
     /// With its schema, quoted.
@@ -34,9 +34,9 @@ pub(crate) struct Table {
 /// A column as the server reports it: name, type, whether it is in the primary key.
 pub(crate) type Reported = (String, String, bool);
 
-impl Table {
+impl StoredTable {
     /// A table of the catalogue, in the PostgreSQL schema `schema`.
-    pub fn of(schema: &str, catalogue: &Catalogue, shape: &TableShape) -> Result<Table> {
+    pub fn of(schema: &str, catalogue: &Catalogue, shape: &TableShape) -> Result<StoredTable> {
         let types = TableTypes::of(shape, &catalogue.unique_keys(shape)?)?;
         let name = format!("{}.{}", quoted(schema), quoted(&shape.name));
         let rowid = shape.keyed_by_rowid().then(|| (quoted(ROWID), ColumnType::Integer));
@@ -50,7 +50,7 @@ impl Table {
             KeyKind::Alias(column) => vec![place(column)],
             KeyKind::Columns(columns) => columns.iter().map(place).collect(),
         };
-        let mut table = Table {
+        let mut table = StoredTable {
             shape: shape.clone(),
             types,
             insert: insert(&name, &columns),
@@ -143,7 +143,7 @@ pub(super) const COLUMN_TYPE: &str = "(WITH RECURSIVE made_of AS ( \
     JOIN pg_type t ON t.oid = m.type WHERE t.typtype <> 'd')";
 
 /// What the server says of the tables of a schema: columns, by the table's name.
-pub(crate) fn reported(session: &mut Session) -> Result<HashMap<String, Vec<Reported>>> {
+pub(crate) fn reported(session: &mut StoreSession) -> Result<HashMap<String, Vec<Reported>>> {
     let sql = format!(
         "SELECT c.relname::text, a.attname::text, {COLUMN_TYPE}, \
                coalesce(a.attnum = ANY (i.indkey), false) FROM pg_class c \
@@ -162,7 +162,7 @@ pub(crate) fn reported(session: &mut Session) -> Result<HashMap<String, Vec<Repo
 }
 
 /// Whether any table of the schema has a foreign key.
-pub(crate) fn have_foreign_keys(session: &mut Session) -> Result<bool> {
+pub(crate) fn have_foreign_keys(session: &mut StoreSession) -> Result<bool> {
     let sql = "SELECT 1 FROM pg_constraint c JOIN pg_namespace n ON n.oid = c.connamespace \
                WHERE n.nspname = current_schema() AND c.contype = 'f' LIMIT 1";
     Ok(!session.query(sql, &[])?.is_empty())

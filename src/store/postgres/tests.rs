@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use tokio_postgres::types::Type;
 
-use super::connect::{Purpose, Session};
+use super::connect::{Purpose, StoreSession};
 use super::parameter::Parameter;
 use super::source::read_value;
 use super::types::ColumnType;
@@ -25,7 +25,7 @@ fn place(server: &Server) -> PostgresPlace {
 }
 
 /// Puts values into a column and reads them back, in order.
-fn there_and_back(session: &mut Session, kind: ColumnType, values: &[Value]) -> Vec<Value> {
+fn there_and_back(session: &mut StoreSession, kind: ColumnType, values: &[Value]) -> Vec<Value> {
     let (sql, wire) = (kind.sql(), kind.wire());
     session.batch("DROP TABLE IF EXISTS t").unwrap();
     session.batch(&format!("CREATE TABLE t (i bigserial, c {sql})")).unwrap();
@@ -51,7 +51,7 @@ fn there_and_back(session: &mut Session, kind: ColumnType, values: &[Value]) -> 
     back
 }
 
-fn stored(session: &mut Session, kind: ColumnType) -> Vec<Value> {
+fn stored(session: &mut StoreSession, kind: ColumnType) -> Vec<Value> {
     let mut back = Vec::new();
     let sql = format!("SELECT c{} FROM t ORDER BY i", kind.read_cast());
     session
@@ -151,7 +151,7 @@ const DECLARED: [&str; 33] = [
 #[test]
 fn what_is_not_refused_comes_back() {
     let Some(server) = Server::get() else { return };
-    let mut session = Session::open(&place(server), Purpose::Write).unwrap();
+    let mut session = StoreSession::open(&place(server), Purpose::Write).unwrap();
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let many = proptest::collection::vec(any_value(), 400);
     for declared in DECLARED {
@@ -203,7 +203,7 @@ fn what_is_refused_would_not_have_come_back() {
 fn a_session_that_was_ended_says_so() {
     let Some(server) = Server::get() else { return };
     let place = place(server);
-    let mut session = Session::open(&place, Purpose::Write).unwrap();
+    let mut session = StoreSession::open(&place, Purpose::Write).unwrap();
     let pid = session.query("SELECT pg_backend_pid()::int8", &[]).unwrap()[0].get::<_, i64>(0);
     server.sql("postgres", &format!("SELECT pg_terminate_backend({pid})"));
     let error = session.batch("SELECT 1").unwrap_err();
@@ -211,7 +211,7 @@ fn a_session_that_was_ended_says_so() {
     assert!(session.is_lost());
     assert_eq!(session.batch("SELECT 1").unwrap_err().code(), "BACKING_UNAVAILABLE");
     let gone = PostgresPlace::read("postgres://u:secret@127.0.0.1:1/x").unwrap();
-    let error = Session::open(&gone, Purpose::Read).err().expect("nobody is there");
+    let error = StoreSession::open(&gone, Purpose::Read).err().expect("nobody is there");
     assert_eq!(error.code(), "BACKING_UNAVAILABLE");
     assert!(error.message().contains("127.0.0.1:1/x") && !format!("{error:?}").contains("secret"));
 }
@@ -220,10 +220,10 @@ fn a_session_that_was_ended_says_so() {
 fn a_statement_that_waits_for_a_lock_ends() {
     let Some(server) = Server::get() else { return };
     let place = place(server).within(Duration::from_millis(800));
-    let mut one = Session::open(&place, Purpose::Read).unwrap();
+    let mut one = StoreSession::open(&place, Purpose::Read).unwrap();
     one.batch("CREATE TABLE t (a int8)").unwrap();
     one.batch("BEGIN; LOCK t").unwrap();
-    let mut two = Session::open(&place, Purpose::Write).unwrap();
+    let mut two = StoreSession::open(&place, Purpose::Write).unwrap();
     let error =
         two.execute("UPDATE t SET a = $1::int8", vec![Parameter::from(ValueRef::Integer(1))]);
     assert_eq!(error.unwrap_err().code(), "BACKING_LOCKED");
@@ -233,7 +233,7 @@ fn a_statement_that_waits_for_a_lock_ends() {
 
 /// What a URL's TLS comes to: whether the session is encrypted, or the code.
 fn encrypted(url: &str) -> Result<bool, &'static str> {
-    let mut session = Session::open(&PostgresPlace::read(url).unwrap(), Purpose::Read)
+    let mut session = StoreSession::open(&PostgresPlace::read(url).unwrap(), Purpose::Read)
         .map_err(|error| error.code())?;
     let sql = "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()";
     Ok(session.query(sql, &[]).unwrap()[0].get(0))

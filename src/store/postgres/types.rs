@@ -25,7 +25,7 @@ use std::borrow::Cow;
 
 use tokio_postgres::types::Type;
 
-use super::form::Form;
+use super::form::TextForm;
 use crate::change::{KeyKind, TableShape, ValueRef, decimal};
 use crate::error::{Error, Result};
 
@@ -68,7 +68,7 @@ pub(crate) enum ColumnType {
     /// `json`.
     Json,
     /// A type that gives text back in one form.
-    Form(Form),
+    Form(TextForm),
 }
 
 impl ColumnType {
@@ -86,8 +86,8 @@ impl ColumnType {
             Some(ColumnType::Int2)
         } else if upper == "REAL FLOAT4" {
             Some(ColumnType::Float4)
-        } else if let Some(word) = Form::word(name) {
-            Form::of(word, arguments).map(ColumnType::Form)
+        } else if let Some(word) = TextForm::word(name) {
+            TextForm::of(word, arguments).map(ColumnType::Form)
         } else if has("INT") {
             Some(ColumnType::Integer)
         } else if has("CHAR") || has("CLOB") || has("TEXT") {
@@ -159,11 +159,13 @@ impl ColumnType {
             "smallint" => "INT2".to_owned(),
             "bytea" => "BLOB".to_owned(),
             "real" => "REAL FLOAT4".to_owned(),
-            other => match (Form::declaration(other), other.strip_prefix("character varying")) {
-                (Some(declared), _) => declared,
-                (None, Some(size)) => format!("VARCHAR{size}"),
-                (None, None) => other.to_uppercase(),
-            },
+            other => {
+                match (TextForm::declaration(other), other.strip_prefix("character varying")) {
+                    (Some(declared), _) => declared,
+                    (None, Some(size)) => format!("VARCHAR{size}"),
+                    (None, None) => other.to_uppercase(),
+                }
+            }
         };
         let kind = ColumnType::of(&declared)?;
         kind.is_reported_as(reported).then_some(declared)
@@ -228,7 +230,7 @@ impl ColumnType {
     /// they are two texts, and it is compared as text.
     pub fn sides(self, column: &str, parameter: usize) -> (String, String) {
         match self {
-            ColumnType::Json | ColumnType::Form(Form::Jsonb) => {
+            ColumnType::Json | ColumnType::Form(TextForm::Jsonb) => {
                 (format!("{column}::text"), format!("${parameter}::text"))
             }
             _ => (column.to_owned(), format!("${parameter}::{}{}", self.wire(), self.wire_cast())),
@@ -237,7 +239,7 @@ impl ColumnType {
 
     /// Whether PostgreSQL tells two of its values apart in an index, as SQLite does.
     pub fn has_order(self) -> bool {
-        !matches!(self, ColumnType::Json | ColumnType::Form(Form::Jsonb))
+        !matches!(self, ColumnType::Json | ColumnType::Form(TextForm::Jsonb))
     }
 
     /// Why the column cannot give back this value exactly; none if it can.

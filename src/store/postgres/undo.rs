@@ -1,6 +1,6 @@
 //! Undoing commits: their entries in reverse order, each turned round, and everything held.
 
-use super::apply::{Work, write_setting};
+use super::apply::{WriteTransaction, write_setting};
 use super::{PostgresStore, held, log, requests, state};
 use crate::change::{Change, Commit, Position, Timestamp, Version};
 use crate::error::Result;
@@ -31,7 +31,7 @@ impl PostgresStore {
 
     fn rewind_inside(
         &mut self,
-        work: &mut Work,
+        work: &mut WriteTransaction,
         to: Version,
         reason: &str,
         now: Timestamp,
@@ -71,7 +71,7 @@ impl PostgresStore {
         log::part(self.session()?, version, index)
     }
 
-    fn undo_commit(&mut self, work: &mut Work, commit: &Commit) -> Result<()> {
+    fn undo_commit(&mut self, work: &mut WriteTransaction, commit: &Commit) -> Result<()> {
         let version = commit.version();
         let mut bodies = Vec::new();
         for index in 0..commit.parts() {
@@ -80,12 +80,16 @@ impl PostgresStore {
         let mut parts = |_: &Commit, index: u32| Ok(bodies[index as usize].clone());
         work.version = version;
         inverse::backwards(commit, &mut parts, |entry| self.undo_entry(work, entry))?;
-        self.settle_rows(work)?;
-        self.settle_digests(work);
+        self.flush_rows(work)?;
+        self.update_digests(work);
         work.pipeline.finish(self.session()?)
     }
 
-    fn undo_entry(&mut self, work: &mut Work, (change, table): Entry<'_>) -> Result<()> {
+    fn undo_entry(
+        &mut self,
+        work: &mut WriteTransaction,
+        (change, table): Entry<'_>,
+    ) -> Result<()> {
         match change {
             Change::Row(row) => {
                 let (mut before, mut after) = (Vec::new(), Vec::new());

@@ -7,8 +7,8 @@ use proptest::test_runner::TestRunner;
 use super::place;
 use crate::change::ValueRef;
 use crate::store::conformance::server::Server;
-use crate::store::postgres::connect::{Purpose, Session};
-use crate::store::postgres::form::Form;
+use crate::store::postgres::connect::{Purpose, StoreSession};
+use crate::store::postgres::form::TextForm;
 use crate::store::postgres::parameter::text;
 use crate::store::postgres::types::ColumnType;
 
@@ -17,15 +17,16 @@ const BACK: &str = "CREATE FUNCTION back(given text, kind text) RETURNS text LAN
     DECLARE got text; BEGIN EXECUTE format('SELECT concat($1::%s)', kind) INTO got USING given; \
     RETURN got; EXCEPTION WHEN OTHERS THEN RETURN NULL; END $$";
 
-fn back(session: &mut Session, given: &str, form: Form) -> Option<String> {
+fn back(session: &mut StoreSession, given: &str, form: TextForm) -> Option<String> {
     let sql = "SELECT back($1::text, $2::text)";
     session.query(sql, &[text(given), text(&form.sql())]).unwrap()[0].get(0)
 }
 
 /// PostgreSQL gives it back, and it is left out all the same: as text it has another place in time.
-fn is_out_of_order(form: Form, text: &str) -> bool {
+fn is_out_of_order(form: TextForm, text: &str) -> bool {
     let year = text.split('-').next().unwrap_or("");
-    let is_dated = matches!(form, Form::Date | Form::Timestamp(_) | Form::Timestamptz(_));
+    let is_dated =
+        matches!(form, TextForm::Date | TextForm::Timestamp(_) | TextForm::Timestamptz(_));
     is_dated && (text.ends_with(" BC") || (year.len() > 4 && year != "infinity"))
 }
 
@@ -114,20 +115,20 @@ fn nearly(text: &str, place: usize, with: char) -> String {
 #[test]
 fn a_form_holds_what_the_server_gives_back_and_nothing_else() {
     let Some(server) = Server::get() else { return };
-    let mut session = Session::open(&place(server), Purpose::Write).unwrap();
+    let mut session = StoreSession::open(&place(server), Purpose::Write).unwrap();
     session.batch(BACK).unwrap();
     let mut runner = TestRunner::deterministic();
     for (form, texts) in [
-        (Form::Uuid, uuids()),
-        (Form::Date, moments()),
-        (Form::Time(None), moments()),
-        (Form::Time(Some(2)), moments()),
-        (Form::Timestamp(None), moments()),
-        (Form::Timestamp(Some(0)), moments()),
-        (Form::Timestamptz(None), moments()),
-        (Form::Timestamptz(Some(3)), moments()),
-        (Form::Jsonb, documents()),
-        (Form::Char(3), one_of(&["[ a-zé]{2,4}", "[a-z]{1,3} {0,2}"])),
+        (TextForm::Uuid, uuids()),
+        (TextForm::Date, moments()),
+        (TextForm::Time(None), moments()),
+        (TextForm::Time(Some(2)), moments()),
+        (TextForm::Timestamp(None), moments()),
+        (TextForm::Timestamp(Some(0)), moments()),
+        (TextForm::Timestamptz(None), moments()),
+        (TextForm::Timestamptz(Some(3)), moments()),
+        (TextForm::Jsonb, documents()),
+        (TextForm::Char(3), one_of(&["[ a-zé]{2,4}", "[a-z]{1,3} {0,2}"])),
     ] {
         let change = (any::<usize>(), proptest::char::range(' ', 'z'));
         let mut held = 0;
@@ -150,7 +151,7 @@ fn a_form_holds_what_the_server_gives_back_and_nothing_else() {
 #[test]
 fn texts_lie_in_the_order_of_time() {
     let Some(server) = Server::get() else { return };
-    let mut session = Session::open(&place(server), Purpose::Write).unwrap();
+    let mut session = StoreSession::open(&place(server), Purpose::Write).unwrap();
     let mut texts: Vec<String> = ["-infinity", "infinity"].map(str::to_owned).into();
     for moment in ["0001-01-01 00:00:00", "2024-05-31 12:30:00", "9999-12-31 23:59:59"] {
         for fraction in ["", ".000001", ".05", ".25", ".250001", ".3"] {

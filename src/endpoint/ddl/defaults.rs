@@ -1,16 +1,16 @@
 //! What stands in a column where no value is given, as the new table has it.
 
 use super::super::{Column, Engine, Type};
+use super::allowlist::is_harmless;
 use super::condition::{is_date, truth};
-use super::own::is_harmless;
-use super::tokens::{Token, closing, text, written};
+use super::tokens::{DdlToken, closing, text, written};
 
 /// A value of more words than these is none that every engine has.
 const LONGEST: usize = 50;
 
 /// A default.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Value {
+pub enum DefaultValue {
     /// A number or a text.
     Literal(String),
     /// Something to be computed.
@@ -18,86 +18,94 @@ pub enum Value {
 }
 
 /// What comes of a default.
-pub enum Found {
+pub enum DefaultOutcome {
     /// There is none.
     Nothing,
-    Value(Value),
+    Value(DefaultValue),
     /// The other engine has no such thing.
     Lost,
 }
 
 /// A default of one engine's for a column of another's. Between two SQLite files it is written anew, too: one may have
 /// been described by an earlier version.
-pub fn default_for(default: &[Token], column: &Column, from: Engine, to: Engine) -> Found {
+pub fn default_for(
+    default: &[DdlToken],
+    column: &Column,
+    from: Engine,
+    to: Engine,
+) -> DefaultOutcome {
     match from == to && to != Engine::Sqlite && is_harmless(default) {
-        true if default.is_empty() => Found::Nothing,
-        true => Found::Value(as_it_is(default, to)),
-        false if default.len() > LONGEST => Found::Lost,
+        true if default.is_empty() => DefaultOutcome::Nothing,
+        true => DefaultOutcome::Value(as_it_is(default, to)),
+        false if default.len() > LONGEST => DefaultOutcome::Lost,
         false => value(default, column, to),
     }
 }
 
 /// A default between two databases of one engine.
-fn as_it_is(default: &[Token], to: Engine) -> Value {
+fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
     let sql = written(default, to);
     match default {
-        [Token::Text(_) | Token::Number(_)] | [Token::Sign(_), Token::Number(_)] => {
-            Value::Literal(sql)
+        [DdlToken::Text(_) | DdlToken::Number(_)] | [DdlToken::Sign(_), DdlToken::Number(_)] => {
+            DefaultValue::Literal(sql)
         }
         // MySQL takes these without brackets, also where it takes no other call.
-        [word, ..] if word.is("current_timestamp") || word.is("NULL") => Value::Literal(sql),
-        _ => Value::Expression(sql),
+        [word, ..] if word.is("current_timestamp") || word.is("NULL") => DefaultValue::Literal(sql),
+        _ => DefaultValue::Expression(sql),
     }
 }
 
 /// A default as another engine has it.
-fn value(default: &[Token], column: &Column, to: Engine) -> Found {
+fn value(default: &[DdlToken], column: &Column, to: Engine) -> DefaultOutcome {
     if let Some(untyped) = without_type(default) {
         return value(untyped, column, to);
     }
     let found = match default {
-        [] => return Found::Nothing,
-        [word] if word.is("NULL") => return Found::Nothing,
-        [Token::Sign("("), .., Token::Sign(")")]
+        [] => return DefaultOutcome::Nothing,
+        [word] if word.is("NULL") => return DefaultOutcome::Nothing,
+        [DdlToken::Sign("("), .., DdlToken::Sign(")")]
             if closing(default, 0) == Some(default.len() - 1) =>
         {
             return value(&default[1..default.len() - 1], column, to);
         }
-        [Token::Word(charset), text @ Token::Text(_)] if charset.starts_with('_') => {
+        [DdlToken::Word(charset), text @ DdlToken::Text(_)] if charset.starts_with('_') => {
             return value(std::slice::from_ref(text), column, to);
         }
-        [Token::Number(number)] | [Token::Sign("+"), Token::Number(number)] => {
+        [DdlToken::Number(number)] | [DdlToken::Sign("+"), DdlToken::Number(number)] => {
             literal(number, column, to)
         }
-        [Token::Sign("-"), Token::Number(number)] => literal(&format!("-{number}"), column, to),
-        [Token::Text(text)] => literal(text, column, to),
+        [DdlToken::Sign("-"), DdlToken::Number(number)] => {
+            literal(&format!("-{number}"), column, to)
+        }
+        [DdlToken::Text(text)] => literal(text, column, to),
         [word] if word.is("TRUE") => literal("1", column, to),
         [word] if word.is("FALSE") => literal("0", column, to),
-        [Token::Word(function), rest @ ..] => {
+        [DdlToken::Word(function), rest @ ..] => {
             computed(&function.to_ascii_lowercase(), rest, column, to)
         }
         _ => None,
     };
-    found.map_or(Found::Lost, Found::Value)
+    found.map_or(DefaultOutcome::Lost, DefaultOutcome::Value)
 }
 
 /// A value without the type that PostgreSQL writes behind it; none if there is no type, or more than one value.
-fn without_type(default: &[Token]) -> Option<&[Token]> {
-    let at = default.iter().rposition(|token| *token == Token::Sign("::"))?;
+fn without_type(default: &[DdlToken]) -> Option<&[DdlToken]> {
+    let at = default.iter().rposition(|token| *token == DdlToken::Sign("::"))?;
     let (value, declared) = (&default[..at], &default[at + 1..]);
     let is_type = declared.iter().all(|token| match token {
-        Token::Word(_) | Token::Number(_) => true,
-        Token::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
+        DdlToken::Word(_) | DdlToken::Number(_) => true,
+        DdlToken::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
         _ => false,
     });
     let is_one = value.len() == 1
-        || value.first() == Some(&Token::Sign("(")) && closing(value, 0) == Some(value.len() - 1)
+        || value.first() == Some(&DdlToken::Sign("("))
+            && closing(value, 0) == Some(value.len() - 1)
         || without_type(value).is_some();
     (is_type && is_one).then_some(value)
 }
 
 /// A number or a text for a column of this kind.
-fn literal(written: &str, column: &Column, to: Engine) -> Option<Value> {
+fn literal(written: &str, column: &Column, to: Engine) -> Option<DefaultValue> {
     let fits = column.size.is_none_or(|size| written.chars().count() <= size as usize);
     let is_moment = || match written.split_at_checked(10) {
         Some((date, "")) => is_date(date),
@@ -123,7 +131,7 @@ fn literal(written: &str, column: &Column, to: Engine) -> Option<Value> {
         }
         _ => return None,
     };
-    Some(Value::Literal(sql))
+    Some(DefaultValue::Literal(sql))
 }
 
 /// ` HH:MM:SS`
@@ -136,11 +144,16 @@ fn is_time(text: &str) -> bool {
 }
 
 /// The moment in which a row is written, or a new UUID.
-fn computed(function: &str, rest: &[Token], column: &Column, to: Engine) -> Option<Value> {
+fn computed(
+    function: &str,
+    rest: &[DdlToken],
+    column: &Column,
+    to: Engine,
+) -> Option<DefaultValue> {
     let has_no_arguments = match rest {
-        [] | [Token::Sign("("), Token::Sign(")")] => true,
-        [Token::Sign("("), Token::Number(_), Token::Sign(")")] => true,
-        [Token::Sign("("), Token::Text(now), Token::Sign(")")] => now == "now",
+        [] | [DdlToken::Sign("("), DdlToken::Sign(")")] => true,
+        [DdlToken::Sign("("), DdlToken::Number(_), DdlToken::Sign(")")] => true,
+        [DdlToken::Sign("("), DdlToken::Text(now), DdlToken::Sign(")")] => now == "now",
         _ => false,
     };
     let is_now = matches!(
@@ -181,5 +194,5 @@ fn computed(function: &str, rest: &[Token], column: &Column, to: Engine) -> Opti
         (Type::Date, _) if is_today => "CURRENT_DATE".into(),
         _ => return None,
     };
-    Some(Value::Expression(sql))
+    Some(DefaultValue::Expression(sql))
 }

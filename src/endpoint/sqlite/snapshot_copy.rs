@@ -20,13 +20,13 @@ const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// Whether readers of the file keep other programs from writing.
-pub(super) fn keeps_others_out(connection: &Connection) -> rusqlite::Result<bool> {
+pub(super) fn blocks_writers(connection: &Connection) -> rusqlite::Result<bool> {
     let mode: String = connection.pragma_query_value(None, "journal_mode", |row| row.get(0))?;
     Ok(mode != "wal" && mode != "memory")
 }
 
 /// Copies a file into the directory for temporary files. The copy has no name there: it goes with its connection.
-pub(super) fn copy(from: &Connection, patience: Duration) -> rusqlite::Result<Connection> {
+pub(super) fn copy(from: &Connection, timeout: Duration) -> rusqlite::Result<Connection> {
     let directory = std::env::temp_dir();
     if !has_room(from, &directory)? {
         return Err(failure(ffi::SQLITE_FULL));
@@ -35,7 +35,7 @@ pub(super) fn copy(from: &Connection, patience: Duration) -> rusqlite::Result<Co
     let mut copy = Connection::open(file.path())?;
     drop(file);
     copy.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;
-    take(from, &mut copy, patience)?;
+    take(from, &mut copy, timeout)?;
     Ok(copy)
 }
 
@@ -51,7 +51,7 @@ fn failure(code: i32) -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)
 }
 
-fn take(from: &Connection, copy: &mut Connection, patience: Duration) -> rusqlite::Result<()> {
+fn take(from: &Connection, copy: &mut Connection, timeout: Duration) -> rusqlite::Result<()> {
     let backup = Backup::new(from, copy)?;
     let (mut attempts, mut left, began) = (1, i32::MAX, Instant::now());
     loop {
@@ -63,7 +63,7 @@ fn take(from: &Connection, copy: &mut Connection, patience: Duration) -> rusqlit
                 attempts += usize::from(now >= left);
                 left = now;
             }
-            _ if began.elapsed() > patience => return Err(failure(ffi::SQLITE_BUSY)),
+            _ if began.elapsed() > timeout => return Err(failure(ffi::SQLITE_BUSY)),
             _ => std::thread::sleep(PAUSE),
         }
     }

@@ -4,7 +4,7 @@ use super::super::Engine;
 
 /// A part of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Token {
+pub enum DdlToken {
     /// A keyword, a function, or a name without quotes.
     Word(String),
     /// A name in quotes.
@@ -24,23 +24,23 @@ const SIGNS: &[&str] = &[
     ":",
 ];
 
-impl Token {
+impl DdlToken {
     /// Whether it is this keyword.
     pub fn is(&self, keyword: &str) -> bool {
-        matches!(self, Token::Word(word) if word.eq_ignore_ascii_case(keyword))
+        matches!(self, DdlToken::Word(word) if word.eq_ignore_ascii_case(keyword))
     }
 
     /// A name, in quotes or not.
     pub fn name(&self) -> Option<&str> {
         match self {
-            Token::Word(name) | Token::Name(name) => Some(name),
+            DdlToken::Word(name) | DdlToken::Name(name) => Some(name),
             _ => None,
         }
     }
 }
 
 /// Cuts a statement of this engine's; none if something in it is not known here.
-pub fn cut(sql: &str, engine: Engine) -> Option<Vec<Token>> {
+pub fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
     let mut tokens = Vec::new();
     let mut rest = sql.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -59,38 +59,38 @@ pub fn cut(sql: &str, engine: Engine) -> Option<Vec<Token>> {
 }
 
 /// The token that a text begins with, and where it ends.
-fn token(text: &str, first: char, engine: Engine) -> Option<(Token, usize)> {
+fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
     let is_digit = |c: char| c.is_ascii_digit();
     Some(match first {
         '\'' => {
             let (inside, end) = quoted_by(text, first, engine == Engine::Mysql)?;
-            (Token::Text(inside), end)
+            (DdlToken::Text(inside), end)
         }
         // PostgreSQL writes texts so that have a backslash.
         'E' if engine == Engine::Postgres && text[1..].starts_with('\'') => {
             let (inside, end) = quoted_by(&text[1..], '\'', true)?;
-            (Token::Text(inside), end + 1)
+            (DdlToken::Text(inside), end + 1)
         }
         '"' | '`' => {
             let (inside, end) = quoted_by(text, first, false)?;
-            (Token::Name(inside), end)
+            (DdlToken::Name(inside), end)
         }
         '[' if engine == Engine::Sqlite => {
             let end = text.find(']')?;
-            (Token::Name(text[1..end].into()), end + 1)
+            (DdlToken::Name(text[1..end].into()), end + 1)
         }
         _ if is_digit(first) || first == '.' && text[1..].starts_with(is_digit) => {
             let end = number_end(text);
-            (Token::Number(text[..end].into()), end)
+            (DdlToken::Number(text[..end].into()), end)
         }
         _ if first.is_alphabetic() || first == '_' => {
             let is_over = |c: char| !(c.is_alphanumeric() || c == '_' || c == '$');
             let end = text.find(is_over).unwrap_or(text.len());
-            (Token::Word(text[..end].into()), end)
+            (DdlToken::Word(text[..end].into()), end)
         }
         _ => {
             let sign = *SIGNS.iter().find(|sign| text.starts_with(**sign))?;
-            (Token::Sign(sign), sign.len())
+            (DdlToken::Sign(sign), sign.len())
         }
     })
 }
@@ -151,30 +151,30 @@ pub fn name(name: &str, engine: Engine) -> String {
 }
 
 /// Writes what was cut. Before a bracket there is no blank: to MySQL, that makes a call of it.
-pub fn written(tokens: &[Token], engine: Engine) -> String {
+pub fn written(tokens: &[DdlToken], engine: Engine) -> String {
     let mut sql = String::new();
     for token in tokens {
-        let tight = matches!(token, Token::Sign("(" | ")" | "," | "." | "::" | "[" | "]"));
+        let tight = matches!(token, DdlToken::Sign("(" | ")" | "," | "." | "::" | "[" | "]"));
         if !tight && !sql.is_empty() && !sql.ends_with(['(', '.', ':', '[']) {
             sql.push(' ');
         }
         match token {
-            Token::Word(word) | Token::Number(word) => sql.push_str(word),
-            Token::Name(inside) => sql.push_str(&name(inside, engine)),
-            Token::Text(inside) => sql.push_str(&text(inside, engine)),
-            Token::Sign(sign) => sql.push_str(sign),
+            DdlToken::Word(word) | DdlToken::Number(word) => sql.push_str(word),
+            DdlToken::Name(inside) => sql.push_str(&name(inside, engine)),
+            DdlToken::Text(inside) => sql.push_str(&text(inside, engine)),
+            DdlToken::Sign(sign) => sql.push_str(sign),
         }
     }
     sql
 }
 
 /// Where the bracket that opens at `at` closes.
-pub fn closing(tokens: &[Token], at: usize) -> Option<usize> {
+pub fn closing(tokens: &[DdlToken], at: usize) -> Option<usize> {
     let mut depth = 0;
     for (place, token) in tokens.iter().enumerate().skip(at) {
         match token {
-            Token::Sign("(") => depth += 1,
-            Token::Sign(")") => depth -= 1,
+            DdlToken::Sign("(") => depth += 1,
+            DdlToken::Sign(")") => depth -= 1,
             _ => {}
         }
         if depth == 0 {
@@ -185,12 +185,12 @@ pub fn closing(tokens: &[Token], at: usize) -> Option<usize> {
 }
 
 /// How many brackets stand within each other.
-pub fn depth(tokens: &[Token]) -> usize {
+pub fn depth(tokens: &[DdlToken]) -> usize {
     let (mut depth, mut most) = (0_usize, 0);
     for token in tokens {
         match token {
-            Token::Sign("(") => depth += 1,
-            Token::Sign(")") => depth = depth.saturating_sub(1),
+            DdlToken::Sign("(") => depth += 1,
+            DdlToken::Sign(")") => depth = depth.saturating_sub(1),
             _ => {}
         }
         most = most.max(depth);
@@ -199,16 +199,16 @@ pub fn depth(tokens: &[Token]) -> usize {
 }
 
 /// What stands between commas that are in no brackets.
-pub fn listed(tokens: &[Token]) -> Vec<&[Token]> {
+pub fn listed(tokens: &[DdlToken]) -> Vec<&[DdlToken]> {
     let mut depth = 0;
     tokens
         .split(|token| {
             match token {
-                Token::Sign("(" | "[") => depth += 1,
-                Token::Sign(")" | "]") => depth -= 1,
+                DdlToken::Sign("(" | "[") => depth += 1,
+                DdlToken::Sign(")" | "]") => depth -= 1,
                 _ => {}
             }
-            depth == 0 && *token == Token::Sign(",")
+            depth == 0 && *token == DdlToken::Sign(",")
         })
         .collect()
 }

@@ -4,7 +4,7 @@ use rusqlite::Connection;
 
 use super::super::sqlite::SqliteEndpoint;
 use super::super::{Endpoint, Engine, Table};
-use super::{Carried, MYSQL, POSTGRES, Value, check_names, left_out, own_type};
+use super::{Carried, DefaultValue, MYSQL, POSTGRES, check_names, left_out, own_type};
 
 /// The last table that these statements make in SQLite.
 fn table(sql: &str) -> Table {
@@ -21,7 +21,7 @@ fn made_by(sql: &str, told: String) -> Table {
 fn default_of(table: &Table, column: &str, to: Engine) -> Option<String> {
     let carried = Carried::of(table, to);
     let found = carried.columns().find(|(own, _)| own.name == column)?.1.default.as_ref()?;
-    let (Value::Literal(sql) | Value::Expression(sql)) = found;
+    let (DefaultValue::Literal(sql) | DefaultValue::Expression(sql)) = found;
     Some(sql.clone())
 }
 
@@ -120,8 +120,8 @@ fn values_of_postgres_lose_their_types() {
         ("('a'::text || 'b'::text)", None),
         ("'a'::text || 'b'::text", None),
     ] {
-        let made = format!("{POSTGRES}CREATE TABLE t (x DEFAULT ({default}))");
-        let t = made_by("CREATE TABLE t (x TEXT)", made);
+        let definition = format!("{POSTGRES}CREATE TABLE t (x DEFAULT ({default}))");
+        let t = made_by("CREATE TABLE t (x TEXT)", definition);
         assert_eq!(default_of(&t, "x", Engine::Sqlite).as_deref(), carried, "{default}");
     }
 }
@@ -131,8 +131,8 @@ fn values_of_postgres_lose_their_types() {
 fn nested_expressions_are_not_followed_for_ever() {
     let (open, close) = ("(".repeat(100_000), ")".repeat(100_000));
     for part in [format!("CHECK ({open}x > 0{close})"), format!("x DEFAULT {open}1{close}")] {
-        let made = format!("{POSTGRES}CREATE TABLE t ({part})");
-        let t = made_by("CREATE TABLE t (x INTEGER)", made);
+        let definition = format!("{POSTGRES}CREATE TABLE t ({part})");
+        let t = made_by("CREATE TABLE t (x INTEGER)", definition);
         assert_eq!(left_out(&[t], Engine::Sqlite).len(), 1);
     }
 }

@@ -11,31 +11,32 @@
 //! Left out: types of which no value is known that nobody has; partitioned tables, in which a value may decide
 //! where the row is; indexes over expressions or over a part of the rows.
 
-use super::apply::Change;
+use super::apply::RowUpdate;
 use super::base::Base;
 use super::failure::refused;
-use super::read::{Place, tid};
+use super::read::{RowLocation, tid};
 use super::relation::{Planned, Relation};
-use super::session::Session;
+use super::session::EndpointSession;
 use crate::change::quoted;
 use crate::error::Result;
 
 /// Puts the unique values of rows that change out of each other's way; the rows are somewhere else then.
-pub(super) fn park(
-    session: &mut Session,
+pub(super) fn set_placeholders(
+    session: &mut EndpointSession,
     relation: &Relation,
     columns: &[Planned<'_>],
-    changes: &mut [Change],
+    changes: &mut [RowUpdate],
 ) -> Result<()> {
-    let parked = to_park(relation, columns, changes)?;
-    let moves = |change: &Change| parked.iter().any(|(at, _)| change.old[*at] != change.new[*at]);
+    let parked = choose_placeholders(relation, columns, changes)?;
+    let moves =
+        |change: &RowUpdate| parked.iter().any(|(at, _)| change.old[*at] != change.new[*at]);
     let moving: Vec<usize> = (0..changes.len()).filter(|at| moves(&changes[*at])).collect();
     if moving.is_empty() {
         return Ok(());
     }
     let set = parked.iter().map(|(at, value)| {
-        let (column, held) = columns[*at];
-        format!("{} = ({value})::{}", quoted(&column.name), held.cast)
+        let (column, storage) = columns[*at];
+        format!("{} = ({value})::{}", quoted(&column.name), storage.cast)
     });
     let sql = format!(
         "UPDATE {} t SET {} FROM unnest($1, $2, $3) AS v(rel, tid, n) \
@@ -58,10 +59,10 @@ pub(super) fn park(
 }
 
 /// Of each unique key in which rows change one column, and what to put there.
-fn to_park(
+fn choose_placeholders(
     relation: &Relation,
     columns: &[Planned<'_>],
-    changes: &[Change],
+    changes: &[RowUpdate],
 ) -> Result<Vec<(usize, String)>> {
     let table = &relation.table;
     let mut parked: Vec<(usize, String)> = Vec::new();
@@ -73,7 +74,8 @@ fn to_park(
         if changed.is_empty() || changed.iter().any(|at| parked.iter().any(|(p, _)| p == at)) {
             continue;
         }
-        let values = changed.iter().filter_map(|at| Some((*at, nobodys(relation, columns[*at])?)));
+        let values =
+            changed.iter().filter_map(|at| Some((*at, unused_value(relation, columns[*at])?)));
         // Where there may be NULL, that is no value at all.
         match values.min_by_key(|(_, value)| value != "NULL") {
             Some(value) if !relation.partitioned => parked.push(value),
@@ -84,11 +86,11 @@ fn to_park(
 }
 
 /// A value that no row has, other ones for other `v.n`; if some row has it all the same, the statement fails.
-fn nobodys(relation: &Relation, (column, held): Planned<'_>) -> Option<String> {
+fn unused_value(relation: &Relation, (column, storage): Planned<'_>) -> Option<String> {
     let name = quoted(&column.name);
     let highest = format!("(SELECT max({name}) FROM {})", relation.from());
     let is_nullable = relation.table.column(&column.name).is_some_and(|column| !column.not_null);
-    Some(match held.base {
+    Some(match storage.base {
         _ if is_nullable => "NULL".into(),
         Base::Int2 | Base::Int4 | Base::Int8 | Base::Numeric => {
             format!("{highest} + v.n::int8 + 1")
@@ -105,7 +107,7 @@ fn nobodys(relation: &Relation, (column, held): Planned<'_>) -> Option<String> {
 }
 
 /// A place as it is kept here.
-fn place(table: u32, tid: &str) -> Place {
+fn place(table: u32, tid: &str) -> RowLocation {
     let mut parts = tid.trim_matches(['(', ')']).split(',').map(|n| n.parse::<u64>().unwrap_or(0));
     let (block, offset) = (parts.next().unwrap_or(0), parts.next().unwrap_or(0));
     (table, block << 16 | offset)

@@ -1,13 +1,16 @@
 //! What made a table, in the words of `CREATE TABLE`: PostgreSQL keeps no such text, and its catalogue has all parts.
 
 use super::describe;
-use super::session::Session;
+use super::session::EndpointSession;
 use crate::endpoint::Table;
-use crate::endpoint::made::POSTGRES;
+use crate::endpoint::ddl::POSTGRES;
 use crate::error::Result;
 
 /// These tables, each with what made it.
-pub(super) fn told(session: &mut Session, mut tables: Vec<Table>) -> Result<Vec<Table>> {
+pub(super) fn with_definitions(
+    session: &mut EndpointSession,
+    mut tables: Vec<Table>,
+) -> Result<Vec<Table>> {
     let relations = describe::relations(session, None)?;
     let oids: Vec<String> = relations.iter().map(|relation| relation.oid.to_string()).collect();
     if oids.is_empty() {

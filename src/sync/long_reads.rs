@@ -3,11 +3,11 @@
 //! A SQLite file without a write-ahead log cannot be written while it is read. What takes about a second is read from
 //! the file itself; what takes longer is read from a copy (`begin_apart`).
 
-use crate::endpoint::{Endpoint, Engine, enough, to_its_end};
+use crate::endpoint::{Endpoint, Engine, reached_end, stop_reading};
 use crate::error::Result;
 
 use super::compare::Ends;
-use super::job::Job;
+use super::job::TableJob;
 use super::pair::Pair;
 
 /// So many rows are compared within about a second where each side makes the digests of its own …
@@ -16,7 +16,7 @@ const DIGESTED: u64 = 2_000_000;
 const SENT: u64 = 10_000;
 
 /// Whether it takes long to compare these tables whole.
-pub(super) fn lasts<'p>(ends: &Ends<'_>, pairs: impl Iterator<Item = &'p Pair>) -> bool {
+pub(super) fn is_long<'p>(ends: &Ends<'_>, pairs: impl Iterator<Item = &'p Pair>) -> bool {
     let digests = |end: &dyn Endpoint| end.engine() == Engine::Sqlite || !end.sends_every_row();
     let most = if digests(ends.0) && digests(ends.1) { DIGESTED } else { SENT };
     let rows = pairs.map(|pair| pair.a.rows.max(pair.b.rows).unwrap_or(0));
@@ -24,15 +24,15 @@ pub(super) fn lasts<'p>(ends: &Ends<'_>, pairs: impl Iterator<Item = &'p Pair>) 
 }
 
 /// Whether it takes long to write what was found, and what is newer than the last time.
-pub(super) fn is_much(a: &mut dyn Endpoint, jobs: &[Job<'_>]) -> Result<bool> {
+pub(super) fn is_long_write(a: &mut dyn Endpoint, jobs: &[TableJob<'_>]) -> Result<bool> {
     let mut rows: u64 = jobs.iter().map(|job| job.work.counts.all()).sum();
     for job in jobs {
         let Some(since) = &job.since else { continue };
         let read = a.since(job.pair.plan(0), since.as_deref(), false, &mut |_, _| {
             rows += 1;
-            if rows < SENT { Ok(()) } else { Err(enough()) }
+            if rows < SENT { Ok(()) } else { Err(stop_reading()) }
         });
-        to_its_end(read)?;
+        reached_end(read)?;
     }
     Ok(rows >= SENT)
 }

@@ -5,21 +5,25 @@ use std::collections::HashSet;
 use crate::endpoint::{Endpoint, Engine, Key, Plan};
 use crate::error::{Error, Kind, Result};
 
-use super::apply::Writing;
+use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, rows_of_both};
 use super::held::{Held, show_key};
-use super::job::Job;
+use super::job::TableJob;
 use super::parents::Parent;
 
 /// Parents of one foreign key that could not be written, and are not in B.
-pub(super) struct Missing {
+pub(super) struct MissingParents {
     parent: Parent,
     keys: HashSet<Key>,
 }
 
 /// Why a row has to wait for one of these; none if it need not.
-pub(super) fn keeps_out(parents: &[Missing], plan: &Plan, row: &[u8]) -> Result<Option<Error>> {
-    for Missing { parent, keys } in parents {
+pub(super) fn blocked_by(
+    parents: &[MissingParents],
+    plan: &Plan,
+    row: &[u8],
+) -> Result<Option<Error>> {
+    for MissingParents { parent, keys } in parents {
         if let Some(key) = parent.key_in(&plan.values(row)?).filter(|key| keys.contains(key)) {
             let what = format!("it refers to a held row of {}: {}", parent.name, show_key(&key));
             return Ok(Some(Error::new(Kind::Behind, "PARENT_HELD", what)));
@@ -29,34 +33,34 @@ pub(super) fn keeps_out(parents: &[Missing], plan: &Plan, row: &[u8]) -> Result<
 }
 
 /// Where the engine does not enforce foreign keys, rows that depend on a held one wait with it all the same.
-pub(super) fn waiting_for(
+pub(super) fn missing_parents(
     b: &mut dyn Endpoint,
-    jobs: &[Job<'_>],
+    jobs: &[TableJob<'_>],
     at: usize,
-) -> Result<Vec<Missing>> {
+) -> Result<Vec<MissingParents>> {
     if b.engine() != Engine::Sqlite {
         return Ok(Vec::new());
     }
     let mut missing = Vec::new();
     for parent in jobs[at].parents.iter().filter(|parent| !jobs[parent.at].held.is_empty()) {
         let keys = parent.missing(b, jobs[parent.at].held.keys().cloned().collect())?;
-        missing.push(Missing { parent: parent.clone(), keys });
+        missing.push(MissingParents { parent: parent.clone(), keys });
     }
     Ok(missing)
 }
 
 /// Tries held rows again, all of a table together: they may only have stood in each other's way, or have waited
 /// for one that is there by now.
-pub(super) fn try_again(
+pub(super) fn retry_held(
     ends: &mut Ends<'_>,
-    jobs: &mut [Job<'_>],
-    writing: &mut Writing<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     loop {
         let before: usize = jobs.iter().map(|job| job.held.len()).sum();
         // Where B refuses too many rows, they are not in each other's way.
         for at in (0..jobs.len()).filter(|at| jobs[*at].refused == 0).collect::<Vec<_>>() {
-            let waits = waiting_for(ends.1, jobs, at)?;
+            let waits = missing_parents(ends.1, jobs, at)?;
             let job = &mut jobs[at];
             let plan = job.pair.plan(0);
             let is_new =
@@ -70,14 +74,14 @@ pub(super) fn try_again(
             let mut gone: HashSet<Key> = keys.iter().cloned().collect();
             ends.0.rows(plan, &keys, &mut |key, row| {
                 gone.remove(key);
-                match keeps_out(&waits, plan, row)? {
+                match blocked_by(&waits, plan, row)? {
                     None => writer.put_again(key, row),
                     Some(_) => Ok(()),
                 }
             })?;
             writer.flush()?;
             writer.remove(&gone.into_iter().collect::<Vec<_>>())?;
-            job.wrote(writer, None)?;
+            job.finish_writer(writer, None)?;
         }
         let after: usize = jobs.iter().map(|job| job.held.len()).sum();
         if after >= before {
@@ -87,10 +91,10 @@ pub(super) fn try_again(
 }
 
 /// Lets go of held rows that both sides agree on by now: A changed its mind, or somebody mended B.
-pub(super) fn let_go(
+pub(super) fn release_equal(
     ends: &mut Ends<'_>,
-    jobs: &mut [Job<'_>],
-    writing: &mut Writing<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     for job in jobs.iter_mut().filter(|job| !job.held.is_empty()) {
         let mut agreed = Vec::new();

@@ -4,7 +4,7 @@
 //! has itself, and that compute.
 
 use super::super::{Column, Engine, Type};
-use super::tokens::{Token, cut, listed, written};
+use super::tokens::{DdlToken, listed, tokenize, written};
 
 /// Types of PostgreSQL's own, by their first word.
 const TYPES: &[&str] = &[
@@ -134,16 +134,18 @@ fn is_one_of(words: &[&str], word: &str) -> bool {
 }
 
 /// Whether an expression calls nothing but these functions, and names no type but those.
-pub fn is_harmless(tokens: &[Token]) -> bool {
+pub fn is_harmless(tokens: &[DdlToken]) -> bool {
     tokens.iter().enumerate().all(|(at, token)| {
         let next = tokens.get(at + 1);
-        let is_call = next == Some(&Token::Sign("("));
+        let is_call = next == Some(&DdlToken::Sign("("));
         match token {
-            Token::Word(word) => !token.is("SELECT") && (!is_call || is_one_of(CALLS, word)),
-            Token::Name(_) => !is_call,
-            Token::Sign("::") => matches!(next, Some(Token::Word(word)) if is_one_of(TYPES, word)),
-            Token::Sign(sign) => !matches!(*sign, "." | ";"),
-            Token::Text(_) | Token::Number(_) => true,
+            DdlToken::Word(word) => !token.is("SELECT") && (!is_call || is_one_of(CALLS, word)),
+            DdlToken::Name(_) => !is_call,
+            DdlToken::Sign("::") => {
+                matches!(next, Some(DdlToken::Word(word)) if is_one_of(TYPES, word))
+            }
+            DdlToken::Sign(sign) => !matches!(*sign, "." | ";"),
+            DdlToken::Text(_) | DdlToken::Number(_) => true,
         }
     })
 }
@@ -167,15 +169,15 @@ pub fn own_type(declared: &str, engine: Engine) -> Option<String> {
         "second",
         "to",
     ];
-    let tokens = cut(declared, engine)?;
-    let is_plain = |token: &Token| match token {
-        Token::Word(word) => is_one_of(MORE, word),
-        Token::Number(_) => true,
-        Token::Text(_) => engine == Engine::Mysql,
-        Token::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
-        Token::Name(_) => false,
+    let tokens = tokenize(declared, engine)?;
+    let is_plain = |token: &DdlToken| match token {
+        DdlToken::Word(word) => is_one_of(MORE, word),
+        DdlToken::Number(_) => true,
+        DdlToken::Text(_) => engine == Engine::Mysql,
+        DdlToken::Sign(sign) => ["(", ")", "[", "]", ","].contains(sign),
+        DdlToken::Name(_) => false,
     };
-    let Some(Token::Word(first)) = tokens.first() else { return None };
+    let Some(DdlToken::Word(first)) = tokens.first() else { return None };
     let is_known = engine != Engine::Postgres || is_one_of(TYPES, first);
     let is_one = listed(&tokens).len() == 1 && tokens[1..].iter().all(is_plain);
     (is_known && is_one).then(|| written(&tokens, engine))

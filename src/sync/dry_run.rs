@@ -3,51 +3,51 @@
 use std::collections::HashSet;
 
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Endpoint, Key, Plan, Row, enough, to_its_end};
+use crate::endpoint::{Endpoint, Key, Plan, Row, reached_end, stop_reading};
 use crate::error::Result;
 
-use super::apply::Writing;
+use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::event::{Event, Events};
 use super::held::named_key;
-use super::job::Job;
+use super::job::TableJob;
 
 /// Of so many rows of a table the keys are told.
-pub const SHOWN: usize = 20;
+pub const DRY_RUN_ROWS: usize = 20;
 
 /// Says what would be done.
-pub(super) fn tell(
+pub(super) fn report_changes(
     ends: &mut Ends<'_>,
-    job: &mut Job<'_>,
-    writing: &mut Writing<'_>,
+    job: &mut TableJob<'_>,
+    writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     if let Some(since) = job.since.clone() {
-        foresee(ends, job, since.as_deref())?;
+        add_newer_rows(ends, job, since.as_deref())?;
     }
     let (plan, events) = (job.pair.plan(0), &mut *writing.events);
-    let mut teller = Teller { table: job.pair.name(), plan, events, shown: 0 };
-    job.work.each_put(&mut |key, difference| teller.say(&key, difference))?;
-    job.work.each_delete(&mut |key| teller.say(&key, Difference::OnlyInB))?;
+    let mut reporter = KeyReporter { table: job.pair.name(), plan, events, shown: 0 };
+    job.work.each_put(&mut |key, difference| reporter.report(&key, difference))?;
+    job.work.each_delete(&mut |key| reporter.report(&key, Difference::OnlyInB))?;
     let shown = ends.0.read(plan, job.work.ranges(), &mut |key, _| {
-        if teller.shown >= SHOWN {
-            return Err(enough());
+        if reporter.shown >= DRY_RUN_ROWS {
+            return Err(stop_reading());
         }
-        teller.say(key, Difference::OnlyInA)
+        reporter.report(key, Difference::OnlyInA)
     });
-    to_its_end(shown).map(drop)
+    reached_end(shown).map(drop)
 }
 
-struct Teller<'t, 'e> {
+struct KeyReporter<'t, 'e> {
     table: &'t str,
     plan: &'t Plan,
     events: &'t mut Events<'e>,
     shown: usize,
 }
 
-impl Teller<'_, '_> {
-    fn say(&mut self, key: &[u8], difference: Difference) -> Result<()> {
+impl KeyReporter<'_, '_> {
+    fn report(&mut self, key: &[u8], difference: Difference) -> Result<()> {
         self.shown += 1;
-        if self.shown <= SHOWN {
+        if self.shown <= DRY_RUN_ROWS {
             let key = named_key(self.plan, key);
             let (table, key) = (self.table, &key[..]);
             (self.events)(Event::Row { table, key, difference, columns: &[] });
@@ -57,7 +57,7 @@ impl Teller<'_, '_> {
 }
 
 /// Adds the rows above the mark that B lacks or has otherwise; a round would just write them.
-fn foresee(ends: &mut Ends<'_>, job: &mut Job<'_>, since: Option<&[u8]>) -> Result<()> {
+fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u8]>) -> Result<()> {
     let mut known = HashSet::new();
     job.work.each_put(&mut |key, _| {
         known.insert(key);

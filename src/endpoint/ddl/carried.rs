@@ -1,18 +1,18 @@
 //! What a table that is made like another gets beyond its columns and keys, and what it cannot have.
 
 use super::super::{Column, Engine, ForeignKey, Table, Type};
+use super::allowlist::{has_lost_its_type, is_harmless};
 use super::condition::translated;
-use super::defaults::{Found, Value, default_for};
-use super::own::{has_lost_its_type, is_harmless};
-use super::tokens::{Token, name, table_name, written};
-use super::{Made, MadeColumn};
+use super::defaults::{DefaultOutcome, DefaultValue, default_for};
+use super::tokens::{DdlToken, name, table_name, written};
+use super::{ColumnDefinition, TableDefinition};
 
 /// What a new table gets of another one's.
 #[derive(Debug)]
 pub struct Carried<'t> {
     table: &'t Table,
     to: Engine,
-    made: Option<Made>,
+    definition: Option<TableDefinition>,
     /// Whether the other table is one of the same engine: then it can have the same types.
     pub is_same_engine: bool,
     /// As the table has them.
@@ -26,7 +26,7 @@ pub struct Carried<'t> {
 #[derive(Debug, Default)]
 pub struct CarriedColumn {
     /// What stands there where no value is given.
-    pub default: Option<Value>,
+    pub default: Option<DefaultValue>,
     /// Numbers are made for it.
     pub is_numbered: bool,
     /// What it is computed from.
@@ -47,17 +47,19 @@ impl<'t> Carried<'t> {
     /// For a table in a database of this engine.
     pub fn of(table: &'t Table, to: Engine) -> Carried<'t> {
         let (columns, checks, lost) = Default::default();
-        let made = Made::of(table);
-        let is_same_engine = made.as_ref().is_some_and(|made| made.engine == to);
-        let mut carried = Carried { table, to, made: None, is_same_engine, columns, checks, lost };
+        let definition = TableDefinition::of(table);
+        let is_same_engine = definition.as_ref().is_some_and(|definition| definition.engine == to);
+        let mut carried =
+            Carried { table, to, definition: None, is_same_engine, columns, checks, lost };
         for column in &table.columns {
-            let made_column =
-                made.as_ref().and_then(|made| Some((made, made.column(&column.name)?)));
+            let made_column = definition
+                .as_ref()
+                .and_then(|definition| Some((definition, definition.column(&column.name)?)));
             let column = carried.column_of(column, made_column);
             carried.columns.push(column);
         }
-        if let Some(made) = &made {
-            carried.take_checks(made);
+        if let Some(definition) = &definition {
+            carried.take_checks(definition);
         }
         let keys = [&table.key].into_iter().chain(&table.unique);
         let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
@@ -65,7 +67,7 @@ impl<'t> Carried<'t> {
             let what = format!("UNIQUE ({})", carried.names(key));
             carried.lose(&what, &format!("ADD {what}"));
         }
-        carried.made = made;
+        carried.definition = definition;
         carried
     }
 
@@ -92,8 +94,9 @@ impl<'t> Carried<'t> {
             columns.len() == key.columns.len()
                 && columns.iter().zip(&key.columns).all(|(a, b)| a.eq_ignore_ascii_case(b))
         };
-        let made = self.made.iter().flat_map(|made| &made.references);
-        let actions = made.filter(|reference| same(&reference.columns)).flat_map(|r| &r.actions);
+        let definition = self.definition.iter().flat_map(|definition| &definition.references);
+        let actions =
+            definition.filter(|reference| same(&reference.columns)).flat_map(|r| &r.actions);
         let takes_null =
             |name: &String| self.table.column(name).is_some_and(|column| !column.not_null);
         let is_possible = |action: &&String| match self.to {
@@ -104,10 +107,14 @@ impl<'t> Carried<'t> {
         actions.filter(is_possible).map(|action| format!(" {action}")).collect()
     }
 
-    fn column_of(&mut self, column: &Column, made: Option<(&Made, &MadeColumn)>) -> CarriedColumn {
+    fn column_of(
+        &mut self,
+        column: &Column,
+        definition: Option<(&TableDefinition, &ColumnDefinition)>,
+    ) -> CarriedColumn {
         let mut carried = CarriedColumn::default();
-        let Some((made, own)) = made else { return carried };
-        if has_lost_its_type(column, made.engine, self.to) {
+        let Some((definition, own)) = definition else { return carried };
+        if has_lost_its_type(column, definition.engine, self.to) {
             self.lose_type(column);
         }
         if let Some(expression) = &own.generated {
@@ -138,10 +145,10 @@ impl<'t> Carried<'t> {
                 column.kind == Type::Integer && (is_key || self.to == Engine::Postgres);
             return carried;
         }
-        match default_for(default, column, made.engine, self.to) {
-            Found::Value(value) => carried.default = Some(value),
-            Found::Nothing => {}
-            Found::Lost => {
+        match default_for(default, column, definition.engine, self.to) {
+            DefaultOutcome::Value(value) => carried.default = Some(value),
+            DefaultOutcome::Nothing => {}
+            DefaultOutcome::Lost => {
                 let sql = written(default, self.to);
                 let alter =
                     format!("ALTER COLUMN {} SET DEFAULT {sql}", name(&column.name, self.to));
@@ -174,10 +181,13 @@ impl<'t> Carried<'t> {
         self.lose(&format!("the generated column {}", column.name), &add);
     }
 
-    fn take_checks(&mut self, made: &Made) {
-        for check in &made.checks {
+    fn take_checks(&mut self, definition: &TableDefinition) {
+        for check in &definition.checks {
             let mentions = |name: &str| {
-                check.iter().filter_map(Token::name).any(|other| other.eq_ignore_ascii_case(name))
+                check
+                    .iter()
+                    .filter_map(DdlToken::name)
+                    .any(|other| other.eq_ignore_ascii_case(name))
             };
             // The type JSON brings this one along.
             if check.first().is_some_and(|word| word.is("json_valid")) && check.len() == 4 {
@@ -191,14 +201,14 @@ impl<'t> Carried<'t> {
             let changes = |name: &String| self.to == Engine::Mysql && mentions(name);
             let is_impossible = columns().any(is_gone)
                 || columns().any(|(column, carried)| carried.is_numbered && changes(&column.name))
-                || made
+                || definition
                     .references
                     .iter()
                     .any(|r| !r.actions.is_empty() && r.columns.iter().any(changes));
-            let sql = match made.engine == self.to && is_harmless(check) {
+            let sql = match definition.engine == self.to && is_harmless(check) {
                 _ if is_impossible => None,
                 true => Some(written(check, self.to)),
-                false => translated(check, self.table, made, self.to),
+                false => translated(check, self.table, definition, self.to),
             };
             match sql {
                 Some(sql) => self.checks.push(sql),
@@ -233,6 +243,6 @@ impl<'t> Carried<'t> {
 }
 
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
-fn is_next_number(default: &[Token]) -> bool {
-    matches!(default, [word, ..] | [Token::Sign("("), word, ..] if word.is("nextval"))
+fn is_next_number(default: &[DdlToken]) -> bool {
+    matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
 }

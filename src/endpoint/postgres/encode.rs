@@ -19,12 +19,12 @@ pub(super) fn written(
     column: Planned<'_>,
     value: &Value,
 ) -> Result<Option<String>> {
-    let (planned, held) = column;
+    let (planned, storage) = column;
     let cannot = |why: &str| {
         let what = format!("{}.{} ({}) {why}", relation.table.name, planned.name, planned.declared);
         Err(refused(what))
     };
-    match (held.base, value) {
+    match (storage.base, value) {
         (_, Value::Null) => Ok(None),
         (Base::Bytea, value) => match bytes_of(value, planned.agreed) {
             Some(bytes) => Ok(Some(value_text(&Value::Blob(bytes)))),
@@ -34,7 +34,7 @@ pub(super) fn written(
             Ok(text) if planned.agreed == Type::Bytes => Ok(Some(text.to_owned())),
             _ => cannot("holds text, and the value is bytes"),
         },
-        (Base::Text | Base::Char, Value::Text(text)) if too_long(text, held.size) => {
+        (Base::Text | Base::Char, Value::Text(text)) if too_long(text, storage.size) => {
             cannot("is too short for the value")
         }
         (Base::Time | Base::Timestamp | Base::Timestamptz, Value::Text(text))
@@ -43,7 +43,7 @@ pub(super) fn written(
             cannot("would keep a later moment")
         }
         (Base::Numeric, value)
-            if held.scale.is_some_and(|scale| digits(value) > scale as usize) =>
+            if storage.scale.is_some_and(|scale| digits(value) > scale as usize) =>
         {
             cannot("keeps fewer digits behind the point than the value has")
         }
@@ -62,10 +62,10 @@ pub(super) fn written(
 }
 
 /// Whether a column of numbers, truth values or texts gives back what is written to it.
-fn gives_back((planned, held): Planned<'_>, value: &Value) -> bool {
+fn gives_back((planned, storage): Planned<'_>, value: &Value) -> bool {
     let agreed = planned.agreed;
     let is = |kept: ValueRef<'_>| *form::conform(kept, agreed) == *value;
-    match (held.base, value) {
+    match (storage.base, value) {
         (Base::Bool, Value::Text(text)) => matches!(text.as_str(), "0" | "1"),
         (Base::Bool, value) => matches!(value, Value::Integer(0 | 1)),
         (Base::Int2 | Base::Int4 | Base::Int8, Value::Text(text)) => {
@@ -83,7 +83,7 @@ fn gives_back((planned, held): Planned<'_>, value: &Value) -> bool {
             matches!(value, Value::Real(r) if r.is_nan() || form::in_digits(*r as f32) == *r)
         }
         (Base::Numeric, Value::Text(text)) => match agreed {
-            Type::Text { .. } => is_own_decimal(text, held.scale),
+            Type::Text { .. } => is_own_decimal(text, storage.scale),
             _ => form::is_plain_decimal(text),
         },
         (Base::Text | Base::Char | Base::Json, value) if !matches!(value, Value::Text(_)) => {
@@ -107,15 +107,17 @@ fn is_own_decimal(text: &str, scale: Option<u32>) -> bool {
 }
 
 /// Whether only PostgreSQL can tell what it makes of a value.
-pub(super) fn is_doubtful((planned, held): Planned<'_>, value: &Value) -> bool {
+pub(super) fn is_doubtful((planned, storage): Planned<'_>, value: &Value) -> bool {
     let Value::Text(text) = value else { return false };
-    match held.base {
+    match storage.base {
         Base::Date => {
             let day = text.strip_suffix(" 00:00:00").unwrap_or(text);
             !is_moment(day, "0000-00-00", 0)
         }
-        Base::Time => !is_moment(text, "00:00:00", held.digits),
-        Base::Timestamp | Base::Timestamptz => !is_moment(text, "0000-00-00 00:00:00", held.digits),
+        Base::Time => !is_moment(text, "00:00:00", storage.digits),
+        Base::Timestamp | Base::Timestamptz => {
+            !is_moment(text, "0000-00-00 00:00:00", storage.digits)
+        }
         Base::Json => {
             planned.agreed == Type::Json && !form::conforms(value.as_ref(), planned.agreed)
         }

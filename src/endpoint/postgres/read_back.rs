@@ -9,24 +9,24 @@
 
 use std::collections::HashMap;
 
-use super::apply::Applying;
+use super::apply::BatchWriter;
+use super::encode::is_doubtful;
 use super::failure::altered;
-use super::read::Reading;
+use super::read::TableReader;
 use super::relation::{Planned, Relation};
-use super::written::is_doubtful;
 use crate::change::Value;
 use crate::endpoint::{Key, Plan, Row, short};
 use crate::error::{Error, Result};
 
 /// Whether something may make another row of one that is written.
 fn may_alter(relation: &Relation, columns: &[Planned<'_>]) -> bool {
-    let has_hands = !relation.table.triggers.is_empty() || !relation.rules.is_empty();
-    has_hands || columns.iter().any(|(_, held)| !held.verbatim)
+    let has_hooks = !relation.table.triggers.is_empty() || !relation.rules.is_empty();
+    has_hooks || columns.iter().any(|(_, storage)| !storage.verbatim)
 }
 
-impl Applying<'_> {
+impl BatchWriter<'_> {
     /// Refuses the batch if not all of its rows, of which these were written, are there as they must be.
-    pub(super) fn must_be_kept<'v>(
+    pub(super) fn verify_stored<'v>(
         &mut self,
         columns: &[Planned<'_>],
         written: impl IntoIterator<Item = &'v Vec<Value>>,
@@ -39,41 +39,41 @@ impl Applying<'_> {
             return Ok(());
         }
         let plan = Plan { filter: None, ..self.batch.plan.clone() };
-        let reading = Reading { relation: self.relation, plan: &plan };
+        let reader = TableReader { relation: self.relation, plan: &plan };
         match plan.is_multiset() {
-            true => self.must_be_among(&reading),
-            false => self.must_be_found(&reading),
+            true => self.verify_multiset(&reader),
+            false => self.verify_keyed(&reader),
         }
     }
 
-    fn must_be_found(&mut self, reading: &Reading<'_>) -> Result<()> {
+    fn verify_keyed(&mut self, reader: &TableReader<'_>) -> Result<()> {
         let keys: Vec<Key> = self.batch.puts.iter().map(|(key, _)| key.clone()).collect();
         let mut there: HashMap<Key, Row> = HashMap::new();
-        reading.keys(self.session, &keys, &mut |key, row| {
+        reader.keys(self.session, &keys, &mut |key, row| {
             there.insert(key.to_vec(), row.to_vec());
             Ok(())
         })?;
         for (key, row) in self.batch.puts {
             match there.get(key) {
                 Some(kept) if kept == row => {}
-                kept => return Err(not_kept(reading.plan, row, kept)?),
+                kept => return Err(not_kept(reader.plan, row, kept)?),
             }
         }
         Ok(())
     }
 
     /// Rows without a key: as many of each as were written by this transaction.
-    fn must_be_among(&mut self, reading: &Reading<'_>) -> Result<()> {
+    fn verify_multiset(&mut self, reader: &TableReader<'_>) -> Result<()> {
         let mut missing: HashMap<&[u8], u64> = HashMap::new();
         self.batch.puts.iter().for_each(|(_, row)| *missing.entry(row).or_default() += 1);
-        reading.written_now(self.session, &mut |_, row| {
+        reader.written_now(self.session, &mut |_, row| {
             if let Some(left) = missing.get_mut(row) {
                 *left = left.saturating_sub(1);
             }
             Ok(())
         })?;
         let lost = self.batch.puts.iter().find(|(_, row)| missing[row.as_slice()] > 0);
-        lost.map_or(Ok(()), |(_, row)| Err(not_kept(reading.plan, row, None)?))
+        lost.map_or(Ok(()), |(_, row)| Err(not_kept(reader.plan, row, None)?))
     }
 }
 

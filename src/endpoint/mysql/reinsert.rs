@@ -12,35 +12,35 @@ use super::catalogue::stored_columns;
 use super::declared::{list, quoted};
 use super::guard;
 use super::order;
-use super::read::Found;
-use super::session::Session;
+use super::read::StoredRow;
+use super::session::MysqlSession;
 use super::value::raw;
 use super::write::{Put, delete_raw, insert, to_send};
 use crate::endpoint::Plan;
 use crate::error::Result;
 
 /// Rows that were taken out, as they must be put back.
-pub(super) struct Aside {
+pub(super) struct RemovedRows {
     names: Vec<String>,
     rows: Vec<Vec<Sql>>,
 }
 
 /// Takes rows out.
 pub(super) fn take_out(
-    session: &mut Session,
+    session: &mut MysqlSession,
     plan: &Plan,
-    different: &[(&Put, Found)],
-) -> Result<Aside> {
-    let mut aside = Aside { names: Vec::new(), rows: Vec::new() };
+    different: &[(&Put, StoredRow)],
+) -> Result<RemovedRows> {
+    let mut removed = RemovedRows { names: Vec::new(), rows: Vec::new() };
     if different.is_empty() {
-        return Ok(aside);
+        return Ok(removed);
     }
     let raws: Vec<Vec<Sql>> = different.iter().map(|(_, found)| found.raw.clone()).collect();
     guard::updates(session, plan, different, true)?;
-    aside.names = stored_columns(session, &plan.table)?;
+    removed.names = stored_columns(session, &plan.table)?;
     let condition = order::is_key(&plan.columns[..plan.key]);
     let sql =
-        format!("SELECT {} FROM {} WHERE {condition}", list(&aside.names), quoted(&plan.table));
+        format!("SELECT {} FROM {} WHERE {condition}", list(&removed.names), quoted(&plan.table));
     for ((_, row), found) in different {
         let wanted = to_send(session, plan, row)?;
         let mut old = Vec::new();
@@ -49,16 +49,20 @@ pub(super) fn take_out(
             Ok(())
         })?;
         for (column, value) in plan.columns.iter().zip(wanted) {
-            let place = aside.names.iter().position(|name| *name == column.name);
+            let place = removed.names.iter().position(|name| *name == column.name);
             old[place.expect("the table has the plan's columns")] = value;
         }
-        aside.rows.push(old);
+        removed.rows.push(old);
     }
     session.unchecked(|session| delete_raw(session, plan, &raws))?;
-    Ok(aside)
+    Ok(removed)
 }
 
 /// Puts them back.
-pub(super) fn put_back(session: &mut Session, plan: &Plan, aside: Aside) -> Result<()> {
-    insert(session, &plan.table, &aside.names, aside.rows)
+pub(super) fn put_back(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    removed: RemovedRows,
+) -> Result<()> {
+    insert(session, &plan.table, &removed.names, removed.rows)
 }

@@ -13,21 +13,21 @@
 //! order of texts and most functions mean something else in each engine.
 
 use super::super::{Engine, Table, Type};
-use super::Made;
-use super::tokens::{Token, closing, depth, listed, name, text};
+use super::TableDefinition;
+use super::tokens::{DdlToken, closing, depth, listed, name, text};
 
 /// A part of a condition.
 #[derive(Debug, Clone)]
-enum Node {
+enum Expression {
     Column(String),
     Number(String),
     Text(String),
     Truth(bool),
-    Length(Box<Node>),
-    Not(Box<Node>),
-    Pair(Box<Node>, &'static str, Box<Node>),
-    In(Box<Node>, Vec<Node>),
-    IsNull(Box<Node>),
+    Length(Box<Expression>),
+    Not(Box<Expression>),
+    Pair(Box<Expression>, &'static str, Box<Expression>),
+    In(Box<Expression>, Vec<Expression>),
+    IsNull(Box<Expression>),
 }
 
 /// What may be compared with each other.
@@ -44,24 +44,29 @@ enum Class {
     Moment(Type),
 }
 
-type Typed = (Node, Class);
+type Typed = (Expression, Class);
 
 /// The brackets within each other that are read: each takes a part of the stack.
 const DEEPEST: usize = 50;
 
 /// A condition on a row, as another engine writes it; none if it may mean something else there.
-pub fn translated(condition: &[Token], table: &Table, made: &Made, to: Engine) -> Option<String> {
+pub fn translated(
+    condition: &[DdlToken],
+    table: &Table,
+    definition: &TableDefinition,
+    to: Engine,
+) -> Option<String> {
     (depth(condition) <= DEEPEST).then_some(())?;
-    let mut reader = Reader { tokens: condition, at: 0, table, made };
+    let mut reader = ConditionParser { tokens: condition, at: 0, table, definition };
     let (node, class) = reader.either()?;
     (class == Class::Truth && reader.at == condition.len()).then(|| node.written(to))
 }
 
-struct Reader<'t> {
-    tokens: &'t [Token],
+struct ConditionParser<'t> {
+    tokens: &'t [DdlToken],
     at: usize,
     table: &'t Table,
-    made: &'t Made,
+    definition: &'t TableDefinition,
 }
 
 const COMPARISONS: [(&str, &str); 8] = [
@@ -75,8 +80,8 @@ const COMPARISONS: [(&str, &str); 8] = [
     (">=", ">="),
 ];
 
-impl Reader<'_> {
-    fn peek(&self) -> Option<&Token> {
+impl ConditionParser<'_> {
+    fn peek(&self) -> Option<&DdlToken> {
         self.tokens.get(self.at)
     }
 
@@ -87,7 +92,7 @@ impl Reader<'_> {
     }
 
     fn takes(&mut self, sign: &'static str) -> bool {
-        let is_it = self.peek() == Some(&Token::Sign(sign));
+        let is_it = self.peek() == Some(&DdlToken::Sign(sign));
         self.at += usize::from(is_it);
         is_it
     }
@@ -120,7 +125,7 @@ impl Reader<'_> {
         let left = self.sum()?;
         if self.takes_word("IS") {
             let is_not = self.takes_word("NOT");
-            let is_null = (Node::IsNull(Box::new(left.0)), Class::Truth);
+            let is_null = (Expression::IsNull(Box::new(left.0)), Class::Truth);
             return self
                 .takes_word("NULL")
                 .then_some(is_null)
@@ -145,7 +150,7 @@ impl Reader<'_> {
     /// A comparison, or the value alone.
     fn compared_with(&mut self, left: Typed) -> Option<Typed> {
         let sign = match self.peek() {
-            Some(Token::Sign(sign)) => *sign,
+            Some(DdlToken::Sign(sign)) => *sign,
             _ => return Some(left),
         };
         let Some((_, comparison)) = COMPARISONS.iter().find(|(written, _)| *written == sign) else {
@@ -162,22 +167,23 @@ impl Reader<'_> {
         }
     }
 
-    fn among(&self, left: Typed, list: &[Token]) -> Option<Typed> {
-        let value = |tokens: &[Token]| {
-            let mut reader = Reader { tokens, at: 0, ..*self };
+    fn among(&self, left: Typed, list: &[DdlToken]) -> Option<Typed> {
+        let value = |tokens: &[DdlToken]| {
+            let mut reader = ConditionParser { tokens, at: 0, ..*self };
             let value = reader.sum().filter(|_| reader.at == tokens.len())?;
-            matches!(value.0, Node::Number(_) | Node::Text(_) | Node::Truth(_)).then_some(())?;
+            matches!(value.0, Expression::Number(_) | Expression::Text(_) | Expression::Truth(_))
+                .then_some(())?;
             match compared(left.clone(), "=", value)?.0 {
-                Node::Pair(_, _, value) => Some(*value),
+                Expression::Pair(_, _, value) => Some(*value),
                 _ => None,
             }
         };
         let values = listed(list).into_iter().map(value).collect::<Option<Vec<_>>>()?;
-        Some((Node::In(Box::new(left.0), values), Class::Truth))
+        Some((Expression::In(Box::new(left.0), values), Class::Truth))
     }
 
     /// What stands in the brackets that begin here.
-    fn bracketed(&mut self) -> Option<Vec<Token>> {
+    fn bracketed(&mut self) -> Option<Vec<DdlToken>> {
         let start = self.at;
         self.takes("(").then_some(())?;
         let end = closing(self.tokens, start)?;
@@ -186,25 +192,25 @@ impl Reader<'_> {
     }
 
     /// The values of `(ARRAY[…])`, without their types.
-    fn array(&mut self) -> Option<Vec<Token>> {
+    fn array(&mut self) -> Option<Vec<DdlToken>> {
         let inside = self.bracketed()?;
-        let start = inside.iter().position(|token| *token == Token::Sign("["))?;
-        let end = start + inside[start..].iter().position(|token| *token == Token::Sign("]"))?;
+        let start = inside.iter().position(|token| *token == DdlToken::Sign("["))?;
+        let end = start + inside[start..].iter().position(|token| *token == DdlToken::Sign("]"))?;
         let before =
-            inside[..start].iter().all(|token| token.is("ARRAY") || *token == Token::Sign("("));
+            inside[..start].iter().all(|token| token.is("ARRAY") || *token == DdlToken::Sign("("));
         before.then(|| inside[start + 1..end].to_vec())
     }
 
     fn sum(&mut self) -> Option<Typed> {
         let mut left = self.value()?;
-        while let Some(Token::Sign(sign @ ("+" | "-" | "*"))) = self.peek() {
+        while let Some(DdlToken::Sign(sign @ ("+" | "-" | "*"))) = self.peek() {
             // Without an order of its own, a product would be one with the sum before it.
-            let (sign, is_single) = (*sign, !matches!(left.0, Node::Pair(..)));
+            let (sign, is_single) = (*sign, !matches!(left.0, Expression::Pair(..)));
             self.at += 1;
             let right = self.value()?;
             let are_numbers = left.1 == Class::Number && right.1 == Class::Number;
             (is_single && are_numbers).then_some(())?;
-            left = (Node::Pair(Box::new(left.0), sign, Box::new(right.0)), Class::Number);
+            left = (Expression::Pair(Box::new(left.0), sign, Box::new(right.0)), Class::Number);
         }
         Some(left)
     }
@@ -216,29 +222,31 @@ impl Reader<'_> {
             return self.as_type(inside);
         }
         if self.takes("-") {
-            let is_doubled = self.peek() == Some(&Token::Sign("-"));
+            let is_doubled = self.peek() == Some(&DdlToken::Sign("-"));
             return match (!is_doubled).then(|| self.value())?? {
-                (Node::Number(number), class) => Some((Node::Number(format!("-{number}")), class)),
+                (Expression::Number(number), class) => {
+                    Some((Expression::Number(format!("-{number}")), class))
+                }
                 _ => None,
             };
         }
         let token = self.peek()?.clone();
         self.at += 1;
         let value = match &token {
-            Token::Number(number) => (Node::Number(number.clone()), Class::Number),
-            Token::Text(text) => (Node::Text(text.clone()), Class::Text),
-            Token::Word(word)
-                if word.starts_with('_') && matches!(self.peek(), Some(Token::Text(_))) =>
+            DdlToken::Number(number) => (Expression::Number(number.clone()), Class::Number),
+            DdlToken::Text(text) => (Expression::Text(text.clone()), Class::Text),
+            DdlToken::Word(word)
+                if word.starts_with('_') && matches!(self.peek(), Some(DdlToken::Text(_))) =>
             {
                 return self.value();
             }
-            _ if token.is("TRUE") => (Node::Truth(true), Class::Truth),
-            _ if token.is("FALSE") => (Node::Truth(false), Class::Truth),
-            Token::Word(word) if self.peek() == Some(&Token::Sign("(")) => {
+            _ if token.is("TRUE") => (Expression::Truth(true), Class::Truth),
+            _ if token.is("FALSE") => (Expression::Truth(false), Class::Truth),
+            DdlToken::Word(word) if self.peek() == Some(&DdlToken::Sign("(")) => {
                 return self.length(word);
             }
-            Token::Word(name) | Token::Name(name) => self.column(name)?,
-            Token::Sign(_) => return None,
+            DdlToken::Word(name) | DdlToken::Name(name) => self.column(name)?,
+            DdlToken::Sign(_) => return None,
         };
         self.as_type(value)
     }
@@ -246,20 +254,21 @@ impl Reader<'_> {
     fn length(&mut self, function: &str) -> Option<Typed> {
         let of_characters = match function.to_ascii_lowercase().as_str() {
             // MySQL counts bytes.
-            "length" => self.made.engine != Engine::Mysql,
+            "length" => self.definition.engine != Engine::Mysql,
             "char_length" | "character_length" => true,
             _ => false,
         };
         of_characters.then_some(())?;
         let (of, class) = self.value()?;
         matches!(class, Class::Text | Class::Folded)
-            .then(|| (Node::Length(Box::new(of)), Class::Number))
+            .then(|| (Expression::Length(Box::new(of)), Class::Number))
     }
 
     fn column(&self, name: &str) -> Option<Typed> {
         let column = self.table.column(name)?;
-        let made = self.made.column(name);
-        let folds_case = column.folds_case || made.is_some_and(|made| made.folds_case);
+        let definition = self.definition.column(name);
+        let folds_case =
+            column.folds_case || definition.is_some_and(|definition| definition.folds_case);
         let class = match column.kind {
             Type::Integer | Type::Decimal { .. } | Type::Real { .. } => Class::Number,
             Type::Text { padded: false } if folds_case => Class::Folded,
@@ -270,7 +279,7 @@ impl Reader<'_> {
             }
             _ => Class::Other,
         };
-        Some((Node::Column(column.name.clone()), class))
+        Some((Expression::Column(column.name.clone()), class))
     }
 
     /// Passes over the type that PostgreSQL writes behind a value, if that makes no other value of it.
@@ -290,13 +299,15 @@ impl Reader<'_> {
         {}
         Some(match (&*first, value) {
             ("text" | "character" | "varchar" | "bpchar", value @ (_, Class::Text)) => value,
-            ("date", value @ (Node::Text(_), _)) => value,
+            ("date", value @ (Expression::Text(_), _)) => value,
             ("numeric" | "integer" | "bigint" | "smallint" | "double" | "real", (node, class)) => {
                 match node {
-                    Node::Text(text) if text.parse::<f64>().is_ok() => {
-                        (Node::Number(text), Class::Number)
+                    Expression::Text(text) if text.parse::<f64>().is_ok() => {
+                        (Expression::Number(text), Class::Number)
                     }
-                    Node::Number(_) | Node::Column(_) if class == Class::Number => (node, class),
+                    Expression::Number(_) | Expression::Column(_) if class == Class::Number => {
+                        (node, class)
+                    }
                     _ => return None,
                 }
             }
@@ -306,23 +317,24 @@ impl Reader<'_> {
 }
 
 fn negated((node, class): Typed) -> Option<Typed> {
-    (class == Class::Truth).then(|| (Node::Not(Box::new(node)), class))
+    (class == Class::Truth).then(|| (Expression::Not(Box::new(node)), class))
 }
 
 fn joined(left: Typed, word: &'static str, right: Typed) -> Option<Typed> {
     let are_conditions = left.1 == Class::Truth && right.1 == Class::Truth;
-    are_conditions.then(|| (Node::Pair(Box::new(left.0), word, Box::new(right.0)), Class::Truth))
+    are_conditions
+        .then(|| (Expression::Pair(Box::new(left.0), word, Box::new(right.0)), Class::Truth))
 }
 
 /// A comparison that is the same everywhere.
 fn compared(left: Typed, comparison: &'static str, right: Typed) -> Option<Typed> {
     let is_equality = matches!(comparison, "=" | "<>");
     let right = match (left.1, right) {
-        (Class::Truth, (Node::Number(number), _)) if number == "0" || number == "1" => {
-            (Node::Truth(number == "1"), Class::Truth)
+        (Class::Truth, (Expression::Number(number), _)) if number == "0" || number == "1" => {
+            (Expression::Truth(number == "1"), Class::Truth)
         }
-        (Class::Moment(Type::Date), (Node::Text(text), _)) if is_date(&text) => {
-            (Node::Text(text), left.1)
+        (Class::Moment(Type::Date), (Expression::Text(text), _)) if is_date(&text) => {
+            (Expression::Text(text), left.1)
         }
         (_, right) => right,
     };
@@ -332,7 +344,7 @@ fn compared(left: Typed, comparison: &'static str, right: Typed) -> Option<Typed
         Class::Folded | Class::Other => false,
     };
     (is_same && left.1 == right.1)
-        .then(|| (Node::Pair(Box::new(left.0), comparison, Box::new(right.0)), Class::Truth))
+        .then(|| (Expression::Pair(Box::new(left.0), comparison, Box::new(right.0)), Class::Truth))
 }
 
 /// Whether it is a date that every engine takes.
@@ -356,25 +368,26 @@ pub fn is_date(text: &str) -> bool {
         && (1..=days).contains(&day)
 }
 
-impl Node {
+impl Expression {
     fn written(&self, to: Engine) -> String {
-        let list =
-            |values: &[Node]| values.iter().map(|v| v.written(to)).collect::<Vec<_>>().join(", ");
+        let list = |values: &[Expression]| {
+            values.iter().map(|v| v.written(to)).collect::<Vec<_>>().join(", ")
+        };
         match self {
-            Node::Column(column) => name(column, to),
-            Node::Number(number) => number.clone(),
-            Node::Text(inside) => text(inside, to),
-            Node::Truth(is) => truth(*is, to).into(),
-            Node::Length(of) => {
+            Expression::Column(column) => name(column, to),
+            Expression::Number(number) => number.clone(),
+            Expression::Text(inside) => text(inside, to),
+            Expression::Truth(is) => truth(*is, to).into(),
+            Expression::Length(of) => {
                 let function = if to == Engine::Mysql { "char_length" } else { "length" };
                 format!("{function}({})", of.written(to))
             }
-            Node::Not(of) => format!("(NOT {})", of.written(to)),
-            Node::Pair(left, sign, right) => {
+            Expression::Not(of) => format!("(NOT {})", of.written(to)),
+            Expression::Pair(left, sign, right) => {
                 format!("({} {sign} {})", left.written(to), right.written(to))
             }
-            Node::In(left, values) => format!("({} IN ({}))", left.written(to), list(values)),
-            Node::IsNull(of) => format!("({} IS NULL)", of.written(to)),
+            Expression::In(left, values) => format!("({} IN ({}))", left.written(to), list(values)),
+            Expression::IsNull(of) => format!("({} IS NULL)", of.written(to)),
         }
     }
 }
