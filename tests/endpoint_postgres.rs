@@ -274,7 +274,7 @@ fn resident() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// A million rows of 150 MB go by without being held. Whoever has enough of them stops, and keeps the snapshot.
+/// A million rows of 150 MB go by without being held. A caller that stops early keeps the snapshot.
 #[test]
 fn a_million_rows_stream_by() {
     let Some(mut side) = side(

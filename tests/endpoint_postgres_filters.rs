@@ -1,4 +1,4 @@
-//! PostgreSQL under filters that somebody else wrote: each is one expression, and only reads.
+//! PostgreSQL under untrusted filters: each is one expression, and only reads.
 #![cfg(feature = "postgres")]
 
 #[path = "support/postgres.rs"]

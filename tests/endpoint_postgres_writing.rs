@@ -137,7 +137,7 @@ fn no_delete_reaches_further_than_it_was_asked_to() {
     assert_eq!((error.kind(), error.code()), (Kind::Behind, "CASCADE_REFUSED"), "{error}");
     assert_eq!(side.apply(&plan, &moved("c2", "new"), &[]).unwrap().updated, 1);
     assert_eq!(side.sql("SELECT c FROM cascaded WHERE id = 11"), "c2");
-    // Children that go with their parent are nobody's loss; one that stays is.
+    // Children may be deleted with their parent; one that must stay blocks the delete.
     let tree = side.plan("tree");
     let error = side.apply(&tree, &[], &[key(1), key(2), key(4)]).unwrap_err();
     assert_eq!(error.code(), "CASCADE_REFUSED", "{error}");
@@ -161,7 +161,8 @@ fn rows_wait_for_their_parents() {
     assert_eq!(side.apply(&tree, &puts, &[]).unwrap().inserted, 2);
 }
 
-/// Rows that others refer to cannot be taken out; their values are put out of the way, if nobody follows them.
+/// Rows that others refer to cannot be taken out; their values are put out of the way, if no foreign key cascades on
+/// them.
 #[test]
 fn unique_values_change_places_where_others_hang_on_the_rows() {
     let Some(mut side) = side(FAMILY) else { return };
@@ -184,7 +185,7 @@ fn unique_values_change_places_where_others_hang_on_the_rows() {
     assert_eq!(side.sql("SELECT string_agg(code, ' ' ORDER BY id) FROM parents"), shown);
 }
 
-/// Values of every type that may not be NULL go around among rows with children, which nobody touches.
+/// Values of every type that may not be NULL go around among rows with children, which stay untouched.
 #[test]
 fn unique_values_that_may_not_be_missing_change_places() {
     let Some(mut side) = side(
@@ -332,7 +333,7 @@ fn values_that_would_be_altered_are_refused() {
     assert_eq!(side.apply(&wild, &[row(&wild, &[int(2), text("even")])], &[]).unwrap().inserted, 1);
 }
 
-/// Somebody else's lock is nobody's fault, and is not waited for without end.
+/// Another session's lock causes a transient error after a bounded wait.
 #[test]
 fn a_lock_is_waited_for_and_then_tried_again() {
     let Some(mut side) =

@@ -21,7 +21,7 @@ use syncline::engine::{Database, DatabaseOptions, Keep, State, VerifyMode, Worki
 
 const BOTH: [WorkingCopy; 2] = [WorkingCopy::Memory, WorkingCopy::Disk];
 
-/// Ends everybody's connections to this database.
+/// Ends all connections to this database.
 const END_SESSIONS: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity \
     WHERE datname = current_database() AND pid <> pg_backend_pid()";
 
@@ -325,7 +325,7 @@ fn a_cut_at_any_message_loses_nothing_and_does_nothing_twice() {
     }
 }
 
-/// If the server cannot be asked, nobody knows; the next write finds out first.
+/// If the server cannot be asked, the outcome is unknown; the next write finds out first.
 #[test]
 fn an_outcome_that_nobody_knows_is_called_unknown() {
     let Some(server) = Server::get() else { return };
@@ -355,8 +355,8 @@ fn an_outcome_that_nobody_knows_is_called_unknown() {
     thin.close();
 }
 
-/// What was acknowledged from memory, and whose flush did not arrive, is undone and held: as rows, without
-/// the triggers of whoever wrote them.
+/// What was acknowledged from memory, and whose flush did not arrive, is undone and held: as rows, without the triggers
+/// of the original write.
 #[test]
 fn a_flush_that_was_lost_is_held() {
     let Some(server) = Server::get() else { return };
@@ -448,8 +448,8 @@ fn rows_that_others_changed_are_reported() {
     a.close();
 }
 
-/// Among many writes that share a transaction, each that meets a row that somebody changed is refused, and
-/// only those: what was before it in the group must not be there twice, nor half.
+/// Among many writes that share a transaction, each that meets a row that another program changed is refused, and only
+/// those: what was before it in the group must not be there twice, nor half.
 #[test]
 fn who_meets_a_changed_row_is_refused_alone() {
     let Some(server) = Server::get() else { return };

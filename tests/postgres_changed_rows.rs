@@ -129,7 +129,7 @@ fn rows_of_adopted_tables_are_adopted_without_a_touch() {
     [memory, disk, a].iter().for_each(Database::close);
 }
 
-/// Between the snapshot and the count somebody commits: the count is another, and nothing is done.
+/// Between the snapshot and the count another program commits: the count is another, and nothing is done.
 #[test]
 fn rows_that_change_again_meanwhile_are_not_adopted() {
     let Some(server) = Server::get() else { return };

@@ -260,7 +260,7 @@ fn a_restored_dump_with_changed_rows_is_decided_first() {
     a.close();
 }
 
-/// Whoever has the old rows can write them back.
+/// A node that has the old rows can write them back.
 #[test]
 fn a_reader_with_the_old_rows_repairs() {
     let Some(server) = Server::get() else { return };

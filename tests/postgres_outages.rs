@@ -77,7 +77,7 @@ impl Nodes {
     }
 }
 
-/// While the server is away writes are refused, reads go on, everybody says so; then all goes on by itself.
+/// While the server is away writes are refused, reads go on, every node reports it; then all goes on by itself.
 #[test]
 fn a_server_that_stops_is_waited_for() {
     let Some(server) = Server::own() else { return };
@@ -196,7 +196,7 @@ fn a_standby_that_has_all_takes_over_silently() {
     nodes.end_equal(3);
 }
 
-/// The standby lacks what was acknowledged last: a restore, whoever did it. Nobody goes on by guessing.
+/// The standby lacks the last acknowledged commits, which counts as a restore. No node continues by guessing.
 #[test]
 fn a_standby_without_the_last_commits_is_a_restore() {
     for keep in [Keep::Backing, Keep::Node] {
@@ -320,7 +320,7 @@ fn stopped_at(server: &Server, messages: u64) -> Option<i64> {
         Some((second, there, write.join().unwrap()))
     });
     let (second, there, answer) = stopped?;
-    // Whoever lost the row hears nothing that claims otherwise.
+    // The client that lost the row hears nothing that claims otherwise.
     let refused = ["FENCED", "BACKING_UNAVAILABLE", "OUTCOME_UNKNOWN"];
     assert!(
         answer.is_empty() && there == 1 || refused.contains(&&*answer[0]),
@@ -369,8 +369,8 @@ fn a_pooler_of_sessions_changes_nothing() {
     b.close();
 }
 
-/// One that gives each transaction any session is named, by a write or already at the start: what was set on a
-/// session, time limits above all, would hold for somebody else.
+/// One that gives each transaction any session is named, by a write or already at the start: what was set on a session,
+/// time limits above all, would hold for another client.
 #[test]
 fn a_pooler_of_transactions_is_refused() {
     let Some(server) = Server::get() else { return };

@@ -16,7 +16,7 @@ use syncline::change::{Value, ValueRef};
 use syncline::engine::{Database, DatabaseOptions, RequestOptions};
 
 const READS: i64 = 10_000;
-/// What may come meanwhile, whoever reads or not: the end of a look that was under way.
+/// What may come meanwhile, with or without client reads: the end of a look that was under way.
 const OTHERS: usize = 50;
 
 #[test]

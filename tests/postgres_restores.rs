@@ -1,6 +1,6 @@
 //! A dump is put back over a database on a server, older than what the nodes' logs reach back to: a copy that was
-//! filled later is the only place that still has the rows between, and was replaced without a trace, before anybody
-//! had decided anything. And a node whose copy is filled from the server must know what clients were answered.
+//! filled later is the only place that still has the rows between, and was replaced without a trace, before the
+//! operator had decided anything. And a node whose copy is filled from the server must know what clients were answered.
 #![cfg(feature = "postgres")]
 
 #[path = "support/on_postgres.rs"]

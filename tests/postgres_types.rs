@@ -39,7 +39,7 @@ fn name_in(url: &str) -> &str {
     url.rsplit('/').next().unwrap()
 }
 
-/// Made by somebody whose sessions say dates in another way, in another zone.
+/// Made by a user whose sessions say dates in another way, in another zone.
 const ELSEWHERE: &str = "ALTER DATABASE $ SET datestyle = 'German'; \
     ALTER DATABASE $ SET timezone = 'America/St_Johns'; ALTER DATABASE $ SET extra_float_digits = -3";
 

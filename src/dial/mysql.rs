@@ -1,4 +1,4 @@
-//! A MySQL or MariaDB server: its URL, and whether it must prove who it is.
+//! The address and TLS requirements of a MySQL or MariaDB server.
 //!
 //! | `sslmode` | encrypted | certificate and name checked |
 //! | --- | --- | --- |
@@ -23,9 +23,8 @@ use mysql_async::{Conn, Opts, OptsBuilder, SslOpts, UrlError};
 use super::url;
 use crate::error::{Error, Result};
 
-/// How long connecting may take.
 const LIMIT: Duration = Duration::from_secs(10);
-/// A peer that is silent for so long is asked whether it is there.
+/// Idle time before a TCP keepalive probe.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The largest packet that the driver takes. The server's own limit concerns what it is sent: rows may be larger.
 const PACKET: usize = 1 << 30;
@@ -79,7 +78,7 @@ impl MysqlPlace {
             }
         }
         let options = Opts::from_url(&format!("mysql://{base}")).map_err(|error| match error {
-            // What it says of others may hold a part of the password.
+            // The parser's other errors may contain a part of the password.
             UrlError::Invalid => invalid_url("it must name a host and a database"),
             _ => invalid_url("a part of it is not understood"),
         })?;
@@ -96,12 +95,10 @@ impl MysqlPlace {
         Ok(MysqlPlace { options: options.into() })
     }
 
-    /// How long connecting may take.
     pub(crate) fn limit(&self) -> Duration {
         LIMIT
     }
 
-    /// Connects.
     pub(crate) fn connect(&self) -> impl Future<Output = mysql_async::Result<Conn>> + Send {
         Conn::new(self.options.clone())
     }

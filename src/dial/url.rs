@@ -23,7 +23,7 @@ pub(super) fn decoded(text: &str) -> Result<String, &'static str> {
 /// Parameters that are shown. Any other may hold a password or a token.
 const SHOWN: [&str; 2] = ["sslmode", "sslrootcert"];
 
-/// A URL as it may be shown: without a password or token, wherever somebody may have put one.
+/// Redacts passwords and tokens from every part of a URL.
 pub fn discreet(url: &str) -> String {
     let (place, parameters) = url.split_once('?').unwrap_or((url, ""));
     let (scheme, place) = place.split_at(place.find("//").map_or(0, |at| at + 2));
@@ -49,7 +49,7 @@ fn discreet_user(scheme: &str, user: &str) -> String {
     }
 }
 
-/// Whether a name or address is this machine's own, so that nobody else's is asked.
+/// Whether the host is localhost or a loopback address.
 pub(super) fn is_here(host: &str) -> bool {
     let bare = host.trim_matches(['[', ']']);
     host == "localhost" || bare.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())

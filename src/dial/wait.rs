@@ -1,4 +1,4 @@
-//! One thread that drives every connection, and how others wait for what it brings.
+//! The thread that drives all connections, and blocking waits for its results.
 //!
 //! Left out: stopping the thread. It lives as long as the process.
 
@@ -45,7 +45,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 /// Waits for a future, but no longer than the limit: then there is `None`, and the future is dropped.
 pub fn wait<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     let _entered = runtime().enter();
-    // The caller may be a task that used up its turn: then a timer would never be ready.
+    // The caller may be a task that has spent its cooperative budget, where a timer would never fire.
     block_on(tokio::task::unconstrained(tokio::time::timeout(limit, future))).ok()
 }
 
@@ -54,12 +54,12 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
     runtime().spawn(future)
 }
 
-/// Runs a future beside the connections, so that it goes on while nobody waits for it.
+/// Runs a future on the connections' thread, so that it progresses without being polled by the caller.
 pub fn beside<T: Send + 'static>(
     future: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = T> + Send {
     let task = spawn(future);
-    async move { task.await.expect("it does not panic, and nobody stops it") }
+    async move { task.await.expect("the task neither panics nor is aborted") }
 }
 
 #[cfg(test)]

@@ -15,14 +15,14 @@
 //!             JSON              jsonb               MySQL's json       a document
 //! ```
 //!
-//! What a column holds decides, not its name: SQLite keeps moments in a DATE, doubles in a DECIMAL, and the text of a
-//! document. `docs/sync.md` has the table for users.
+//! What a column holds decides, not its name: SQLite keeps timestamps in a DATE, doubles in a DECIMAL, and the text of
+//! a document. `docs/sync.md` has the table for users.
 
 use super::table::{Column, Table, Type, is_meant, paired_names};
 use super::{Engine, Plan, PlannedColumn};
 use crate::error::{Error, Result};
 
-/// What a user says about the comparison of one table.
+/// The user's options for one table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Wishes {
     /// Only these columns (and the key); none: all that both have.
@@ -54,7 +54,7 @@ pub fn agree(a: Sided<'_>, b: Sided<'_>, wishes: &Wishes) -> Result<Agreement> {
     let Paired { mut pairs, mut only_a, mut only_b } = paired(a.1, b.1);
     let key = common_key(a.1, b.1, &pairs);
     if wishes.columns.is_some() {
-        // What is not asked for is not missed.
+        // Unselected columns do not count as missing.
         only_a.retain(|name| wanted(wishes, a.1, name));
         only_b.retain(|name| wanted(wishes, b.1, name));
     }
@@ -183,7 +183,7 @@ fn incomparable(table: &Table, a: &Column, b: &Column) -> Error {
         .hint("change one of the two, or leave the column out with --columns")
 }
 
-/// A column, and whose it is.
+/// A column with its engine.
 type Owned<'a> = (Engine, &'a Column);
 
 /// What a pair of columns is compared as; none if nothing would make sense.
@@ -201,7 +201,7 @@ fn agree_sides(a: Owned<'_>, b: Owned<'_>) -> Option<Type> {
     })
 }
 
-/// … where nothing is known but how they are described.
+/// The agreed type of two columns, by their descriptions alone.
 pub fn agree_column(a: &Column, b: &Column) -> Option<Type> {
     agree_kinds(a.kind, b.kind)
 }
@@ -220,7 +220,7 @@ fn held((engine, column): Owned<'_>) -> Type {
     }
 }
 
-/// The digits behind the point of a column that says how many its decimals have.
+/// The digits after the decimal point of a column that says how many its decimals have.
 fn declared_scale(column: &Column) -> Option<u32> {
     let is_decimal = matches!(column.kind, Type::Decimal { .. });
     column.size.filter(|_| is_decimal).map(|_| column.scale.unwrap_or(0))

@@ -9,12 +9,12 @@
 //! bits 64   |-------------------------------|        the range
 //! ```
 //!
-//! A chunk ends behind a key whose hash says so, not after so many rows. Both sides find the same ends
-//! without a word, a row that one side lacks moves no other end, and each end of a coarser level is one of
-//! every finer level. So one scan for each side is enough; the coarser levels are folded from it.
+//! Chunk boundaries depend on the keys' hashes, not on row counts. Both sides therefore find the same boundaries
+//! independently, a missing row moves no other boundary, and each coarse boundary is also a fine one. One scan per side
+//! is enough; coarser levels are folded from it.
 //!
-//! Ranges are half open: from behind a key up to and with another. The last one has no end, so that what lies
-//! behind the other side's last row is compared, too.
+//! A range excludes its start and includes its end. The last range is unbounded, so rows after the other side's last
+//! key are compared too.
 
 use std::cmp::Ordering;
 
@@ -24,7 +24,7 @@ use super::Key;
 use super::canon;
 use crate::change::Digest;
 
-/// Keys above `after`, up to and with `upto`.
+/// Keys above `after`, up to and including `upto`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Range {
     /// None: from the first one on.
@@ -118,8 +118,8 @@ impl<'a> Chunker<'a> {
 
 /// The parts of a range in which two sides differ, each cut into chunks: the narrowest that both can name.
 ///
-/// Where the range is one chunk on both sides the whole digests are compared, and otherwise their lower halves:
-/// no more than these may have come over a line, and the lower half of a sum is the sum of the lower halves.
+/// Where the range is one chunk on both sides the whole digests are compared, and otherwise their lower halves: no more
+/// than these may have come over the network, and the lower half of a sum is the sum of the lower halves.
 pub fn differing(range: &Range, a: &[Chunk], b: &[Chunk]) -> Vec<Part> {
     let is_whole = a.len() == 1 && b.len() == 1;
     let digest = |of: Digest| if is_whole { of.0 } else { u128::from(of.0 as u64) };

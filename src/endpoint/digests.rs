@@ -1,8 +1,7 @@
 //! Digests of ranges for an endpoint that can read rows: one scan, kept as leaves.
 //!
-//! The first question about a table scans all of it and keeps its chunks, so fine that there are not too many of
-//! them. Coarser questions are answered by folding these, finer ones by reading again, which is asked only for
-//! ranges that differ. Leaves hold for one snapshot and one plan.
+//! The first request scans the table and caches a bounded number of fine chunks, the leaves. Coarser requests fold the
+//! leaves. Finer ones read again, but only the ranges that differ. Leaves are valid for one snapshot and one plan.
 //!
 //! Memory is bounded by [`MOST`]: a table that has more chunks gets larger ones, while it is scanned.
 
@@ -11,7 +10,7 @@ use super::{Key, Plan, Sink, canon};
 use crate::change::Digest;
 use crate::error::Result;
 
-/// As many leaves are kept; a leaf of an integer key takes about 64 bytes.
+/// The maximum of leaves. One with an integer key takes about 64 bytes.
 const MOST: usize = 1 << 17;
 /// Bits of the finest leaves: about 16 rows each.
 const FINEST: u32 = 4;

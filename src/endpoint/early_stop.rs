@@ -1,4 +1,4 @@
-//! Ending a read before its end: the sink fails with [`stop_reading`], and whoever began the read asks [`reached_end`].
+//! Stops a read early: the sink fails with [`stop_reading`], and the caller checks [`reached_end`].
 
 use crate::error::{Error, Result};
 
@@ -9,7 +9,7 @@ pub fn stop_reading() -> Error {
     Error::retry(ENOUGH, "these rows are enough")
 }
 
-/// Whether a read got to its end; false if its sink had [`stop_reading`].
+/// Whether a read ran to its end; false after [`stop_reading`].
 pub fn reached_end(read: Result<()>) -> Result<bool> {
     match read {
         Err(error) if error.code() == ENOUGH => Ok(false),

@@ -1,6 +1,6 @@
-//! An endpoint in memory: the short one to read, and the twin that the others are checked against.
+//! An in-memory endpoint: the reference that the others are tested against.
 //!
-//! A table is a map from keys to rows, both canonical. Left out: snapshots. Whoever reads sees what is there.
+//! A table is a map from keys to rows, both canonical. Left out: snapshots. Reads see the current rows.
 
 use std::collections::BTreeMap;
 

@@ -10,13 +10,13 @@
 //!   apply   rows to be so, keys to be gone, a state    one transaction, or none of it
 //! ```
 //!
-//! The seam is narrower than a store's: there is no log, no fence, and nothing of ours on a database that is
-//! only read. What makes two engines comparable is the canonical form ([`canon`]): each endpoint renders its
-//! rows under the types agreed for the pair, so that equal rows are equal bytes and keys compare as bytes.
-//! Everything above works on these bytes and knows no engine.
+//! The interface is narrower than a store's: there is no log, no fence, and nothing of ours on a database that is only
+//! read. What makes two engines comparable is the canonical form ([`canon`]): each endpoint renders its rows under the
+//! types agreed for the pair, so that equal rows are equal bytes and keys compare as bytes. Everything above works on
+//! these bytes and knows no engine.
 //!
-//! Chunks end behind keys that say so by their own hash ([`chunk`]). Both sides find the same ends without
-//! being told, in one scan each, and only what differs is read again.
+//! Chunk boundaries depend on the keys' hashes ([`chunk`]). Both sides find them independently in one scan, and only
+//! ranges that differ are read again.
 //!
 //! # What is left out
 //!
@@ -108,16 +108,16 @@ pub enum Horizon {
         /// All from here on are invisible.
         xmax: u64,
     },
-    /// The engine does not tell: only time does.
+    /// The engine does not report open transactions, so only elapsed time counts.
     Untold,
 }
 
-/// What [`Endpoint::apply`] is to make true, all of it or nothing.
+/// The changes that [`Endpoint::apply`] makes atomically.
 #[derive(Debug, Clone, Copy)]
 pub struct Batch<'a> {
     /// The table, as this side has it.
     pub plan: &'a Plan,
-    /// Rows that must be there exactly so. One that is already so is not touched.
+    /// Rows to insert or update. Equal rows are not touched.
     pub puts: &'a [(Key, Row)],
     /// Keys that must not be there.
     pub deletes: &'a [Key],
@@ -132,7 +132,7 @@ pub struct Applied {
     pub inserted: u64,
     /// Rows that were there and differed.
     pub updated: u64,
-    /// Rows that were so already.
+    /// Rows that were already equal.
     pub equal: u64,
     /// Rows that were there and had to go.
     pub deleted: u64,
@@ -176,7 +176,7 @@ fn nth_of(n: usize, read: impl FnOnce(&mut Sink<'_>) -> Result<()>) -> Result<Op
 pub struct Traffic {
     /// Bytes in both directions.
     pub bytes: u64,
-    /// Questions that were asked and answered.
+    /// Requests that were answered.
     pub round_trips: u64,
 }
 
@@ -190,15 +190,15 @@ pub type Interrupt = Box<dyn Fn() + Send + Sync>;
 /// - Between [`begin`](Self::begin) and [`end`](Self::end) all reads see one state, where the engine can.
 /// - [`read`](Self::read) gives keys in ascending order of their bytes, whatever collation the engine sorts by.
 /// - Two endpoints give equal bytes for rows that are equal under the plan, and different ones otherwise.
-/// - [`apply`](Self::apply) is one transaction. It never touches a row that is neither put nor deleted: an
-///   engine's REPLACE, which removes rows in the way, must not be used, and a cascade that would reach further
-///   refuses the batch. A batch that fails leaves nothing behind. Of equal rows without a key, a delete takes the
-///   one with its number if there are so many; so whoever removes several begins with the last one.
+/// - [`apply`](Self::apply) is one transaction. It never touches a row that is neither put nor deleted: an engine's
+///   REPLACE, which removes rows in the way, must not be used, and a cascade that would reach further refuses the
+///   batch. A batch that fails leaves nothing behind. Of equal rows without a key, a delete takes the one with its
+///   number if it exists, so the caller deletes them in descending order.
 /// - Two rows of which the keys are one under the agreed types are refused by whatever reads both
 ///   (`KEYS_COLLIDE`), never handed over.
-/// - Errors tell whose fault it is: `Kind::Invalid` (`ROW_REFUSED` and relatives) is a row's,
-///   `Kind::Behind` (`PARENT_MISSING`, `VALUE_TAKEN`) a row's that waits for another, `Kind::Unavailable` and `Kind::Retry`
-///   are nobody's: try again later.
+/// - The error's kind gives the cause: `Kind::Invalid` (`ROW_REFUSED` and relatives) is a bad row, `Kind::Behind`
+///   (`PARENT_MISSING`, `VALUE_TAKEN`) a row that waits for another, and `Kind::Unavailable` and `Kind::Retry` are
+///   transient.
 /// - Nothing is created or written but by `apply` and `create`.
 pub trait Endpoint: Send {
     /// As it may be printed: without secrets.
@@ -218,12 +218,12 @@ pub trait Endpoint: Send {
     /// Begins a consistent view for the reads that follow; one that was begun before ends.
     fn begin(&mut self) -> Result<Horizon>;
 
-    /// The same for a view that is going to last: where readers keep others from writing, it is one of a copy.
+    /// Like `begin`, for long reads. If readers block writers, it reads a copy.
     fn begin_apart(&mut self) -> Result<Horizon> {
         self.begin()
     }
 
-    /// Ends it.
+    /// Ends the snapshot.
     fn end(&mut self) -> Result<()>;
 
     /// The rows whose keys lie in the ranges, which ascend and do not overlap.
@@ -254,7 +254,7 @@ pub trait Endpoint: Send {
         Ok(None)
     }
 
-    /// The key of the n-th row (1 is the first) behind a key; none if there are fewer.
+    /// The key of the n-th row (1 is the first) after a key; none if there are fewer.
     ///
     /// An engine that can find it without reading every row should.
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
@@ -262,14 +262,14 @@ pub trait Endpoint: Send {
         nth_of(n, |sink| self.read(plan, &range, sink))
     }
 
-    /// Makes rows so, and keeps the state, in one transaction.
+    /// Writes the rows and the state in one transaction.
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied>;
 
-    /// The entries of the state whose names begin so; none where nothing was ever kept.
+    /// The state entries with this prefix; empty if none were ever saved.
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>>;
 
-    /// These tables of its own with what only [`create_statements`](Self::create_statements) of another endpoint needs:
-    /// what made them, and types as narrow as their rows allow.
+    /// Adds what another endpoint's [`create_statements`](Self::create_statements) needs: the tables' DDL, and the
+    /// narrowest types that their rows allow.
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
         Ok(tables)
     }
@@ -280,22 +280,21 @@ pub trait Endpoint: Send {
     /// The statement that would add a column like this one.
     fn add_column_statement(&self, table: &str, column: &Column) -> Result<String>;
 
-    /// Makes tables like these: all or none of them, where the engine can take back what it made.
+    /// Creates tables like these, atomically if the engine has transactional DDL.
     fn make(&mut self, tables: &[Table]) -> Result<()> {
         let statements = self.create_statements(tables)?;
         self.create(&statements)
     }
 
-    /// Runs statements of the two above, where the database is. A gateway runs none that others wrote: it makes
-    /// tables, by statements of its own.
+    /// Runs DDL from `create_statements` or `add_column_statement`. A gateway refuses this and only offers `make`.
     fn create(&mut self, statements: &[String]) -> Result<()>;
 
-    /// What cannot be kept from happening when rows are applied here: triggers that will run, for instance.
+    /// Unavoidable side effects of writing these tables, such as triggers.
     fn warnings(&mut self, _tables: &[Table]) -> Result<Vec<String>> {
         Ok(Vec::new())
     }
 
-    /// What a snapshot here keeps others from for as long as it lasts.
+    /// A warning if the snapshot blocks other programs.
     fn snapshot_warning(&mut self) -> Result<Option<String>> {
         Ok(None)
     }
@@ -305,7 +304,7 @@ pub trait Endpoint: Send {
         true
     }
 
-    /// What makes a call that runs fail soon; where there is no way to, nothing.
+    /// A handle that aborts the running call; a no-op where that is impossible.
     fn interrupt(&self) -> Interrupt {
         Box::new(|| {})
     }

@@ -26,7 +26,7 @@ fn file(path: &str, access: Access) -> Result<Box<dyn Endpoint>> {
     Ok(Box::new(SqliteEndpoint::open(Path::new(path), access)?))
 }
 
-/// What a SQLite file is that nobody has made yet: empty. None for what is no file.
+/// An empty stand-in for a SQLite file that does not exist yet. `None` for any other address.
 pub fn none_yet(address: &str) -> Option<Box<dyn Endpoint>> {
     let path = address.strip_prefix("sqlite:").unwrap_or(address);
     if path.contains("://") || Path::new(path).exists() {
@@ -72,7 +72,7 @@ fn mysql(_: &str, _: Access) -> Result<Box<dyn Endpoint>> {
     Err(left_out("mysql"))
 }
 
-/// Who we are is said by the environment: it stands in no argument.
+/// The token comes from the environment, never from an argument.
 fn http(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
     let login = Login::from_environment()?;
     Ok(Box::new(HttpEndpoint::open(address, access, &login)?))

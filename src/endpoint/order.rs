@@ -5,20 +5,20 @@
 //!   x ──▶ y ──▶ x             x without its reference, y, and then the reference
 //! ```
 //!
-//! Left out: which order of a circle's tables leaves the fewest references over.
+//! Left out: which order of a cycle's tables leaves the fewest references over.
 
 use super::table::is_meant;
 use super::{ForeignKey, Table};
 
-/// The places of the tables so that each comes after those it refers to. Where tables refer to each other in a
-/// circle, one of them has to go first.
+/// The places of the tables so that each comes after those it refers to. Where tables refer to each other in a cycle,
+/// one of them has to go first.
 pub fn parents_first(tables: &[&Table]) -> Vec<usize> {
     let parents: Vec<Vec<usize>> = (0..tables.len()).map(|at| parents_of(tables, at)).collect();
     let (mut order, mut placed) = (Vec::new(), vec![false; tables.len()]);
     while let Some(first) = placed.iter().position(|is| !is) {
         let waits_for = |at: usize| parents[at].iter().copied().find(|parent| !placed[*parent]);
         let free = (first..tables.len()).find(|at| !placed[*at] && waits_for(*at).is_none());
-        // Whoever follows those that wait for others long enough goes around in a circle.
+        // Following the waiting tables' parents long enough ends inside a cycle.
         let on_circle = || (0..tables.len()).fold(first, |at, _| waits_for(at).unwrap_or(at));
         let next = free.unwrap_or_else(on_circle);
         placed[next] = true;

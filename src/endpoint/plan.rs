@@ -58,11 +58,11 @@ impl Plan {
         self.filter.as_ref().map(|filter| format!("({filter}\n)"))
     }
 
-    /// A statement that is one if the filter is an expression, and none if it goes on to something else.
+    /// A statement that parses only if the filter is a single expression.
     ///
-    /// A filter comes from elsewhere, and may close its bracket. Behind a condition that ends a statement (UNION,
-    /// INTO, FOR UPDATE) makes sense there, and not here; THEN makes sense here, and not there. So what the server
-    /// takes in both places is expressions alone, whatever it writes as quotes and comments.
+    /// A filter is untrusted and may close its bracket. UNION, INTO or FOR UPDATE parse in the real query but not in
+    /// the probe; THEN parses in the probe but not in the query. So a filter that passes both is an expression,
+    /// whatever quotes and comments it uses.
     pub(super) fn probe(&self, from: &str) -> Option<String> {
         let condition = self.condition()?;
         Some(format!("SELECT CASE WHEN {condition} THEN 1 END FROM {from}"))

@@ -1,4 +1,4 @@
-//! What has rows and cannot be compared. Commands name it, so that a reader does not take it for equal.
+//! Objects that cannot be compared. Commands list them, so that they are not taken for equal.
 
 use std::fmt;
 

@@ -1,11 +1,11 @@
-//! Sorting what an engine cannot give in the order of canonical keys, and rows that have no key.
+//! An external sort, for keyless rows and for keys that an engine cannot return in canonical order.
 //!
-//! Rows go into a temporary SQLite file that nobody else sees, ordered by key; SQLite keeps to its cache and the
-//! disk takes the rest. Equal rows without a key are numbered there.
+//! Rows go into a private temporary SQLite file, which spills to disk beyond its cache. Duplicate keyless rows are
+//! numbered there.
 //!
-//! What an engine keeps apart may be one under the agreed type: the texts `1` and `01` as integers. Such keys come
-//! out of order, or twice, so that their table ends here, where they are neighbours and are refused: of two
-//! rows with one key a comparison would see but one, and a sync would write now this one, now that.
+//! Distinct keys may be equal under the agreed type, such as the texts `1` and `01` as integers. They arrive out of
+//! order or twice, so their table is sorted here, which detects and refuses them. Otherwise a comparison would see only
+//! one of the rows, and a sync would alternate between them.
 
 use rusqlite::{Connection, params};
 
@@ -24,7 +24,7 @@ fn failed(error: rusqlite::Error) -> Error {
     .source(error)
 }
 
-/// A file that nobody else sees, with this table.
+/// A private temporary database with this table.
 fn temporary(table: &str) -> Result<Connection> {
     // An empty name is a file of SQLite's own that goes with the connection.
     let file = Connection::open("").map_err(failed)?;
@@ -97,7 +97,7 @@ pub fn last_first(
 /// Two rows of a table have one key under the agreed types.
 const COLLIDE: &str = "KEYS_COLLIDE";
 
-/// The same for a table's own rows: two with one key are refused, by their keys as the engine has them.
+/// Like [`sorted`], and names colliding keys as the engine stores them.
 ///
 /// `read` brings the rows under a plan, in any order; `own` is what a column's values are without any agreement.
 pub fn sorted_apart(
@@ -164,7 +164,6 @@ fn collision(plan: &Plan, key: &[u8], as_stored: &[String]) -> Error {
         .hint("remove or rename one of the two, give both sides' key the same type, or leave the table out with --exclude")
 }
 
-/// A key for people.
 fn shown(values: &[Value]) -> String {
     let shown = values.iter().map(|value| match value {
         Value::Null => "NULL".into(),

@@ -20,10 +20,10 @@ pub enum Type {
         /// all digits are compared.
         exact: bool,
     },
-    /// The same, where one side declares digits behind the point and the other may hold doubles: a double counts as
-    /// the decimal that it stands for (4.35 + 0.10 is 4.45).
+    /// The same, where one side declares digits after the decimal point and the other may hold doubles: a double counts
+    /// as the decimal that it stands for (4.35 + 0.10 is 4.45).
     Fixed {
-        /// Digits behind the point.
+        /// Digits after the decimal point.
         scale: u32,
     },
     /// A 64-bit float; -0.0 is 0.0, and there is one NaN. `single`: what 32 bits keep is one of these.
@@ -40,22 +40,22 @@ pub enum Type {
     Bytes,
     /// The integer 0 or 1.
     Boolean,
-    /// Text `YYYY-MM-DD HH:MM:SS[.ffffff]`, so many digits at most behind the point, zeros at the end left out. One that
-    /// was written with a zone is given in UTC.
+    /// Text `YYYY-MM-DD HH:MM:SS[.ffffff]`, this many digits at most after the decimal point, zeros at the end left
+    /// out. One that was written with a zone is given in UTC.
     Timestamp {
-        /// Digits of a second.
+        /// Fractional-second digits.
         digits: u8,
     },
     /// The same, in UTC.
     Timestamptz {
-        /// Digits of a second.
+        /// Fractional-second digits.
         digits: u8,
     },
     /// Text `YYYY-MM-DD`.
     Date,
     /// Text `[-]HH:MM:SS[.ffffff]`.
     Time {
-        /// Digits of a second.
+        /// Fractional-second digits.
         digits: u8,
     },
     /// Text of 36 characters, in lower case.
@@ -144,7 +144,7 @@ pub struct Column {
     pub folds_case: bool,
     /// Longest text in characters, or precision of a decimal; for `--create`.
     pub size: Option<u32>,
-    /// Digits of a decimal behind the point; for `--create`.
+    /// Digits of a decimal after the decimal point; for `--create`.
     pub scale: Option<u32>,
 }
 
@@ -191,8 +191,8 @@ pub struct Table {
     pub rows: Option<u64>,
     /// About how many bytes.
     pub bytes: Option<u64>,
-    /// What made it and its unique indexes, in the engine's own words. SQLite keeps them, and another SQLite file can be
-    /// made alike in all that is not described here; [`super::made`] reads them for others.
+    /// The DDL of the table and its unique indexes, in the engine's dialect. Another SQLite file runs SQLite's as it
+    /// is; [`super::ddl`] translates for other engines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub made_by: Vec<String>,
 }
@@ -205,8 +205,7 @@ impl Table {
     }
 }
 
-/// Whether a name that somebody wrote means this one of several: the one that is spelled so, and others that differ
-/// in case only if none is.
+/// Whether a name from the user selects this one: by exact match, or ignoring case if no name matches exactly.
 pub fn is_meant(written: &str, name: &str, names: &[&str]) -> bool {
     written == name || written.eq_ignore_ascii_case(name) && !names.contains(&written)
 }

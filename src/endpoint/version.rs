@@ -1,13 +1,12 @@
 //! Versions: which values of a version column say how new a row is.
 //!
-//! A column of moments may hold `infinity`, one of text a slip of the pen, one of floats NaN. Such a value would stand
-//! above all others for ever, and nothing below it would count as new. It is no version, like NULL: the row that
-//! has it is found by comparing, not by its version.
+//! A version column may hold `infinity`, NaN or a typo. Such a value would stay above all others, and no later row
+//! would count as new. It is treated like NULL: only a comparison finds its row.
 //!
-//! Versions are told by their canonical value, never by how it is spelled: what an engine finds by its own order may
-//! be more, and is looked at again by [`Plan::has_reached`].
+//! Versions are compared by canonical value. An engine's own ordering may return extra rows, which
+//! [`Plan::has_reached`] filters out.
 //!
-//! Left out: between two SQLite columns values are compared as stored, and so are versions; a moment that is spelled
+//! Left out: between two SQLite columns values are compared as stored, and so are versions; a timestamp that is spelled
 //! in several ways there has the order of its spellings.
 
 use super::canon::{self, form};
@@ -51,20 +50,19 @@ fn is_version(value: ValueRef<'_>, column: &PlannedColumn) -> bool {
         (ValueRef::Null, _) => false,
         (ValueRef::Real(r), _) if r.is_nan() => false,
         (_, Type::Stored) => true,
-        // SQLite's programs count moments in seconds, too.
+        // SQLite applications also store timestamps as seconds.
         (ValueRef::Integer(_) | ValueRef::Real(_), _) if column.agreed == Type::Stored => true,
         (value, meant) => form::conforms(value, meant),
     }
 }
 
-/// The highest version, of an engine that orders by them: `read` gives so many rows, or all, from the highest value
-/// down.
+/// The highest valid version. `read` returns rows in descending order, with an optional limit.
 pub fn highest(
     plan: &Plan,
     mut read: impl FnMut(Option<usize>, &mut Sink<'_>) -> Result<()>,
 ) -> Result<Option<Key>> {
     let mut highest: Option<Key> = None;
-    // What is no version and stands above them all is rare, but may be there often.
+    // Invalid values at the top are rare, but then there may be many.
     for most in [Some(1), Some(1_000), None] {
         let mut rows = 0;
         read(most, &mut |_, row| {
@@ -79,8 +77,7 @@ pub fn highest(
     Ok(highest)
 }
 
-/// The lowest value a row can hold where SQLite finds it if it has at least this version; none: SQLite's order says
-/// nothing of these versions.
+/// A lower bound, in SQLite's order, for all spellings of this and later versions; `None` if there is no such bound.
 pub(super) fn lowest_spelling(column: &PlannedColumn, version: &Value) -> Option<Value> {
     let is_number = matches!(
         Type::meant_by(&column.declared),

@@ -1,11 +1,11 @@
-//! Writing into B: batches that tune themselves, rows that are held, a rate that is kept.
+//! Writes rows to B in self-tuning, rate-limited batches.
 //!
-//! A batch that fails by a row's fault is sifted (`refused`), or its rows are written without references that cannot
-//! hold yet (`deferred`). A batch that fails by no row's fault is tried again after a pause; if B still answers other
-//! questions, it is halved: some row may be more than the line can carry. If B does not answer, it is away.
+//! If a row fails a batch, it is isolated (`refused`), or written without the references that cannot hold yet
+//! (`deferred`). After a transient error the batch is retried. If that keeps failing while B answers other requests,
+//! the batch is halved, because one row may be too large for the connection.
 //!
-//! A batch that fails because a unique value is taken is not halved at once: the row that has it may change, too,
-//! and be in another batch. Such batches are gathered and tried together when all others are written.
+//! A batch with a unique conflict is not halved at once, because a later batch may change the conflicting row. Such
+//! batches are collected and retried together at the end.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -26,10 +26,10 @@ use super::position::SyncPosition;
 use super::refused::RefusedRows;
 use super::tuner::{MOST_BYTES, Tuner};
 
-/// Pauses before a batch that failed by nobody's fault is tried again.
+/// The backoff after a transient error.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
-/// No more than so many rows, or bytes, are gathered because unique values were taken.
+/// The most rows and bytes collected after unique conflicts.
 const MAX_CONFLICTING: (usize, usize) = (100_000, 4 * MOST_BYTES);
 
 /// Seconds of Unix time.
@@ -37,11 +37,11 @@ pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// What one run writes with.
+/// The state that all table writers of a run share.
 pub struct WriteContext<'a> {
     /// What the user asked for.
     pub options: &'a SyncOptions,
-    /// Set by somebody who wants it to end.
+    /// Set by the caller to stop the run.
     pub stop: &'a AtomicBool,
     /// Where events go.
     pub events: &'a mut Events<'a>,
@@ -80,13 +80,13 @@ impl<'a> WriteContext<'a> {
     }
 }
 
-/// Somebody asked for the end. Everything that was written is whole.
+/// The error after a stop request. All written batches are complete.
 pub fn interrupted() -> Error {
     Error::retry("INTERRUPTED", "stopped; what was written by now is complete and kept")
         .hint("run the same command again: it goes on where it stopped")
 }
 
-/// Keeps to so many bytes a second.
+/// Limits the bytes written per second.
 struct Rate {
     limit: Option<u64>,
     since: Instant,
@@ -106,11 +106,11 @@ impl Rate {
     }
 }
 
-/// One table that is written.
+/// Writes the rows of one table.
 pub struct TableWriter<'t, 'a> {
     pub(super) b: &'t mut dyn Endpoint,
     pub(super) pair: &'t Pair,
-    /// Its place among all tables.
+    /// The table's index in the write order.
     pub(super) at: usize,
     pub(super) writing: &'t mut WriteContext<'a>,
     tuner: Tuner,
@@ -123,9 +123,9 @@ pub struct TableWriter<'t, 'a> {
     pub(super) deferred: Deferred,
     /// Rows may be written without references that cannot hold yet.
     pub(super) defers: bool,
-    /// Goes with the first rows that are written: what was kept does not hold any more.
+    /// Saved with the first batch, to invalidate the old position.
     anew: Option<SyncPosition>,
-    /// Goes with the last ones: it says that all rows are there.
+    /// Saved with the last batch, to record that all rows arrived.
     pub(super) position: Option<SyncPosition>,
     is_position_kept: bool,
     buffer: Vec<(Key, Row)>,
@@ -133,7 +133,7 @@ pub struct TableWriter<'t, 'a> {
     /// Rows of batches in which a unique value was taken, until all others are written.
     conflicting: Vec<(Key, Row)>,
     conflicting_bytes: usize,
-    /// All rows that could be in each other's way are tried together: there is nothing more to gather.
+    /// The conflicting rows are being retried, and must not be collected again.
     together: bool,
     /// What was done.
     pub applied: Applied,
@@ -141,20 +141,17 @@ pub struct TableWriter<'t, 'a> {
     of: Option<u64>,
 }
 
-/// What became of a table, or of a part of it.
 pub(super) struct WriteOutcome {
-    /// What was done.
     pub applied: Applied,
-    /// Which rows are held.
     pub held: HashMap<Key, Held>,
     pub refused: RefusedRows,
     pub deferred: Deferred,
-    /// How large a batch was good.
+    /// The tuned batch size.
     pub batch: usize,
 }
 
 impl<'t, 'a> TableWriter<'t, 'a> {
-    /// Begins to write a table by itself, of which about so many rows are to come.
+    /// A writer for a single table. `of` estimates the rows to come.
     pub fn new(
         b: &'t mut dyn Endpoint,
         pair: &'t Pair,
@@ -193,7 +190,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
     }
 
-    /// The end of it, with the position to keep: which rows are held, and how large a batch was good.
+    /// Flushes and saves the position. Returns the held rows, the counts and the tuned batch size.
     pub fn finish(self, at: Option<SyncPosition>) -> Result<(HashMap<Key, Held>, Applied, usize)> {
         let table = self.pair.name();
         let written = self.end(at)?;
@@ -203,7 +200,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
     }
 
-    /// The end of it, with the position to keep if all is there.
+    /// Flushes, and saves the position unless rows were deferred or skipped.
     pub(super) fn end(mut self, at: Option<SyncPosition>) -> Result<WriteOutcome> {
         let conflicting = !self.conflicting.is_empty();
         self.position = at.clone().filter(|_| !conflicting && self.is_whole());
@@ -218,7 +215,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
         self.position = at.filter(|_| !self.is_position_kept && self.is_whole());
         if self.position.is_some() {
-            // The rows that it was to go with are held.
+            // The batch that should have carried the position was held.
             self.write(SubBatch { puts: &[], deletes: &[] })?;
         }
         self.save_held()?;
@@ -227,7 +224,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         Ok(WriteOutcome { applied, held, refused, deferred, batch })
     }
 
-    /// Whether no row waits to be completed, nor was put aside.
+    /// Whether no row is deferred or skipped.
     pub(super) fn is_whole(&self) -> bool {
         self.deferred.count == 0 && self.refused.rows == 0
     }
@@ -237,7 +234,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         self.anew = Some(position);
     }
 
-    /// Puts a row, sooner or later.
+    /// Buffers a row, unless it is held and unchanged.
     pub fn put(&mut self, key: &[u8], row: &[u8]) -> Result<()> {
         let held = self.held.get(key);
         if !self.writing.options.force_retry && held.is_some_and(|held| held.is_same(row)) {
@@ -279,7 +276,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         let part = SubBatch { puts: &rows, deletes: &[] };
         match rows.is_empty() && self.position.is_none() {
             true => Ok(()),
-            // Where some came before those that they refer to, others will, too.
+            // Once some rows came before their parents, others will too.
             false if self.deferred.count > 0 && self.defers => self.defer(part),
             false => {
                 let refused = self.refused.found;
@@ -326,7 +323,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             }
             match pauses_left.next() {
                 Some(pause) => std::thread::sleep(*pause),
-                // Somebody who answers this is not away: a row is too much for the line, or locked.
+                // B still answers, so one row is too large for the connection, or locked.
                 None if part.len() > 0 && !self.is_locked(&error) && self.b.state("-").is_ok() => {
                     return self.isolate_refused(part, error, &[]);
                 }
@@ -335,7 +332,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         }
     }
 
-    /// Whether what is in the way of these rows may be others that are to change, too.
+    /// Whether the conflict may be with a row that a later batch changes.
     fn is_unique_conflict(&self, part: SubBatch<'_>, error: &Error) -> bool {
         error.code() == "VALUE_TAKEN" && !part.puts.is_empty() && !self.together
     }
@@ -361,7 +358,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         written
     }
 
-    /// Whether somebody else has all of B, and not just a row.
+    /// Whether another program has locked the whole database.
     fn is_locked(&self, error: &Error) -> bool {
         error.code() == "ENDPOINT_BUSY" && self.b.engine() == Engine::Sqlite
     }
@@ -390,7 +387,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         Ok(())
     }
 
-    /// What is to be kept in the transaction of these rows.
+    /// The state entries for this batch's transaction.
     fn state_with(&self, part: SubBatch<'_>) -> Result<Vec<(String, Option<String>)>> {
         let mut state = self.unsaved.clone();
         let no_more = part.keys().filter(|key| self.held.contains_key(*key));

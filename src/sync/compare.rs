@@ -25,11 +25,11 @@ use super::pair::Pair;
 /// Two endpoints, compared or synced.
 pub type Ends<'a> = (&'a mut dyn Endpoint, &'a mut dyn Endpoint);
 
-/// Levels of chunks are so many bits apart: eight parts of each.
+/// Bits between chunk levels: each chunk splits into eight.
 const STEP: u32 = 3;
-/// So many parts are narrowed at a time.
+/// Parts narrowed at a time.
 const GROUP: usize = 512;
-/// So many rows are handed over at a time.
+/// Rows per callback.
 const ROWS: usize = 10_000;
 
 /// What a table, or a range of it, holds on both sides.
@@ -53,7 +53,7 @@ impl Totals {
 pub enum Found {
     /// These rows, in no order.
     Rows(Vec<(Key, Difference)>),
-    /// All so many rows that A has in this range; B has none there.
+    /// A range that is empty in B, and A's row count in it.
     OnlyInA(Range, u64),
 }
 
@@ -72,7 +72,6 @@ pub fn both<T: Send>(
     })
 }
 
-/// For each range its chunks.
 type Chunked = Vec<Vec<Chunk>>;
 
 fn digests(
@@ -101,13 +100,13 @@ pub fn total(end: &mut dyn Endpoint, plan: &Plan, range: &Range) -> Result<(u64,
     Ok(chunks.iter().flatten().fold((0, Digest::default()), sum))
 }
 
-/// So many rows are looked up by their keys at a time.
+/// Keys per lookup.
 pub const LOOKED_UP: usize = 1_000;
 
 /// Rows by their keys.
 pub type Rows = HashMap<Key, Row>;
 
-/// Those rows with these keys that are there: at most [`LOOKED_UP`] keys, or what is in memory anyway.
+/// Looks up rows by key. Pass at most [`LOOKED_UP`] keys, unless the rows are in memory anyway.
 pub fn rows_of(end: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<Rows> {
     let mut rows = Rows::new();
     end.rows(plan, keys, &mut |key, row| {
@@ -122,7 +121,7 @@ pub fn rows_of_both(ends: &mut Ends<'_>, pair: &Pair, keys: &[Key]) -> Result<(R
     both(ends, |end, side| rows_of(end, pair.plan(side), keys))
 }
 
-/// Two keys of one side that are one under the agreed types: the endpoint does not know which side it is.
+/// Adds the side to a `KEYS_COLLIDE` error, which the endpoint cannot know.
 fn on_side(error: Error, side: usize) -> Error {
     match error.code() {
         "KEYS_COLLIDE" => {

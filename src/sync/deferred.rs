@@ -31,8 +31,7 @@ use super::pair::Pair;
 use super::parents::place_of;
 use super::work::{FlaggedSink, Spool};
 
-/// The order in which tables are written: parents first. Of tables that refer to each other in a circle, the one goes
-/// first whose references take a NULL meanwhile.
+/// Parents first. In a cycle, the table whose references are nullable goes first.
 pub(super) fn write_order(pairs: &[Pair]) -> Vec<usize> {
     let tables: Vec<&Table> = pairs.iter().map(|pair| &pair.b).collect();
     let order = parents_first(&tables);
@@ -55,9 +54,9 @@ fn takes_null(pair: &Pair, name: &str) -> bool {
 /// A reference to rows that may come later.
 #[derive(Debug)]
 struct OpenReference {
-    /// The column that says where it leads.
+    /// The referring column.
     column: usize,
-    /// The place of the own key, which it holds meanwhile; none: it is NULL.
+    /// The key column whose value is the placeholder; `None` for NULL.
     own_key: Option<usize>,
 }
 
@@ -65,17 +64,16 @@ struct OpenReference {
 #[derive(Default)]
 pub(super) struct Deferred {
     open: Rc<[OpenReference]>,
-    /// The tables that they lead to, by their places.
+    /// The indexes of the parent tables.
     pub parents: Rc<[usize]>,
     rows: Option<Spool>,
-    /// How many rows wait.
     pub count: u64,
     /// How many of them B did not have.
     pub new: u64,
 }
 
 impl Deferred {
-    /// Of the table at this place; the tables stand in the order in which they are written.
+    /// `pairs` must be in write order.
     pub fn of(pairs: &[&Pair], at: usize, b: Engine) -> Deferred {
         let (mut open, mut parents) = (Vec::new(), Vec::new());
         if b != Engine::Sqlite && !pairs[at].plan(1).is_multiset() {
@@ -98,7 +96,7 @@ impl Deferred {
         Deferred { open, parents, ..Deferred::default() }
     }
 
-    /// Whether all that they may refer to is written once this table is.
+    /// Whether all parent tables are complete once table `at` is written.
     pub fn is_due_after(&self, at: usize) -> bool {
         self.count > 0 && self.parents.iter().all(|parent| *parent <= at)
     }
@@ -156,7 +154,7 @@ impl OpenReference {
 }
 
 impl TableWriter<'_, '_> {
-    /// Whether these rows may only have come before those that they refer to.
+    /// Whether the batch may have failed only because its parents come later.
     pub(super) fn came_early(&self, part: SubBatch<'_>, error: &Error) -> Result<bool> {
         if error.code() != "PARENT_MISSING" || !self.defers {
             return Ok(false);

@@ -1,9 +1,9 @@
 //! The comparison of two databases, as a report.
 //!
-//! Two snapshots are never of the same moment. What differed is looked at again, a little later, by key: a row that
-//! is equal by now, or that B has as A had it a moment ago, was on its way and is not reported.
+//! The two snapshots are never simultaneous, so differing rows are rechecked by key a little later. A row that is equal
+//! by then, or that B has as A had it earlier, was in flight and is not reported.
 //!
-//! Left out: waiting for a copy that lags by more than the looks take ([`DiffOptions::looks`]).
+//! Left out: waiting for a copy that lags longer than the rechecks take ([`DiffOptions::looks`]).
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -20,7 +20,7 @@ use super::long_reads::is_long;
 use super::options::DiffOptions;
 use super::pair::{NotCompared, Pair, Pairs};
 
-/// So many differing rows of a table are looked at again; of more, it is said.
+/// Rows rechecked per table. The report counts the rest.
 const MAX_RECHECKED: usize = 50_000;
 
 /// What a comparison found.
@@ -64,9 +64,9 @@ pub struct TableDiff {
     pub only_in_b: u64,
     /// Rows that differ.
     pub changed: u64,
-    /// Rows that differed at the first look, and were on their way.
+    /// Rows that differed at first, and turned out to be in flight.
     pub in_flight: u64,
-    /// So many were too many to be looked at again; they are counted as they were at the first look.
+    /// Rows beyond the recheck limit. They count as in the first comparison.
     pub not_looked_at_again: u64,
     /// Some of the rows that differ, by key.
     pub rows: Vec<RowDifference>,
@@ -99,7 +99,7 @@ impl TableDiff {
 pub struct RowDifference {
     /// Its key, by column.
     pub key: Vec<(String, Value)>,
-    /// How.
+    /// How it differs.
     pub difference: Difference,
     /// Which columns, if both sides have it; all of them with A's and B's value.
     pub columns: Vec<(String, Value, Value)>,
@@ -129,7 +129,7 @@ pub fn diff(
     Ok(report)
 }
 
-/// Tells how much there is to compare, and how much of it a line must carry.
+/// Reports the size of the comparison, and warns if every row must cross the network.
 pub(super) fn estimate(ends: &Ends<'_>, pairs: &Pairs, events: &mut Events<'_>) {
     events(size(pairs));
     for (side, end) in [("A", &*ends.0), ("B", &*ends.1)] {
@@ -187,16 +187,14 @@ fn diff_pairs(
     Ok(DiffReport { tables, only_a, only_b, not_compared: pairs.not_compared.clone() })
 }
 
-/// What differs of one table, as far as is known.
 struct TableComparison {
     totals: Totals,
-    /// How many rows differ how.
     counts: HashMap<Difference, u64>,
-    /// Those that are looked at again.
+    /// The rows to recheck.
     keys: BTreeMap<Key, Difference>,
-    /// How many that were at first.
+    /// The initial length of `keys`.
     looked_at: u64,
-    /// What A had of them at each look.
+    /// The hashes of A's rows at each check.
     seen: HashMap<Key, Vec<Option<Digest>>>,
     described: Vec<RowDifference>,
 }
@@ -234,7 +232,7 @@ fn first_look(ends: &mut Ends<'_>, pair: &Pair) -> Result<TableComparison> {
 }
 
 impl TableComparison {
-    /// Looks at the rows again that differed so far.
+    /// Rechecks the rows that still differ.
     fn again(&mut self, ends: &mut Ends<'_>, pair: &Pair, options: &DiffOptions) -> Result<()> {
         self.described.clear();
         let all: Vec<Key> = self.keys.keys().cloned().collect();

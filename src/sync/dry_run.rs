@@ -1,4 +1,4 @@
-//! What a round would do: told, and not done.
+//! Reports what a round would change, without writing.
 
 use std::collections::HashSet;
 
@@ -12,10 +12,9 @@ use super::event::{Event, Events};
 use super::held::named_key;
 use super::job::TableJob;
 
-/// Of so many rows of a table the keys are told.
+/// How many keys a dry run lists per table.
 pub const DRY_RUN_ROWS: usize = 20;
 
-/// Says what would be done.
 pub(super) fn report_changes(
     ends: &mut Ends<'_>,
     job: &mut TableJob<'_>,
@@ -56,7 +55,7 @@ impl KeyReporter<'_, '_> {
     }
 }
 
-/// Adds the rows above the mark that B lacks or has otherwise; a round would just write them.
+/// Adds the rows above the mark that differ in B. A real round writes them without comparing.
 fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u8]>) -> Result<()> {
     let mut known = HashSet::new();
     job.work.each_put(&mut |key, _| {
@@ -79,7 +78,6 @@ fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u
     add(&mut group)
 }
 
-/// How B differs in these rows.
 fn differing(
     b: &mut dyn Endpoint,
     plan: &Plan,

@@ -1,4 +1,4 @@
-//! What happens, told while it happens: for progress, for people, for scripts.
+//! Progress events of `diff` and `sync`.
 
 use crate::endpoint::chunk::Difference;
 
@@ -30,9 +30,9 @@ pub enum Event<'a> {
     Progress {
         /// The table.
         table: &'a str,
-        /// So many by now.
+        /// Rows done so far.
         done: u64,
-        /// Of so many; none: not known beforehand.
+        /// The total, if it is known.
         of: Option<u64>,
         /// Rows of the next batch.
         batch: usize,
@@ -43,7 +43,7 @@ pub enum Event<'a> {
         table: &'a str,
         /// Its key, as text by column.
         key: &'a [(String, String)],
-        /// How.
+        /// How it differs.
         difference: Difference,
         /// Which columns, if both sides have it.
         columns: &'a [String],
@@ -54,10 +54,10 @@ pub enum Event<'a> {
         table: &'a str,
         /// Its key, as text.
         key: &'a str,
-        /// Why.
+        /// The database's error.
         reason: &'a str,
     },
-    /// Something to know.
+    /// A warning or remark for the user.
     Note(&'a str),
 }
 

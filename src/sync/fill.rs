@@ -1,7 +1,6 @@
-//! Writing what was found into B: what A has in the order of parents, and what it lacks in that of children.
+//! Applies the differences to B: inserts and updates parents first, deletes children first.
 //!
-//! A is read on a thread of its own, some groups of rows ahead: reading one side and writing the other take their
-//! time together.
+//! A separate thread reads ahead in A, so reading and writing overlap.
 
 use std::sync::mpsc::{self, SyncSender};
 use std::thread;
@@ -17,11 +16,11 @@ use super::retry::{blocked_by, missing_parents};
 use super::versions;
 use super::work::Work;
 
-/// So many rows without a key are removed at a time: each time the whole table is read to find them.
+/// Keyless rows per delete. Each delete scans the whole table.
 const MULTISET_GROUP: usize = 100_000;
-/// So many bytes of rows are handed over at a time …
+/// Bytes per buffer.
 const PIECE: usize = 256 << 10;
-/// … and so many pieces may wait.
+/// Buffers that the reader may be ahead.
 const AHEAD: usize = 4;
 
 /// Rows on their way from one thread to the other.
@@ -57,7 +56,7 @@ fn pump(read: impl FnOnce(&mut Sink<'_>) -> Result<()> + Send, take: &mut Sink<'
         let reader = scope.spawn(move || fill(read, &pieces));
         let taken = rows.into_iter().try_for_each(|piece| piece.each(take));
         let read = reader.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        // Whoever writes hung up if it failed, and then the reader's error says only that.
+        // The writer's error comes first: the reader's would only report the closed channel.
         taken.and(read)
     })
 }
@@ -66,7 +65,7 @@ fn fill(
     read: impl FnOnce(&mut Sink<'_>) -> Result<()>,
     pieces: &SyncSender<RowBuffer>,
 ) -> Result<()> {
-    let hung_up = |_| Error::retry("INTERRUPTED", "nobody takes the rows any more");
+    let hung_up = |_| Error::retry("INTERRUPTED", "the writer has stopped");
     let mut piece = RowBuffer::default();
     read(&mut |key, row| {
         piece.push(key, row);
@@ -94,7 +93,7 @@ pub(super) fn put(
         writer.begin_anew(job.position.unknown());
     }
     let (mut rows, mut digest, mut missed) = (0, Digest::default(), 0);
-    // What has such a version should be in B by now.
+    // Rows below this version should already be in B.
     let mark = job.kept.mark.clone().filter(|_| !job.went_back);
     let (a, work, since) = (&mut *ends.0, &mut job.work, job.since.as_ref());
     pump(|sink| wanted(a, plan, work, since, sink), &mut |key, row| {
@@ -152,7 +151,7 @@ fn wanted(
     }
 }
 
-/// Removes what A has not.
+/// Deletes the rows that A lacks.
 pub(super) fn remove(
     b: &mut dyn Endpoint,
     job: &mut TableJob<'_>,

@@ -1,4 +1,4 @@
-//! Held rows: those that could not be written, with the reason, until they change or somebody asks again.
+//! Held rows: rows that B refused, recorded with the reason until they change or the user forces a retry.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,14 +6,14 @@ use crate::change::{Digest, Value, hex};
 use crate::endpoint::{Key, Plan, canon};
 use crate::error::{Error, Kind};
 
-/// A row that was put aside.
+/// A row that could not be written.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     /// The table, as A calls it.
     pub table: String,
     /// Its key, in hexadecimal.
     pub key: String,
-    /// The key for people.
+    /// The key for display.
     pub shown: String,
     /// The hash of A's row; empty: it was to be removed.
     pub row: String,
@@ -21,14 +21,14 @@ pub struct Held {
     pub code: String,
     /// What the database said.
     pub reason: String,
-    /// It waits for another row, or for somebody else's lock, and is tried again each time.
+    /// It waits for another row or another session's lock, and is retried in every round.
     pub waits: bool,
     /// Since when, in seconds of Unix time.
     pub since: u64,
 }
 
 impl Held {
-    /// A row that this error kept out. `row`: A's row; none: it was to be removed.
+    /// Records a refused row. `row` is A's row, or `None` for a delete.
     pub fn new(table: &str, key: &[u8], row: Option<&[u8]>, why: &Error, now: u64) -> Held {
         Held {
             table: table.to_owned(),
@@ -47,7 +47,7 @@ impl Held {
         hex::bytes(&self.key)
     }
 
-    /// Whether trying this row again would be trying the same thing again.
+    /// Whether the row is unchanged and was refused for good, so a retry is pointless.
     pub fn is_same(&self, row: &[u8]) -> bool {
         !self.waits && self.row == fingerprint(row)
     }
@@ -59,11 +59,11 @@ pub fn fingerprint(row: &[u8]) -> String {
     hash.to_string()
 }
 
-/// A key for people.
+/// Formats a key for display.
 pub fn show_key(key: &[u8]) -> String {
     match canon::decode_key(key) {
         Ok(values) => values.iter().map(show).collect::<Vec<_>>().join(", "),
-        // Of a row without a key it is a hash.
+        // A keyless row is identified by its hash.
         Err(_) => format!("row {}", hex::text(key)),
     }
 }
@@ -79,7 +79,7 @@ pub fn named_key(plan: &Plan, key: &[u8]) -> Vec<(String, String)> {
     }
 }
 
-/// A value for people.
+/// Formats a value for display.
 pub fn show(value: &Value) -> String {
     match value {
         Value::Null => "NULL".into(),
@@ -90,26 +90,26 @@ pub fn show(value: &Value) -> String {
     }
 }
 
-/// Whether the same row may be taken later, when other rows have changed, or other programs let go of them.
+/// Whether the row may be accepted later, after other rows change or locks are released.
 pub fn is_transient(why: &Error) -> bool {
     fault(why) == Fault::Nobody || matches!(why.kind(), Kind::Behind | Kind::Conflict)
 }
 
-/// Whose fault an error is.
+/// The class of a write error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// A row's: it will fail again.
+    /// Caused by a row, which will fail again.
     Row,
-    /// Nobody's: it may pass.
+    /// Transient: a retry may succeed.
     Nobody,
-    /// Not to be mended here.
+    /// Ends the sync.
     Fatal,
 }
 
-/// Whose fault an error of `apply` is.
+/// Classifies an error of `apply`.
 pub fn fault(error: &Error) -> Fault {
     match error.kind() {
-        // However few rows they are.
+        // A smaller batch would fail as well.
         _ if matches!(error.code(), "DISK_FULL" | "ENDPOINT_READ_ONLY") => Fault::Fatal,
         Kind::Invalid | Kind::Behind | Kind::Conflict => Fault::Row,
         Kind::Unavailable | Kind::Retry | Kind::Unknown => Fault::Nobody,

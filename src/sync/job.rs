@@ -16,10 +16,9 @@ use super::parents::{Parent, parents_of};
 use super::position::SyncPosition;
 use super::work::Work;
 
-/// One table in one round.
 pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,
-    /// As it was kept.
+    /// The position as it was loaded.
     pub kept: SyncPosition,
     pub position: SyncPosition,
     pub held: HashMap<Key, Held>,
@@ -34,18 +33,18 @@ pub(super) struct TableJob<'p> {
     pub is_first: bool,
     pub totals: Option<Totals>,
     pub applied: Applied,
-    /// Its place among all tables, in the order in which they are written.
+    /// Its index in the write order.
     pub at: usize,
     pub parents: Rc<[Parent]>,
     pub deferred: Deferred,
     /// The position to keep when the last of its rows is completed.
     pub due: Option<SyncPosition>,
-    /// So many rows were put aside, because B refused too many.
+    /// Rows skipped because B refused too many.
     pub refused: u64,
     pub why_refused: String,
     /// A or B has lost versions that it had: it was restored.
     pub went_back: bool,
-    /// Versions did not tell of all that changed: the whole table must be compared.
+    /// The version column missed a change, so the whole table must be compared.
     pub is_doubted: bool,
 }
 
@@ -81,13 +80,13 @@ impl<'p> TableJob<'p> {
         }
     }
 
-    /// As if nothing had been looked at yet.
+    /// Discards the result of the comparison.
     pub fn begin_again(&mut self) {
         (self.position, self.work) = (self.kept.clone(), Work::new());
         (self.since, self.walk, self.is_first, self.totals) = Default::default();
     }
 
-    /// Tells which rows are held that were not, or for another reason.
+    /// Reports rows that are newly held, or held for a new reason.
     pub fn report_held(&self, events: &mut Events<'_>) {
         let is_new = |(key, held): &(&Key, &Held)| {
             self.before.get(*key).is_none_or(|before| before.reason != held.reason)
@@ -99,8 +98,8 @@ impl<'p> TableJob<'p> {
         }
     }
 
-    /// Whether what was kept does not hold any more: a run that is cut short must not leave it behind, with rows that
-    /// look as if they had been synced.
+    /// Whether the saved position is invalid. An interrupted run must not leave it behind, or unsynced rows would look
+    /// synced.
     pub fn must_begin_anew(&self) -> bool {
         let knew = self.kept.mark.is_some() || self.kept.pending.is_some();
         knew && self.walk == Range::ALL

@@ -1,7 +1,7 @@
-//! Where the position and the held rows are kept: in B, or in a file.
+//! Stores the sync position and the held rows, in B or in a file.
 //!
-//! In B they are in the transaction of the rows. A file is for a B in which nothing may be made; it is written
-//! after each transaction, so that a crash in between only means to read some rows again.
+//! In B they are written in the rows' transaction. A file serves when no table may be created in B. It is written after
+//! each transaction, so a crash in between only causes some rows to be read again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -32,20 +32,20 @@ fn io(path: &Path, error: impl std::fmt::Display) -> Error {
         .hint("name a file of an earlier run, or one that does not exist yet, in a directory that may be written")
 }
 
-/// The same file has the same name from wherever it is looked at.
+/// Canonicalizes a SQLite path, so that the state does not depend on the working directory.
 fn whole_path(address: &str) -> String {
     let path = address.strip_prefix("sqlite:").and_then(|path| std::fs::canonicalize(path).ok());
     path.map_or_else(|| address.to_owned(), |path| format!("sqlite:{}", path.display()))
 }
 
 impl StateStore {
-    /// Of a sync between these addresses; in `file`, or in B. `read_only`: nothing will be kept.
+    /// Opens the state of the sync between two addresses, in `file` or else in B.
     pub fn open((a, b): (&str, &str), file: Option<&Path>, read_only: bool) -> Result<StateStore> {
         let ends = format!("{} {}", whole_path(a), whole_path(b));
         let prefix = format!("{:016x}", xxh3_128(ends.as_bytes()) as u64);
         let file = file.map(StateFile::open).transpose()?;
         if let Some(file) = file.as_ref().filter(|_| !read_only) {
-            // A file that cannot be written must be known before rows are.
+            // Detect an unwritable file before any row is written.
             file.write()?;
         }
         Ok(StateStore { prefix, file })

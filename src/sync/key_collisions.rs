@@ -1,10 +1,10 @@
-//! Keys that are two in A and one in B, because B's collation takes upper and lower case for the same.
+//! Detects keys that are distinct in A and equal under B's case-insensitive collation.
 //!
-//! They are looked for before anything is written: otherwise the second of two such rows would be held for a reason
-//! that nobody can see in the row.
+//! The check runs before any write. Otherwise the second row would be held with an error that its values do not
+//! explain.
 //!
-//! Left out: what collations take for equal beyond case and blanks at the end, accents for instance. Of such
-//! rows the second one is held, with what the server says.
+//! Left out: equivalences other than case and trailing blanks, such as accents. There the second row is held with the
+//! server's error.
 
 use crate::change::Value;
 use crate::endpoint::sort::{OUT_OF_ORDER, sorted};
@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use super::held::show_key;
 use super::pair::Pair;
 
-/// Refuses a table of which two keys would be one.
+/// Fails if two of A's keys would be equal in B.
 pub fn refuse_collisions(a: &mut dyn Endpoint, pair: &Pair) -> Result<()> {
     let folds = folding(pair);
     if !folds.contains(&true) {

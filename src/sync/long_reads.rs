@@ -1,4 +1,4 @@
-//! Reads that last: other programs must be able to write to A meanwhile.
+//! Estimates whether a read is long enough that it must not block A's writers.
 //!
 //! A SQLite file without a write-ahead log cannot be written while it is read. What takes about a second is read from
 //! the file itself; what takes longer is read from a copy (`begin_apart`).
@@ -10,9 +10,9 @@ use super::compare::Ends;
 use super::job::TableJob;
 use super::pair::Pair;
 
-/// So many rows are compared within about a second where each side makes the digests of its own …
+/// Rows compared in about a second if each side computes its own digests.
 const DIGESTED: u64 = 2_000_000;
-/// … and so many are sent over a line, or written.
+/// Rows transferred or written in about a second.
 const SENT: u64 = 10_000;
 
 /// Whether it takes long to compare these tables whole.

@@ -1,4 +1,4 @@
-//! Table sync: are two databases equal, which rows are not, and make them so.
+//! Table sync: compares two databases, lists the rows that differ, and makes them equal.
 //!
 //! ```text
 //!            ┌── versions ── rows above the mark ────────────────┐
@@ -6,9 +6,9 @@
 //!            └── ranges ──── digests, narrowed where they differ ┘             in one transaction
 //! ```
 //!
-//! Versions say quickly what is new. They cannot say what is gone, what was put back, or what got an old version
-//! late: equal counts and equal maximum versions prove nothing. So every round also compares a range of each
-//! table by its digests, over keys and whole rows, and the table is walked through within a stated time.
+//! A version column finds new rows quickly. It misses deletes, restores and late commits of old versions, and equal
+//! counts or maximum versions prove nothing. So every round also compares one key range of each table by digests. This
+//! *walk* covers the table within a configured time.
 //!
 //! ```text
 //!   both hold            1:210  2:221  3:234  4:245

@@ -1,4 +1,4 @@
-//! What a user says about a comparison or a sync.
+//! Options of `diff` and `sync`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,11 +9,11 @@ use super::pair::Selection;
 /// Options of [`super::diff()`].
 #[derive(Debug, Clone)]
 pub struct DiffOptions {
-    /// Which tables, and what of them.
+    /// The tables, columns and rows to compare.
     pub selection: Selection,
     /// How many differing rows are described; 0: all.
     pub rows: usize,
-    /// Pauses before what differed is looked at again.
+    /// The pause before each recheck of the differing rows.
     pub looks: Vec<Duration>,
 }
 
@@ -27,9 +27,9 @@ impl Default for DiffOptions {
 /// How much a run may delete of a table before it asks.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum MaxDelete {
-    /// So many rows.
+    /// A number of rows.
     Rows(u64),
-    /// So much of B's rows, in hundredths; one row is always allowed.
+    /// A percentage of B's rows; one row is always allowed.
     Percent(f64),
 }
 
@@ -72,17 +72,17 @@ impl FromStr for MaxDelete {
 /// Options of [`super::sync_once`].
 #[derive(Debug, Clone)]
 pub struct SyncOptions {
-    /// Which tables, and what of them.
+    /// The tables, columns and rows to sync.
     pub selection: Selection,
-    /// Nothing is written; what would be is told.
+    /// Report the changes without writing them.
     pub dry_run: bool,
     /// Tables that B lacks are made.
     pub create: bool,
     /// For how long a version may be late, where the engine cannot tell.
     pub overlap: Duration,
-    /// The guard.
+    /// The limit on deletes per table.
     pub max_delete: MaxDelete,
-    /// The guard is off.
+    /// Ignore `max_delete`.
     pub yes: bool,
     /// Bytes of rows a second.
     pub limit_rate: Option<u64>,
@@ -92,7 +92,7 @@ pub struct SyncOptions {
     pub batch_target: Duration,
     /// Within this time a table with a version column is compared whole.
     pub walk_within: Duration,
-    /// … and so many rows of it a round at least.
+    /// The minimum of rows that the walk compares per round.
     pub walk_least: u64,
     /// The position is kept here, and not in B.
     pub state_file: Option<std::path::PathBuf>,

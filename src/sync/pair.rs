@@ -9,7 +9,7 @@ use crate::endpoint::table::{is_meant, paired_names};
 use crate::endpoint::{Endpoint, Engine, Plan, Skipped, SkippedKind, Table};
 use crate::error::{Error, Result};
 
-/// Which tables, and what of them.
+/// The tables, columns and rows to work on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {
     /// Only these; none: all.
@@ -33,8 +33,7 @@ pub struct Pair {
     pub b: Table,
     /// How they are compared.
     pub agreement: Agreement,
-    /// The name of what is kept of this pair between runs. It tells apart what is compared otherwise: other columns,
-    /// types, or conditions, or another version column.
+    /// The name of this pair's saved state. It changes with the columns, types, filter and version column.
     pub slot: String,
 }
 
@@ -88,7 +87,7 @@ pub struct NotCompared {
 }
 
 impl NotCompared {
-    /// Where it is, for people.
+    /// Where it is, for display.
     pub fn place(&self) -> &'static str {
         match self.sides {
             [true, true] => "both",
@@ -110,7 +109,7 @@ fn slot(table: &str, agreement: &Agreement) -> String {
 }
 
 impl Selection {
-    /// Whether a table is taken, of a side that has these.
+    /// Whether a table is selected. `names` are all tables of its side.
     fn takes(&self, table: &str, names: &[&str]) -> bool {
         let is_it = |name: &String| is_meant(name, table, names);
         (self.tables.is_empty() || self.tables.iter().any(is_it)) && !self.exclude.iter().any(is_it)
@@ -133,7 +132,7 @@ impl Selection {
         }
     }
 
-    /// Everything that was named must be somewhere: a slip of the pen must not look like "equal".
+    /// Every named table must exist, so that a typo is not reported as "equal".
     fn refuse_unknown(&self, known: &[&Table], skipped: &[NotCompared]) -> Result<()> {
         let of_columns =
             self.columns.iter().map(|c| c.rsplit_once('.').map_or(c.as_str(), |c| c.0));

@@ -1,7 +1,7 @@
-//! Which rows refer to which: B's foreign keys, as far as they lead to the key of a table that is synced, too.
+//! B's foreign keys that refer to the key of another synced table.
 //!
-//! Left out: foreign keys to other unique columns than the key, and columns that are compared as another type than
-//! what they refer to. B checks these, and nothing here foresees what it says.
+//! Left out: references to other unique columns, and columns that are compared as a different type than their parent's.
+//! Only B checks those.
 
 use std::collections::HashSet;
 
@@ -16,7 +16,7 @@ use super::pair::Pair;
 /// A foreign key to the key of a table.
 #[derive(Debug, Clone)]
 pub(super) struct Parent {
-    /// The table's place among all that are synced.
+    /// The parent's index among the synced tables.
     pub at: usize,
     /// Its name, as A calls it.
     pub name: String,
@@ -26,13 +26,12 @@ pub(super) struct Parent {
     columns: Vec<usize>,
 }
 
-/// Where the table is that B's foreign key refers to.
+/// The index of the table that a foreign key refers to.
 pub(super) fn place_of(pairs: &[&Pair], key: &ForeignKey) -> Option<usize> {
     let names: Vec<&str> = pairs.iter().map(|pair| &*pair.b.name).collect();
     names.iter().position(|name| is_meant(&key.parent, name, &names))
 }
 
-/// The foreign keys of the table at this place.
 pub(super) fn parents_of(pairs: &[&Pair], at: usize) -> Vec<Parent> {
     let keys = pairs[at].b.foreign_keys.iter();
     keys.filter_map(|key| parent(pairs, pairs[at].plan(1), key)).collect()
@@ -56,7 +55,7 @@ fn parent(pairs: &[&Pair], child: &Plan, key: &ForeignKey) -> Option<Parent> {
     let columns = columns.collect::<Option<Vec<usize>>>()?;
     let is_whole = columns.len() == key.columns.len();
     let name = pairs[at].name().to_owned();
-    // Rows that a condition hides are there, too.
+    // Rows that the filter hides still count as parents.
     let plan = Plan { filter: None, ..plan.only_key() };
     is_whole.then_some(Parent { at, name, plan, columns })
 }
@@ -68,7 +67,6 @@ impl Parent {
         refers.then(|| canon::encode_key(self.columns.iter().map(|at| values[*at].as_ref())))
     }
 
-    /// Which of these rows are not in B.
     pub fn missing(&self, b: &mut dyn Endpoint, keys: Vec<Key>) -> Result<HashSet<Key>> {
         let mut missing = HashSet::new();
         for keys in keys.chunks(LOOKED_UP) {
@@ -79,7 +77,7 @@ impl Parent {
     }
 }
 
-/// Which of these rows of the table at this place refer to rows that neither B has nor these are.
+/// For each row, whether its parent is neither in B nor among `rows`.
 pub(super) fn orphans(
     b: &mut dyn Endpoint,
     parents: &[Parent],

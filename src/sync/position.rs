@@ -1,4 +1,4 @@
-//! Where the sync of a table stands: the mark, what is waiting to become one, and how far the walk has come.
+//! The sync position of a table: the version mark, the candidate for the next mark, and the progress of the walk.
 //!
 //! ```text
 //! versions   1 ………… mark ………………… pending ……… newest
@@ -6,12 +6,10 @@
 //!                    every round    every round
 //! ```
 //!
-//! A transaction may take version 10 and commit after 11 was seen. So the newest version that was seen becomes
-//! the mark only when nothing below it can come any more: on PostgreSQL when all transactions have ended that
-//! were open then; elsewhere after a time that the user grants ("overlap"); at once where writers take turns.
-//! In the round in which it becomes the mark, all is read once more from the old one on: only now what was late
-//! is there to be seen.
-//! The mark itself is read again, too: more rows may have got the same version.
+//! A transaction may take version 10 and commit after 11 was seen. So the newest version becomes the mark only when no
+//! lower one can still commit: on PostgreSQL when all transactions open at that time have ended, with a single writer
+//! at once, and elsewhere after the configured overlap. That round reads from the old mark once more, to pick up the
+//! late rows. Rows at the mark are always read again, because several may share a version.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +30,7 @@ pub struct SyncPosition {
     pub walked_at: u64,
     /// Rows of a batch.
     pub batch: Option<usize>,
-    /// In so many rounds more the whole table is compared, because versions did not tell of all that changed.
+    /// Remaining rounds of full comparison after the version column missed a change.
     #[serde(default)]
     pub doubted: u32,
 }
@@ -50,7 +48,7 @@ pub struct Pending {
 }
 
 impl SyncPosition {
-    /// Of a table of which nothing is known any more, but how large a batch was good.
+    /// A reset position, which keeps only the batch size and `doubted`.
     pub fn unknown(&self) -> SyncPosition {
         SyncPosition { batch: self.batch, doubted: self.doubted, ..SyncPosition::default() }
     }
@@ -60,7 +58,7 @@ impl SyncPosition {
         let Some(pending) = &self.pending else { return };
         let safe = match (horizon, pending.xmax) {
             (Horizon::Serial, _) => true,
-            // Transaction numbers that went back are another server's.
+            // Lower transaction numbers mean that this is another server.
             (Horizon::Transactions { xmax, .. }, Some(seen)) if xmax < seen => {
                 self.pending = None;
                 return;
@@ -90,7 +88,7 @@ impl SyncPosition {
         }
     }
 
-    /// A was put back to an earlier state: what was known of later versions is void. Whether it was.
+    /// Forgets versions above `newest`. Returns whether the mark moved back, which means that A was restored.
     pub fn go_back_to(&mut self, newest: Option<&Key>) -> bool {
         let beyond = |version: &Key| newest.is_none_or(|newest| version > newest);
         if self.pending.as_ref().is_some_and(|pending| beyond(&pending.version)) {
@@ -104,7 +102,6 @@ impl SyncPosition {
     }
 }
 
-/// Keys as hexadecimal text.
 mod hex_key {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -124,7 +121,6 @@ mod hex_key {
     }
 }
 
-/// The same of keys that may not be there.
 mod hex_key_if_any {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

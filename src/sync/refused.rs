@@ -1,15 +1,15 @@
-//! Rows that B refuses: found one by one while they are few.
+//! Isolates the rows that B refuses, as long as they are few.
 //!
 //! ```text
 //!   a batch is refused ─▶ its halves ─▶ … ─▶ one row: held, and the rest is there
 //!   … because parents are missing ─▶ one look at B tells which rows: all held at once
-//!   … and again, and again ─▶ something else is wrong than single rows: put aside, and said
+//!   … and again, and again ─▶ the cause is not single rows: skipped and reported
 //! ```
 //!
-//! Finding one such row takes some ten batches. So only [`MAX_BISECTED`] are looked for in this way, and one more for every ten
-//! rows that B takes; batches that are refused after that are put aside whole. If B has taken enough of the table in
-//! the end, they are tried once more. Where the reason may pass, such as a value that a row has which is still to go, a
-//! batch is held whole instead: held rows are tried again together.
+//! Isolating one row takes about ten batches. So the budget is [`MAX_BISECTED`] rows, plus one for every ten that B
+//! accepts. After that, refused batches are skipped whole, and retried at the end if the budget has grown. A batch with
+//! a transient error, such as a unique value of a row yet to be deleted, is held whole instead, because held rows are
+//! retried together.
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ use super::held::{Held, is_transient};
 use super::parents::orphans;
 use super::work::Spool;
 
-/// So many rows are found one by one, however few B takes.
+/// The initial budget of rows to isolate.
 const MAX_BISECTED: u64 = 300;
-/// After so many it is said, while it goes on.
+/// Refused rows after which the user is warned.
 const WARN_AFTER: u64 = 50;
-/// So many rows of a table are held; more are put aside.
+/// Held rows per table; further ones are skipped.
 const MOST_HELD: u64 = 10_000;
-/// The reasons of so many are kept at once.
+/// Held rows per write of the state.
 const SAVE_EVERY: usize = 500;
 
 /// What B refused of one table in one run.
@@ -36,14 +36,14 @@ const SAVE_EVERY: usize = 500;
 pub(super) struct RefusedRows {
     /// Rows that were found one by one.
     pub found: u64,
-    /// Those of them for reasons that do not pass.
+    /// Those among them whose error is not transient.
     permanent: u64,
     /// Rows that B took.
     pub taken: u64,
     skipped: Option<Spool>,
-    /// Rows that were put aside.
+    /// Rows that were skipped.
     pub rows: u64,
-    /// Why the last one was.
+    /// The error of the last skipped batch.
     pub why: String,
 }
 
@@ -86,7 +86,7 @@ impl TableWriter<'_, '_> {
         let (lost, others): (Vec<_>, Vec<_>) = rows.partition(|(_, is_orphan)| **is_orphan);
         let lost: Vec<(Key, Row)> = lost.into_iter().map(|(row, _)| row).collect();
         let mut others: Vec<(Key, Row)> = others.into_iter().map(|(row, _)| row).collect();
-        // B itself must say so of one of them.
+        // Let B confirm the prediction with one of the rows.
         let position = self.position.take();
         self.write_with(SubBatch { puts: &lost[..1], deletes: &[] }, pauses)?;
         if self.held.contains_key(&lost[0].0) {
@@ -137,13 +137,13 @@ impl TableWriter<'_, '_> {
         self.hold(key, row, &error)
     }
 
-    /// Puts rows aside of which B refuses some, and too many were found one by one by now.
+    /// Spools a refused batch after the budget is spent.
     fn skip(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
         self.position = None;
         let skipped = self.refused.skipped.get_or_insert_with(Spool::new);
         let deletes = part.deletes.iter().map(|key| (true, key, &[][..]));
         let rows = part.puts.iter().map(|(key, row)| (false, key, &row[..])).chain(deletes);
-        // Rows that are tried again are held as it is.
+        // Rows that are being retried are held already.
         for (is_delete, key, row) in rows.filter(|(_, key, _)| !self.held.contains_key(*key)) {
             skipped.push_row(is_delete, key, row)?;
             self.refused.rows += 1;
@@ -152,7 +152,7 @@ impl TableWriter<'_, '_> {
         Ok(())
     }
 
-    /// Tries what was put aside once more, if B took enough of the other rows.
+    /// Retries the skipped rows, if B accepted enough of the others.
     pub(super) fn retry_skipped(&mut self) -> Result<()> {
         if self.refused.are_too_many() {
             return Ok(());
@@ -170,7 +170,7 @@ impl TableWriter<'_, '_> {
         self.remove(&gone)
     }
 
-    /// Holds a row; the reason is kept with what is written next.
+    /// Holds a row. The record is saved with the next batch.
     pub(super) fn hold(&mut self, key: Key, row: Option<&[u8]>, error: &Error) -> Result<()> {
         let held = Held::new(self.pair.name(), &key, row, error, now());
         let is_same = |old: &Held| old.row == held.row && old.reason == held.reason;
@@ -183,7 +183,6 @@ impl TableWriter<'_, '_> {
         if self.unsaved.len() < SAVE_EVERY { Ok(()) } else { self.save_held() }
     }
 
-    /// Keeps the reasons of rows that are held.
     pub(super) fn save_held(&mut self) -> Result<()> {
         let unsaved = std::mem::take(&mut self.unsaved);
         match unsaved.is_empty() {

@@ -38,13 +38,13 @@ fn complete_one(
     deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
     let (due, before) = (job.due.take(), job.applied.updated);
     job.finish_writer(writer, due)?;
-    // What B did not have was counted when it was inserted.
+    // New rows were already counted as inserts.
     job.applied.updated = before.max(job.applied.updated.saturating_sub(deferred.new));
     remove_incomplete(b, job, &mut deferred, writing)
 }
 
-/// Removes rows again that could not be completed, and those of the table that refer to them: without their references
-/// they are no rows of A's. One that rows of another table refer to by now stays, and is held all the same.
+/// Deletes new rows whose references could not be restored, and their children in this table, because they match no row
+/// of A. A row that another table already refers to stays, and is held too.
 fn remove_incomplete(
     b: &mut dyn Endpoint,
     job: &mut TableJob<'_>,
@@ -97,7 +97,7 @@ fn remove_incomplete(
     Ok(())
 }
 
-/// Removes these rows, but for those that B keeps; says how many went.
+/// Deletes the rows that B allows to be deleted, and returns their number.
 fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
     let batch = Batch { plan, puts: &[], deletes: keys, state: &[] };
     match unless_refused(b.apply(&batch))? {
@@ -110,14 +110,14 @@ fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
     }
 }
 
-/// Takes their open references out of the rows with these keys, where B has them.
+/// Clears the open references of these rows in B.
 fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[Key]) -> Result<()> {
     let mut puts = Vec::new();
     for (key, row) in rows_of(b, plan, keys)? {
         puts.extend(deferred.without(plan, &row)?.map(|without| (key, without)));
     }
     let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
-    // If B refuses that, the deletes will tell.
+    // If B refuses this, the deletes report the error.
     if puts.is_empty() { Ok(()) } else { unless_refused(b.apply(&batch)).map(drop) }
 }
 
@@ -130,7 +130,7 @@ fn unless_refused(applied: Result<Applied>) -> Result<Option<Applied>> {
     }
 }
 
-/// Takes their references out of rows that must go and refer to others that must: then any order will do.
+/// Clears references among the rows to delete, so that they can be deleted in any order.
 pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
     for at in 0..jobs.len() {
         let go = |parent: &usize| jobs[*parent].work.counts.only_in_b > 0;

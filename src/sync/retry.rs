@@ -1,4 +1,4 @@
-//! Rows that wait: for a row that they refer to, for one that stands in their way, or to be let go.
+//! Retries held rows, and releases those that no longer differ.
 
 use std::collections::HashSet;
 
@@ -32,7 +32,7 @@ pub(super) fn blocked_by(
     Ok(None)
 }
 
-/// Where the engine does not enforce foreign keys, rows that depend on a held one wait with it all the same.
+/// SQLite does not enforce foreign keys here, but the children of a held row must still wait for it.
 pub(super) fn missing_parents(
     b: &mut dyn Endpoint,
     jobs: &[TableJob<'_>],
@@ -49,8 +49,8 @@ pub(super) fn missing_parents(
     Ok(missing)
 }
 
-/// Tries held rows again, all of a table together: they may only have stood in each other's way, or have waited
-/// for one that is there by now.
+/// Retries each table's held rows together: they may have conflicted with each other, or their parents may have
+/// arrived.
 pub(super) fn retry_held(
     ends: &mut Ends<'_>,
     jobs: &mut [TableJob<'_>],
@@ -58,7 +58,7 @@ pub(super) fn retry_held(
 ) -> Result<()> {
     loop {
         let before: usize = jobs.iter().map(|job| job.held.len()).sum();
-        // Where B refuses too many rows, they are not in each other's way.
+        // If B refused too many rows, conflicts among them are not the cause.
         for at in (0..jobs.len()).filter(|at| jobs[*at].refused == 0).collect::<Vec<_>>() {
             let waits = missing_parents(ends.1, jobs, at)?;
             let job = &mut jobs[at];
@@ -90,7 +90,7 @@ pub(super) fn retry_held(
     }
 }
 
-/// Lets go of held rows that both sides agree on by now: A changed its mind, or somebody mended B.
+/// Releases held rows that are now equal on both sides, because A changed or an operator repaired B.
 pub(super) fn release_equal(
     ends: &mut Ends<'_>,
     jobs: &mut [TableJob<'_>],

@@ -1,11 +1,11 @@
-//! One round of sync, from the first look to the proof.
+//! One round of sync: compare, write, verify.
 //!
 //! ```text
 //!  look       snapshots of both; per table: versions, ranges ─▶ work
 //!  guard      too many deletes? nothing is written
 //!  put        tables in the order of parents, in batches                      fill
 //!  remove     tables in the order of children
-//!  try again  what is held, as long as something of it goes in                waiting
+//!  try again  what is held, as long as something of it goes in                retry
 //!  prove      B's digest beside that of A's snapshot
 //! ```
 //!
@@ -36,7 +36,7 @@ use super::retry::{release_equal, retry_held};
 use super::versions;
 use super::work::Counts;
 
-/// So many rounds, if B does not stay as it was written.
+/// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;
 
 /// What a sync did.
@@ -65,11 +65,11 @@ pub struct TableReport {
     pub held: Vec<Held>,
     /// What both sides hold now, if the whole table was compared.
     pub totals: Option<Totals>,
-    /// So many rows were not tried one by one, because B refused too many others.
+    /// Rows skipped because B refused too many others.
     pub put_aside: u64,
     /// Why B refused them.
     pub why_put_aside: String,
-    /// The version column did not tell of all that changed.
+    /// The version column missed a change.
     pub is_doubted: bool,
     /// Columns that only B has. They are left as they are.
     pub columns_only_b: Vec<String>,
@@ -95,7 +95,7 @@ impl SyncReport {
         !self.tables.is_empty() && self.left_out().next().is_none() && self.tables.iter().all(fine)
     }
 
-    /// What A has rows in that were not synced.
+    /// A's unsynced objects that hold rows of their own.
     pub fn left_out(&self) -> impl Iterator<Item = &NotCompared> {
         self.not_synced.iter().filter(|skipped| skipped.sides[0] && skipped.kind.has_own_rows())
     }
@@ -120,7 +120,7 @@ pub fn sync_once(
 ) -> Result<SyncReport> {
     let mut report = round(ends, options, stop, events)?;
     report.rounds = 1;
-    // Somebody else writes in B, or B makes something else of what is written: once more.
+    // Repeat if another program writes to B, or B alters the written rows.
     while !options.dry_run && report.rounds < ROUNDS && unfinished(&report) {
         let next = round(ends, options, stop, events)?;
         for (table, next) in report.tables.iter_mut().zip(next.tables) {
@@ -173,7 +173,6 @@ fn round(
 }
 
 impl TableJob<'_> {
-    /// Whether all of the table is going to be read.
     fn is_compared_whole(&self) -> bool {
         let is_known = self.kept.mark.is_some() || self.kept.pending.is_some();
         self.pair.plan(0).version.is_none()
@@ -332,7 +331,6 @@ fn compare_all(
     Ok(())
 }
 
-/// Finds out what is to be done.
 fn look(
     ends: &mut Ends<'_>,
     job: &mut TableJob<'_>,
@@ -373,8 +371,8 @@ fn look(
     }
 }
 
-/// Whether B's table has no rows, and all of A's can go there without a look at them first: where keys are compared as
-/// another type than A's own, two of them may be one.
+/// Whether B's table is empty and can be filled without comparing. Keys that are converted to another type must be
+/// compared first, because two may collide.
 fn can_fill(b: &mut dyn Endpoint, pair: &Pair) -> Result<bool> {
     let plan = pair.plan(0);
     let is_own = |column: &PlannedColumn| {
@@ -384,7 +382,7 @@ fn can_fill(b: &mut dyn Endpoint, pair: &Pair) -> Result<bool> {
     if plan.is_multiset() || !plan.columns[..plan.key].iter().all(is_own) {
         return Ok(false);
     }
-    // One that has many rows is not asked: their order may cost a scan.
+    // Do not query a table that has rows: ordering them may cost a scan.
     if pair.b.rows.unwrap_or(0) > 0 {
         return Ok(false);
     }
@@ -414,7 +412,7 @@ fn guard(b: &mut dyn Endpoint, jobs: &[TableJob<'_>], options: &SyncOptions) -> 
     Ok(())
 }
 
-/// A dry run says so, too.
+/// A dry run reports the delete limit as a note.
 fn would_stop(guarded: Result<()>, events: &mut Events<'_>) -> Result<()> {
     match guarded {
         Err(error) if error.code() == "TOO_MANY_DELETES" => {

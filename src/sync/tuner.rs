@@ -1,17 +1,16 @@
-//! How many rows a batch has: more while batches succeed in time, fewer when they do not.
+//! Tunes the batch size: it grows while batches succeed in time, and shrinks otherwise.
 //!
-//! A batch costs a round trip and a sync however small it is, and holds locks and is lost as a whole however
-//! large. Where the two meet depends on line and rows, and changes by the hour; so each table remembers.
+//! A small batch still costs a round trip and an fsync; a large one holds locks and fails as a whole. The best size
+//! depends on the network and the rows and changes over time, so each table saves its own.
 
 use std::time::Duration;
 
-/// The size of the first batch.
 const FIRST: usize = 1_000;
 /// No batch is larger: more would only take memory.
 const MOST: usize = 20_000;
 /// Refused rows make none smaller than this.
 const MIN_AFTER_REFUSAL: usize = 32;
-/// Nor does one hold more bytes.
+/// The most bytes in a batch.
 pub const MOST_BYTES: usize = 8 << 20;
 
 /// The size of the next batch.
@@ -32,7 +31,7 @@ impl Tuner {
         self.size
     }
 
-    /// A batch of so many rows was applied in this time.
+    /// Records a successful batch.
     pub fn succeeded(&mut self, rows: usize, took: Duration) {
         if took > self.target {
             self.size = (self.size - self.size.div_ceil(4)).max(1);

@@ -1,4 +1,4 @@
-//! What versions tell: what is new, and whether A went back.
+//! Uses the version column to find new rows and to detect restores.
 
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Endpoint, Horizon, Key, Range, Type, reached_end, stop_reading};
@@ -13,7 +13,7 @@ use super::pair::Pair;
 use super::position::SyncPosition;
 use super::work::Work;
 
-/// So many keys above A's newest version are remembered.
+/// The most keys above A's newest version to keep in memory.
 const MOST_ABOVE: usize = 100_000;
 
 /// What is to be done about one table with versions.
@@ -26,8 +26,8 @@ pub struct VersionScan {
     pub walk: Range,
 }
 
-/// Looks at the versions of both sides, with snapshots begun. What B has above A's newest is looked up in A: those
-/// that A has are to be written over, only the rest is to go.
+/// Compares the versions of both snapshots. B's rows above A's newest version are overwritten if A has them, and
+/// deleted otherwise.
 pub fn look(
     ends: &mut Ends<'_>,
     pair: &Pair,
@@ -39,7 +39,7 @@ pub fn look(
     let (now, horizon) = (now(), horizon_of(pair, horizon));
     let newest = ends.0.newest(pair.plan(0))?;
     let went_back = position.go_back_to(newest.as_ref());
-    // What was late has come below the version that ripens now: from the old mark on it is read once more.
+    // Late commits lie below the next mark, so read from the old mark once more.
     let since = position.mark.clone();
     position.ripen(now, horizon, options.overlap.as_secs());
     let above = above(ends, pair, newest.as_ref())?;
@@ -61,7 +61,7 @@ pub fn look(
     Ok(VersionScan { went_back, since, walk })
 }
 
-/// In so many rounds a table is compared whole after versions failed to tell of a change.
+/// Rounds of full comparison after the version column missed a change.
 const DOUBTED: u32 = 20;
 /// Larger tables are neither counted nor compared whole for that: the walk has to do.
 const SMALL: u64 = 1_000_000;
@@ -70,12 +70,12 @@ fn is_small(pair: &Pair) -> bool {
     [&pair.a, &pair.b].iter().all(|table| table.rows.is_none_or(|rows| rows <= SMALL))
 }
 
-/// Whether the whole table must be compared, because its versions failed to tell of a change.
+/// Whether a recently missed change calls for a full comparison.
 pub(super) fn are_doubted(pair: &Pair, kept: &SyncPosition) -> bool {
     kept.doubted > 0 && is_small(pair)
 }
 
-/// Whether A has rows that its versions did not tell of: more than B has now, once all that is newer was written.
+/// Whether A has more rows than B although all newer versions were written.
 pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &TableJob<'_>) -> Result<bool> {
     if job.since.is_none() || job.walk == Range::ALL || !is_small(job.pair) {
         return Ok(false);
@@ -85,7 +85,7 @@ pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &TableJob<'_>) -> Result<boo
     Ok(of_a > of_b + job.held.len() as u64 + job.refused)
 }
 
-/// Says that versions did not tell of a change, and has the whole table compared for a while, beginning at once.
+/// Warns that the version column missed a change, and schedules full comparisons from now on.
 pub(super) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     let (plan, was_doubted) = (job.pair.plan(0), job.position.doubted > 0);
     job.position.doubted = DOUBTED;
@@ -106,8 +106,8 @@ pub(super) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     )));
 }
 
-/// When nothing below a version can come any more. A moment is often taken when a transaction begins, or before it
-/// waits for a lock: whatever the engine knows of open transactions, only time tells.
+/// The horizon for this version column. A timestamp is often taken before its transaction gets a number or a lock, so
+/// only the overlap covers it.
 pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
     let plan = pair.plan(0);
     let version = plan.version.and_then(|at| pair.a.column(&plan.columns[at].name));
@@ -117,7 +117,7 @@ pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
     }
 }
 
-/// Whether B lacks what it had: it was restored, emptied, or made anew.
+/// Whether B lacks what it had: it was restored, emptied, or recreated.
 pub fn b_went_back(b: &mut dyn Endpoint, pair: &Pair, position: &SyncPosition) -> Result<bool> {
     let Some(mark) = &position.mark else { return Ok(false) };
     Ok(b.newest(pair.plan(1))?.is_none_or(|newest| newest < *mark))

@@ -1,4 +1,4 @@
-//! What was found to differ, kept in a file until it is applied: it may be as much as the table.
+//! The differences to apply. They are spooled to a file, because they may be as large as the table.
 
 use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
@@ -20,7 +20,6 @@ fn io(error: std::io::Error) -> Error {
     .source(error)
 }
 
-/// As many bytes are kept in memory.
 const IN_MEMORY: usize = 1 << 20;
 
 /// Receives a flag, a key and a row.
@@ -156,9 +155,8 @@ impl Work {
         self.deletes.each(then)
     }
 
-    /// The same, the last one first. Equal rows without a key are told apart by their numbers, and once one of
-    /// them has gone those behind it have other ones: so the last one goes first. Whoever then removes some
-    /// twice, because an answer was lost, removes nothing the second time.
+    /// The keys that A lacks, in descending order. Duplicate keyless rows are numbered, and deleting one renumbers
+    /// those after it. In this order, a delete that is repeated after a lost response removes nothing.
     pub fn each_delete_last_first(
         &mut self,
         then: &mut dyn FnMut(Key) -> Result<()>,

@@ -163,7 +163,7 @@ fn kill_sessions(server: &Server, database: &str) {
     }
 }
 
-/// Two transactions that wait for each other: ours ends, which is nobody's fault, and comes through later.
+/// Two transactions that wait for each other: ours ends, which is a transient error, and comes through later.
 #[test]
 fn a_deadlock_is_tried_again() {
     let sql =

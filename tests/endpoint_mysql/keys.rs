@@ -120,7 +120,7 @@ fn every_kind_of_key_comes_in_the_order_of_its_bytes() {
         let plan = plan(&mut a, &format!("t_{name}"));
         assert_eq!(plan.key, 1, "{name}");
         check(&mut a, &plan, values.len());
-        // Changed one by one and taken away, nobody else is touched.
+        // Changed one by one and taken away, no other row is touched.
         let rows = all(&mut a, &plan);
         for (key, old) in &rows {
             let mut values = plan.values(old).unwrap();

@@ -60,7 +60,7 @@ const ROWS: &str = "CREATE TABLE t (id int PRIMARY KEY, a varchar(60), b double,
 /// Set for the process that scans: the database.
 const SCAN: &str = "SYNCLINE_TEST_SCAN";
 
-/// A million rows, in a process of its own, whose memory nobody else uses.
+/// A million rows, in a process of its own, whose memory no other test uses.
 #[test]
 fn a_million_rows_are_read_in_little_memory() {
     let Some((_, url, _)) = made(&format!("{ROWS}{MILLION}")) else { return };
@@ -77,7 +77,7 @@ fn a_million_rows_are_read_in_little_memory() {
 #[test]
 #[ignore = "run by a_million_rows_are_read_in_little_memory"]
 fn a_million_rows_are_scanned() {
-    // Nobody's child: all tests are run that take longer.
+    // Not a child process: this is a run of all long tests.
     let Ok(url) = std::env::var(SCAN) else { return };
     let mut a = MysqlEndpoint::open(&url, Access::Read).unwrap();
     let plan = plan(&mut a, "t");

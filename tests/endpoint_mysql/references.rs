@@ -57,7 +57,7 @@ fn a_delete_that_would_reach_further_is_refused() {
     let plan = plan(&mut b, "parents");
     let before = server.dump(name_in(&url));
     for doomed in [1, 2, 3, 4] {
-        // Beside one that nobody refers to, which must then stay, too.
+        // Beside one that no row refers to, which must then stay, too.
         let error = delete(&mut b, &plan, &[id(&plan, 5), id(&plan, doomed)]).unwrap_err();
         assert_eq!(
             (error.kind(), error.code()),
@@ -94,7 +94,7 @@ fn an_update_that_children_would_follow_is_refused() {
     let error = put(&mut b, &plan, &[parent(&plan, 4, "new", 0)]).unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::Behind, "CASCADE_REFUSED"), "{error}");
     assert_eq!(server.sql(name_in(&url), "SELECT name FROM named"), "d\n");
-    // Other columns of the same row may change, and so may a name that nobody refers to.
+    // Other columns of the same row may change, and so may a name that no row refers to.
     let free = [parent(&plan, 4, "d", 7), parent(&plan, 5, "new", 0)];
     assert_eq!(put(&mut b, &plan, &free).unwrap().updated, 2);
 }

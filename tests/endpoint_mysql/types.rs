@@ -183,7 +183,7 @@ fn rows_without_a_key_are_found_by_all_they_hold() {
     assert_eq!(all(&mut b, &there.b), left);
 }
 
-/// What must not be changed by writing: an id of zero, a column that nobody compares, a time that would follow.
+/// What must not be changed by writing: an id of zero, a column that is not compared, a time that would follow.
 #[test]
 fn what_is_not_compared_stays() {
     let sql = "CREATE TABLE kept (id int AUTO_INCREMENT PRIMARY KEY, v text, u int UNIQUE, aside text, bits bit(9),

@@ -1,4 +1,4 @@
-//! Where the server is, and whether it must prove who it is.
+//! The server's address and TLS requirements.
 //!
 //! | `sslmode` | encrypted | certificate checked | name checked |
 //! | --- | --- | --- | --- |
@@ -9,9 +9,9 @@
 //! | `require`, `verify-full` | yes | yes | yes |
 //! | `verify-ca` | yes | yes | no |
 //!
-//! On this machine (a Unix socket, localhost, a loopback address) `prefer` and `require` check nothing:
-//! who can answer there has no need to. `sslrootcert` names a file of certificates to trust instead of the
-//! system's. This is stricter than libpq, where `require` checks nothing: encryption for nobody knows whom.
+//! For a local server (Unix socket, localhost, loopback) `prefer` and `require` verify nothing, since no network lies
+//! between. `sslrootcert` names a file of certificates to trust instead of the system's. This is stricter than libpq,
+//! where `require` encrypts without authenticating the server.
 //!
 //! Left out: client certificates, service files, and `sslmode=allow`.
 
@@ -29,7 +29,7 @@ use super::tls::connector;
 use crate::dial::url;
 use crate::error::{Error, Result};
 
-/// How long anything may take, unless it is said otherwise.
+/// The default timeout.
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// What is checked of the server.
@@ -37,7 +37,6 @@ const LIMIT: Duration = Duration::from_secs(10);
 pub(super) enum Verification {
     /// Nothing: it is on this machine.
     Nothing,
-    /// Its certificate.
     Certificate,
     /// Its certificate, and that it is for this name.
     Name,
@@ -101,7 +100,7 @@ impl PostgresPlace {
             }
         }
         let mark = if rest.is_empty() { "" } else { "?" };
-        // What it says of a URL that it does not understand may hold a part of the password.
+        // The parser's error may contain a part of the password.
         let config = format!("{base}{mark}{}", rest.join("&")).parse::<Config>();
         let mut config = config.map_err(|_| invalid_url("a part of it is not understood"))?;
         if config.get_hosts().is_empty() || config.get_dbname().is_none() {
@@ -134,13 +133,11 @@ impl PostgresPlace {
         self
     }
 
-    /// How long to wait for an answer.
     pub(crate) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// Connects to the first host that will have us. The error tells what is wrong with the certificates to
-    /// trust, before anybody is asked.
+    /// Connects to the first host that accepts. Fails early if the root certificates cannot be loaded.
     pub(crate) fn connect(
         &self,
     ) -> Result<impl Future<Output = DriverResult<(Client, DriverConnection)>> + Send + '_> {
@@ -157,20 +154,19 @@ impl PostgresPlace {
         Ok(async move { token.cancel_query(tls).await })
     }
 
-    /// An error of connecting, which says where it was to be found, too.
+    /// Prefixes a connection error with the address.
     pub(crate) fn not_reached(&self, error: Error) -> Error {
         let message = format!("{self}: {}", error.message());
         Error::new(error.kind(), error.code(), message).hint(error.hint_text()).source(error)
     }
 }
 
-/// The URL without its parameters, and these.
 fn split(url: &str) -> Option<(&str, &str)> {
     let known = ["postgres://", "postgresql://"].iter().any(|scheme| url.starts_with(scheme));
     known.then(|| url.split_once('?').unwrap_or((url, "")))
 }
 
-/// Whether nobody else's machine is asked.
+/// Whether the host is local.
 fn is_here(host: &Host) -> bool {
     match host {
         Host::Tcp(name) => url::is_here(name),
@@ -196,7 +192,7 @@ fn encryption(mode: Option<&str>, here: bool) -> Result<(SslMode, Verification)>
     })
 }
 
-/// A peer that vanished without a word is noticed within the limit.
+/// Detects a dead peer within the limit.
 fn keep_alive(config: &mut Config, limit: Duration) {
     config.connect_timeout(limit).tcp_user_timeout(limit).keepalives(true);
     let second = Duration::from_secs(1);

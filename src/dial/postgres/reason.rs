@@ -1,7 +1,6 @@
-//! Why a call failed: the client library's errors, sorted by what is to be done about them.
+//! Classifies the driver's errors.
 //!
-//! Left out: our codes. A store that may not log in and an end of a sync that may not are told to different
-//! people.
+//! Left out: error codes and hints, which differ between a store and an endpoint.
 
 use std::error::Error as StdError;
 
@@ -12,24 +11,20 @@ use crate::error::Error;
 /// `Result` with the client library's error.
 pub(crate) type DriverResult<T> = Result<T, tokio_postgres::Error>;
 
-/// Why a call failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FailureCause {
     /// It cannot be reached, or the connection was lost.
     Unreachable,
-    /// It says that it cannot now: it starts or stops, has no room, or ended the session or what ran in it.
+    /// The server is starting, stopping or out of resources, or it ended the session or statement.
     Unable,
-    /// It showed a certificate that is not trusted: it will show the same again.
+    /// The certificate is not trusted; a retry will not help.
     Untrusted,
     /// It does not know the user, or the password is wrong.
     Login,
-    /// It has no such database.
     NoDatabase,
-    /// The user may not do this.
     Forbidden,
     /// It takes no writes: a standby, or set to read only.
     ReadOnly,
-    /// Its disk is full.
     DiskFull,
     /// Another session holds what is needed.
     Locked,
@@ -37,14 +32,14 @@ pub(crate) enum FailureCause {
     Conflict,
     /// A value or a row is not one that the table takes.
     Value,
-    /// What was asked is not SQL to it, or names what is not there.
+    /// A syntax error, or an unknown object.
     Statement,
     /// Anything else: see the server's log.
     Other,
 }
 
 impl FailureCause {
-    /// By what the server said, or what came instead of an answer.
+    /// Classifies by SQLSTATE, or by the transport error.
     pub fn of(cause: &tokio_postgres::Error) -> FailureCause {
         match cause.code() {
             Some(state) => FailureCause::of_state(state),
@@ -71,7 +66,7 @@ impl FailureCause {
     }
 }
 
-/// What the server said, with its code, or what came instead of an answer.
+/// The server's message and SQLSTATE, or the transport error.
 pub(crate) fn error_text(cause: &tokio_postgres::Error) -> String {
     match cause.as_db_error() {
         Some(db) => format!("{} ({})", db.message(), db.code().code()),
@@ -79,17 +74,17 @@ pub(crate) fn error_text(cause: &tokio_postgres::Error) -> String {
     }
 }
 
-/// What the client library said, if it is the source of this error.
+/// The driver's error, if it is the source.
 fn cause(error: &Error) -> Option<&tokio_postgres::Error> {
     StdError::source(error)?.downcast_ref()
 }
 
-/// What the server called it, if it was the server.
+/// The SQLSTATE, if the server reported the error.
 pub(crate) fn state(error: &Error) -> Option<&SqlState> {
     cause(error)?.code()
 }
 
-/// Whether the server itself said so, and goes on: whatever was asked did not happen.
+/// Whether the server rejected the statement and kept the session, so the statement had no effect.
 pub(crate) fn is_statement_error(error: &Error) -> bool {
     let db = cause(error).and_then(|cause| cause.as_db_error());
     // The other severity is in the server's language.

@@ -63,7 +63,7 @@ impl ServerCertVerifier for Verifier {
         let Some(inner) = &self.inner else { return Ok(ServerCertVerified::assertion()) };
         let verified =
             inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        // The name is checked last: whoever fails by it has passed all else.
+        // The name is checked last, so a name mismatch means that all other checks passed.
         match verified {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },

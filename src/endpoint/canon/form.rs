@@ -199,7 +199,7 @@ pub(in crate::endpoint) fn is_plain_decimal(text: &str) -> bool {
     normal_decimal(text).is_some_and(|normal| normal == text)
 }
 
-/// A decimal number without exponent, without zeros that say nothing, and without a sign on zero.
+/// A decimal number without exponent, without insignificant zeros, and without a sign on zero.
 pub(crate) fn normal_decimal(text: &str) -> Option<String> {
     let lower = text.to_ascii_lowercase();
     match lower.trim_start_matches(['+', '-']) {
@@ -225,7 +225,7 @@ pub(crate) fn normal_decimal(text: &str) -> Option<String> {
     Some(placed(sign, digits, whole.len() as i64 + i64::from(exponent)))
 }
 
-/// Puts the point behind so many of the digits.
+/// Puts the point behind this many of the digits.
 fn placed(sign: &str, mut digits: String, point: i64) -> String {
     let mut point = point;
     if point < 0 {

@@ -17,7 +17,6 @@ pub(super) fn canonical(text: &str) -> Option<String> {
     Some(out)
 }
 
-/// As deep as a document may be.
 const DEEPEST: usize = 100;
 
 fn write(out: &mut String, text: &str, depth: usize) -> Option<()> {

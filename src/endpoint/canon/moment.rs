@@ -7,11 +7,11 @@
 //! 07:08                          2000-01-01 07:08:00           ─▶  07:08:00                 (as a time)
 //! ```
 //!
-//! Nothing is cut: a moment with more digits of a second than the agreed type has, and one of noon as a date, have no
-//! form. A moment without a zone is one in UTC, as SQLite's own functions take it. Left out: years before 1 and after
-//! 9999, and `infinity`: they stay as they were written.
+//! Nothing is cut: a timestamp with more digits of a second than the agreed type has, and one of noon as a date, have
+//! no form. A timestamp without a zone is one in UTC, as SQLite's own functions take it. Left out: years before 1 and
+//! after 9999, and `infinity`: they stay as they were written.
 
-/// A moment, in UTC.
+/// A timestamp, in UTC.
 pub(super) fn moment(text: &str, digits: u8) -> Option<String> {
     let (date, rest) = split_date(text)?;
     let (clock, zone) = split_zone(rest);
@@ -32,13 +32,12 @@ pub(super) fn date(text: &str) -> Option<String> {
     (zone.unwrap_or(0) == 0 && clock_time(clock, 0)? == "00:00:00").then_some(date)
 }
 
-/// The date so many days before this one.
+/// The date this many days before this one.
 pub(in crate::endpoint) fn days_before(date: &str, days: i64) -> Option<String> {
     date_of(days_of(date)? - days)
 }
 
-/// The days by which programs say that they mean no day, where a database has no type for times: Rails, and those that
-/// count from 1970.
+/// Dummy dates that programs store with a time of day: that of Rails, and the Unix epoch.
 const NO_DAY: [&str; 2] = ["2000-01-01", "1970-01-01"];
 
 /// A time of day, or a span of hours as MySQL has it.
@@ -90,7 +89,7 @@ fn split_zone(text: &str) -> (&str, Option<i32>) {
     }
 }
 
-/// `HH:MM:SS`, and the digits of the second that say something; none if they are more than so many.
+/// `HH:MM:SS`, and the digits of the second that say something; none if they are more than this many.
 fn clock_time(text: &str, digits: u8) -> Option<String> {
     let text = if text.is_empty() { "00" } else { text.trim() };
     let (clock, fraction) = text.split_once('.').unwrap_or((text, ""));

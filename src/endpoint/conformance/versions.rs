@@ -84,7 +84,7 @@ pub(crate) fn moments_are_versions_too(world: &mut dyn World) {
     check_since(world, &plan, of);
 }
 
-/// Whoever has seen enough ends a read with an error of their own: it comes back as it is, in and out of a snapshot.
+/// A sink ends a read with its own error, which comes back unchanged, inside and outside a snapshot.
 pub(crate) fn a_read_that_is_broken_off_leaves_the_next_one_alone(world: &mut dyn World) {
     let table =
         shapes::table("many", 1, &[("id", Type::Integer), ("v", Type::Integer), ("t", TEXT)]);

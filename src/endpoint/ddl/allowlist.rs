@@ -1,7 +1,7 @@
-//! What a database takes from another one of its engine as it is written.
+//! The types and functions that are copied verbatim between databases of one engine.
 //!
-//! The words come from another machine, and are going to be run: so only types and functions are taken that the engine
-//! has itself, and that compute.
+//! The DDL comes from another machine and will be run, so only built-in types and side-effect-free built-in functions
+//! are allowed.
 
 use super::super::{Column, Engine, Type};
 use super::tokens::{DdlToken, listed, tokenize, written};
@@ -183,7 +183,7 @@ pub fn own_type(declared: &str, engine: Engine) -> Option<String> {
     (is_known && is_one).then(|| written(&tokens, engine))
 }
 
-/// Whether a column gets another type than it has at home.
+/// Whether the new column's type differs from the source's.
 pub fn has_lost_its_type(column: &Column, from: Engine, to: Engine) -> bool {
     let begins = |words: &[&str]| words.iter().any(|word| column.declared.starts_with(word));
     let is_text = matches!(column.kind, Type::Text { .. });

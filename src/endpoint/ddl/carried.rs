@@ -1,4 +1,4 @@
-//! What a table that is made like another gets beyond its columns and keys, and what it cannot have.
+//! Decides which parts of a table's definition are carried over, and lists the rest.
 
 use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
@@ -7,7 +7,7 @@ use super::defaults::{DefaultOutcome, DefaultValue, default_for};
 use super::tokens::{DdlToken, name, table_name, written};
 use super::{ColumnDefinition, TableDefinition};
 
-/// What a new table gets of another one's.
+/// The parts of a table's definition that its copy gets.
 #[derive(Debug)]
 pub struct Carried<'t> {
     table: &'t Table,
@@ -25,13 +25,13 @@ pub struct Carried<'t> {
 /// What a column gets.
 #[derive(Debug, Default)]
 pub struct CarriedColumn {
-    /// What stands there where no value is given.
+    /// Its default.
     pub default: Option<DefaultValue>,
-    /// Numbers are made for it.
+    /// An identity or auto-increment column.
     pub is_numbered: bool,
     /// What it is computed from.
     pub generated: Option<String>,
-    /// MySQL writes the moment of each update into it.
+    /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`.
     pub is_touched: bool,
 }
 

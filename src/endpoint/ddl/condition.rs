@@ -16,7 +16,6 @@ use super::super::{Engine, Table, Type};
 use super::TableDefinition;
 use super::tokens::{DdlToken, closing, depth, listed, name, text};
 
-/// A part of a condition.
 #[derive(Debug, Clone)]
 enum Expression {
     Column(String),
@@ -40,13 +39,13 @@ enum Class {
     Folded,
     /// Nothing: such a value is there, or is not.
     Other,
-    /// Moments of one kind.
+    /// Timestamps of one kind.
     Moment(Type),
 }
 
 type Typed = (Expression, Class);
 
-/// The brackets within each other that are read: each takes a part of the stack.
+/// The nesting limit, which bounds the stack.
 const DEEPEST: usize = 50;
 
 /// A condition on a row, as another engine writes it; none if it may mean something else there.
@@ -392,7 +391,6 @@ impl Expression {
     }
 }
 
-/// A boolean value.
 pub fn truth(is: bool, to: Engine) -> &'static str {
     match (to, is) {
         (Engine::Postgres, true) => "TRUE",

@@ -1,11 +1,11 @@
-//! What stands in a column where no value is given, as the new table has it.
+//! Translates column defaults.
 
 use super::super::{Column, Engine, Type};
 use super::allowlist::is_harmless;
 use super::condition::{is_date, truth};
 use super::tokens::{DdlToken, closing, text, written};
 
-/// A value of more words than these is none that every engine has.
+/// A default with more tokens is not portable.
 const LONGEST: usize = 50;
 
 /// A default.
@@ -19,7 +19,6 @@ pub enum DefaultValue {
 
 /// What comes of a default.
 pub enum DefaultOutcome {
-    /// There is none.
     Nothing,
     Value(DefaultValue),
     /// The other engine has no such thing.
@@ -183,7 +182,7 @@ fn computed(
         (Type::Timestamp { digits } | Type::Timestamptz { digits }, Engine::Mysql) if is_now => {
             format!("utc_timestamp({digits})")
         }
-        // SQLite's moments in a column of text.
+        // SQLite's timestamps in a column of text.
         (Type::Text { .. }, Engine::Postgres) if is_now => {
             "to_char(CURRENT_TIMESTAMP AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI:SS')".into()
         }

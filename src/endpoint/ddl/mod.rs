@@ -1,14 +1,13 @@
-//! What a table has beyond columns and keys, for tables that are made like it.
+//! Translates a table's defaults, identity columns, checks and referential actions for `--create`.
 //!
 //! ```text
-//!   what A says made the table ─ tokens ─▶ Made ─ condition ─▶ Carried     defaults, numbers made for keys,
-//!                                                    │                     checks, ON DELETE
-//!                                                    └───────▶ left_out    what B cannot have, and how to add it
+//!   A's DDL ─▶ tokens ─▶ TableDefinition ─┬─▶ Carried     defaults, identity, checks, ON DELETE
+//!                                         └─▶ left_out    what B cannot have, and how to add it
 //! ```
 //!
-//! Each engine says in its own words what made a table ([`Table::made_by`]), and all of them say it nearly alike. To
-//! another engine, only that is carried of which it is known that it means the same there. Between two databases of one
-//! engine an expression is carried as it is, if it calls nothing but known functions: it comes from another machine.
+//! The engines' DDL ([`Table::made_by`]) is similar enough for one parser. Across engines, only constructs known to
+//! mean the same are carried over. Within one engine an expression is copied verbatim if it calls only known functions,
+//! since it comes from another machine.
 //!
 //! Left out: indexes that are not unique, partial ones, exclusions, comments.
 
@@ -32,7 +31,6 @@ pub const POSTGRES: &str = "/* PostgreSQL */ ";
 /// The same, of MySQL and MariaDB.
 pub const MYSQL: &str = "/* MySQL */ ";
 
-/// What made a table.
 #[derive(Debug)]
 struct TableDefinition {
     engine: Engine,
@@ -47,12 +45,12 @@ struct TableDefinition {
 struct ColumnDefinition {
     name: String,
     default: Option<Vec<DdlToken>>,
-    /// The engine makes a number where none is given.
+    /// An identity or auto-increment column.
     is_numbered: bool,
     generated: Option<Vec<DdlToken>>,
     /// Texts may be equal that differ.
     folds_case: bool,
-    /// MySQL writes the moment of each update into it.
+    /// MySQL's `ON UPDATE CURRENT_TIMESTAMP`.
     is_touched: bool,
 }
 
@@ -79,7 +77,7 @@ const CONSTRAINTS: [&str; 10] = [
 ];
 
 impl TableDefinition {
-    /// Reads what made a table; none if that is not told, or not understood.
+    /// Parses the table's DDL; `None` if it is missing or not understood.
     fn of(table: &Table) -> Option<TableDefinition> {
         let sql = table.made_by.first()?;
         let engine = engine_of(sql);
@@ -98,7 +96,7 @@ impl TableDefinition {
         Some(definition)
     }
 
-    /// Takes in a column, or a constraint of the table.
+    /// Parses a column, or a constraint of the table.
     fn take(&mut self, tokens: &[DdlToken]) {
         let constraints =
             if self.engine == Engine::Mysql { &CONSTRAINTS[..] } else { &CONSTRAINTS[..5] };
@@ -147,7 +145,7 @@ impl TableDefinition {
 }
 
 impl ColumnDefinition {
-    /// Takes in a word of its definition, with what belongs to it.
+    /// Parses a word of its definition, with what belongs to it.
     fn take(&mut self, token: &DdlToken, item: &mut Item<'_>, engine: Engine) {
         const NUMBERS: [&str; 3] = ["AUTOINCREMENT", "AUTO_INCREMENT", "IDENTITY"];
         match token {

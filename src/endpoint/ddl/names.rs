@@ -1,6 +1,6 @@
 //! Names that the other engine cannot keep.
 //!
-//! PostgreSQL cuts a long name without an error, and two names may be one then.
+//! PostgreSQL silently truncates long names, which can make two of them equal.
 
 use super::super::{Engine, Table};
 use crate::error::{Error, Result};

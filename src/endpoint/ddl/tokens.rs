@@ -1,15 +1,13 @@
-//! SQL cut into its words, as far as the statements that make tables need it.
+//! A tokenizer for CREATE TABLE statements.
 
 use super::super::Engine;
 
-/// A part of a statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DdlToken {
     /// A keyword, a function, or a name without quotes.
     Word(String),
     /// A name in quotes.
     Name(String),
-    /// A text.
     Text(String),
     /// A number without a sign.
     Number(String),
@@ -39,7 +37,7 @@ impl DdlToken {
     }
 }
 
-/// Cuts a statement of this engine's; none if something in it is not known here.
+/// `None` if the statement has an unknown token.
 pub fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
     let mut tokens = Vec::new();
     let mut rest = sql.trim_start();
@@ -150,7 +148,7 @@ pub fn name(name: &str, engine: Engine) -> String {
     }
 }
 
-/// Writes what was cut. Before a bracket there is no blank: to MySQL, that makes a call of it.
+/// Joins tokens. No blank precedes a bracket, as MySQL requires for function calls.
 pub fn written(tokens: &[DdlToken], engine: Engine) -> String {
     let mut sql = String::new();
     for token in tokens {

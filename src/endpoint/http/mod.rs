@@ -1,4 +1,4 @@
-//! An endpoint far away, by the gateway that stands beside it, or by the node that has it.
+//! A remote endpoint, reached through a gateway or a node.
 //!
 //! ```text
 //! this side ── Call, ranges ──▶ gateway ──▶ endpoint        a session there: one endpoint, one snapshot
@@ -8,9 +8,8 @@
 //! http://HOST:PORT/DB     /v1/databases/DB/gateway       a node's database
 //! ```
 //!
-//! Ranges are digested beside the database, and only what differs crosses the line ([`super::wire`]). A session
-//! that idled for too long is begun anew, unless a snapshot went with it. A connection may break between two
-//! calls without anybody noticing: the session does not belong to it.
+//! Digests are computed next to the database, and only differences cross the network ([`super::wire`]). An expired
+//! session is reopened, unless it held a snapshot. A session survives a connection that breaks between calls.
 //!
 //! The token comes from the environment (`SYNCLINE_TOKEN`, or a file named by `SYNCLINE_TOKEN_FILE`), never from
 //! the URL, and is not sent in the clear to another machine.
@@ -33,7 +32,7 @@ use super::{
 use crate::error::{Error, Kind, Result};
 use session::{RemoteSession, missing};
 
-/// Who we are to a gateway.
+/// Credentials for a gateway.
 #[derive(Clone, Default)]
 pub struct Login {
     /// The token, if there is one.
@@ -42,7 +41,7 @@ pub struct Login {
 
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Login({})", if self.token.is_some() { "a token" } else { "nobody" })
+        write!(f, "Login({})", if self.token.is_some() { "a token" } else { "no token" })
     }
 }
 

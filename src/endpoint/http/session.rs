@@ -1,4 +1,4 @@
-//! A session at a gateway: calls, and what comes of them.
+//! A session at a gateway: sends calls and decodes the responses.
 
 use std::time::Duration;
 
@@ -20,14 +20,12 @@ use crate::endpoint::wire::{PROTOCOL, Welcome};
 use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
 
-/// A gateway at work says so more often than this.
+/// A busy gateway sends heartbeats more often than this.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Whoever goes does not wait long for an answer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// A refusal is no longer than this.
+/// The most bytes read of an error response.
 const WORDS: usize = 64 << 10;
 
-/// A session and the way to it.
 pub(super) struct RemoteSession {
     /// The gateway's, as it may be shown.
     pub address: String,
@@ -41,7 +39,6 @@ pub(super) struct RemoteSession {
     round_trips: u64,
 }
 
-/// What goes with a call.
 type CallBody = [(Piece, Vec<u8>)];
 /// Takes the frames of an answer.
 type Frames<'a> = dyn FnMut(Frame) -> Result<()> + 'a;
@@ -70,7 +67,6 @@ impl RemoteSession {
         Ok((session, engine))
     }
 
-    /// What went over the line.
     pub fn traffic(&self) -> Traffic {
         Traffic { bytes: self.line.bytes(), round_trips: self.round_trips }
     }
@@ -94,7 +90,6 @@ impl RemoteSession {
         Ok(welcome.engine)
     }
 
-    /// One value as the answer.
     pub fn value<T: DeserializeOwned>(&mut self, call: &Call, parts: &CallBody) -> Result<T> {
         let mut value = None;
         self.call(call, parts, &mut |frame| {
@@ -104,7 +99,6 @@ impl RemoteSession {
         value.ok_or_else(|| missing("an answer"))
     }
 
-    /// A key as the answer, or none.
     pub fn key(&mut self, call: &Call, parts: &CallBody) -> Result<Option<Key>> {
         let mut keys = Vec::new();
         self.call(call, parts, &mut |frame| {
@@ -114,7 +108,6 @@ impl RemoteSession {
         Ok(keys.pop())
     }
 
-    /// Rows as the answer.
     pub fn rows(&mut self, call: &Call, parts: &CallBody, sink: &mut Sink<'_>) -> Result<()> {
         self.call(call, parts, &mut |frame| wire::decode_rows(&frame.payload, &mut *sink))
     }
@@ -239,12 +232,11 @@ fn parsed<T: DeserializeOwned>(frame: &Frame) -> Result<T> {
     serde_json::from_slice(&frame.payload).map_err(|_| missing("something known"))
 }
 
-/// The error of an answer without `what`.
 pub(super) fn missing(what: &str) -> Error {
     wire::garbled(&format!("{what} was expected"))
 }
 
-/// As much as is worth reading of an answer that is none of ours.
+/// The beginning of a response that is not in frames.
 fn words(body: &mut Incoming) -> Vec<u8> {
     let mut words = Vec::new();
     while let Ok(Some(bytes)) = piece(body, CLOSE_TIMEOUT) {
@@ -256,7 +248,7 @@ fn words(body: &mut Incoming) -> Vec<u8> {
     words
 }
 
-/// What the gateway, or whoever is there in its place, said.
+/// The error for a refusal by the gateway, or by a proxy in front of it.
 fn refused(address: &str, status: StatusCode, words: &[u8]) -> Error {
     #[derive(Deserialize)]
     struct Said {

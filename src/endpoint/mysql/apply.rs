@@ -1,6 +1,6 @@
 //! Writing rows.
 //!
-//! Left out: rows of one table that refer to each other in a circle. No order of single rows brings them in; `sync`
+//! Left out: rows of one table that refer to each other in a cycle. No order of single rows brings them in; `sync`
 //! writes them without their references first.
 
 use std::rc::Rc;
@@ -21,20 +21,16 @@ use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
 
-/// How rows are brought up to date.
 #[derive(Clone, Copy, PartialEq)]
 enum MysqlStrategy {
     /// Many at once.
     InPlace,
-    /// What must go goes first, and rows that differ are taken out and put back as they must be: their unique
-    /// values may have changed places.
+    /// Deletes first, then deletes and reinserts the changed rows, whose unique values may be swapped.
     Reinsert,
-    /// Rows come one by one, and those that wait for others of the batch again, and go all at once: the table
-    /// refers to itself.
+    /// For a self-referencing table: writes single rows, retries those that lack a parent, and deletes all at once.
     RowByRow,
 }
 
-/// Applies a batch; in another way where that may help.
 pub(super) fn apply(session: &mut MysqlSession, batch: &Batch<'_>) -> Result<Applied> {
     state::prepare(session, batch.state)?;
     let applied = apply_in(session, batch, MysqlStrategy::InPlace);
@@ -63,7 +59,7 @@ fn apply_in(
     batch: &Batch<'_>,
     strategy: MysqlStrategy,
 ) -> Result<Applied> {
-    // Rows that the filter hides are in the way all the same.
+    // Rows that the filter hides can still conflict.
     let plan = &Plan { filter: None, ..batch.plan.clone() };
     session.transaction(|session| {
         let mut applied = Applied::default();
@@ -116,14 +112,13 @@ fn apply_keyed(
     verify(session, plan, &changes)
 }
 
-/// A statement with its values.
 type BoundSql = (Rc<str>, Vec<Sql>);
 
 fn run_all(session: &mut MysqlSession, statements: Vec<BoundSql>) -> Result<()> {
     statements.into_iter().try_for_each(|(sql, values)| session.execute(&sql, values).map(drop))
 }
 
-/// Runs statements, those that wait for others of them again, as long as any succeeds.
+/// Retries statements that wait for other rows, as long as any succeeds.
 fn run_in_turns(session: &mut MysqlSession, mut statements: Vec<BoundSql>) -> Result<()> {
     loop {
         let (before, mut waiting, mut why) = (statements.len(), Vec::new(), None);
@@ -148,7 +143,7 @@ fn run_in_turns(session: &mut MysqlSession, mut statements: Vec<BoundSql>) -> Re
 /// The rows of a batch that must be written.
 struct PendingWrites<'a> {
     missing: Vec<&'a Put>,
-    /// … with what is there.
+    /// Each with the stored row.
     different: Vec<(&'a Put, StoredRow)>,
 }
 
@@ -185,7 +180,6 @@ fn insert_rows(session: &mut MysqlSession, plan: &Plan, puts: &[&Put]) -> Result
     insert(session, &plan.table, &plan.names(), rows)
 }
 
-/// An INSERT for each row.
 fn inserts(session: &MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<Vec<BoundSql>> {
     let names = plan.names();
     let sql: Rc<str> = format!("{}{}", into(&plan.table, &names), places(&names)).into();
@@ -230,8 +224,7 @@ fn to_delete(
     Ok(keys.iter().filter_map(|key| to_delete.get(*key)).map(|found| found.raw.clone()).collect())
 }
 
-/// Whether what was written is what must be there. The server changes some values without a word, and so may a
-/// trigger.
+/// Reads the written rows back, because the server or a trigger may silently change values.
 fn verify(session: &mut MysqlSession, plan: &Plan, changes: &PendingWrites<'_>) -> Result<()> {
     let keys: Vec<&Key> = changes.written().map(|(key, _)| key).collect();
     let there = found(session, plan, &keys, false)?;

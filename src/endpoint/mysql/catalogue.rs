@@ -1,4 +1,4 @@
-//! What the server says of its tables.
+//! Describes tables from `information_schema`.
 //!
 //! Its catalogue shows each user only what that user has some right to, and is asked once for all tables. Names
 //! of its columns are given in SQL, because servers differ in their case.
@@ -16,7 +16,6 @@ use crate::error::Result;
 
 type TextRow = Vec<Option<String>>;
 
-/// A field of a line.
 fn field(line: &TextRow, i: usize) -> String {
     line[i].clone().unwrap_or_default()
 }
@@ -97,7 +96,6 @@ pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
     Ok(tables)
 }
 
-/// Views.
 pub(super) fn skipped(session: &mut MysqlSession) -> Result<Vec<Skipped>> {
     let sql = "SELECT table_name FROM information_schema.tables WHERE table_schema = DATABASE() \
         AND table_type = 'VIEW' AND table_name NOT LIKE '\\_syncline\\_%' ORDER BY table_name";
@@ -134,7 +132,6 @@ fn is_generated(extra: &str) -> bool {
     ["VIRTUAL GENERATED", "STORED GENERATED", "PERSISTENT"].iter().any(|word| extra.contains(word))
 }
 
-/// A unique index.
 struct Unique {
     columns: Vec<String>,
     is_primary: bool,
@@ -174,7 +171,7 @@ fn cascades(line: &TextRow, i: usize) -> bool {
     matches!(line[i].as_deref(), Some("CASCADE" | "SET NULL" | "SET DEFAULT"))
 }
 
-/// The table with what made it. Its `tinyint(1)` columns are booleans if no row says otherwise.
+/// The table with its DDL. Its `tinyint(1)` columns are booleans if no row says otherwise.
 pub(super) fn detailed(session: &mut MysqlSession, mut table: Table) -> Result<Table> {
     let name = quoted(&table.name);
     let made = session.texts(&format!("SHOW CREATE TABLE {name}"), &[])?;

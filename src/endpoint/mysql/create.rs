@@ -1,4 +1,4 @@
-//! The statements that make tables like others.
+//! Generates CREATE TABLE and ALTER TABLE for MySQL and MariaDB.
 //!
 //! A column gets the type that another MySQL or MariaDB declares, with a collation that both have, or one that keeps all
 //! that it holds. Texts of other engines are compared by their bytes.
@@ -13,10 +13,9 @@ use crate::error::Result;
 
 /// The longest index entry has 3072 bytes, and a character up to four.
 const KEY_CHARACTERS: u32 = 3072 / 4;
-/// Rows are at most 65,535 bytes without what lies outside of them: texts of more columns do.
+/// A row is limited to 65,535 inline bytes, so wider tables store their texts off the row.
 const MAX_INLINE_COLUMNS: usize = 40;
 
-/// How a column is to be made.
 struct ColumnLayout {
     /// The characters that it may have as a part of a key; none: it is in no key.
     in_key: Option<u32>,
@@ -127,7 +126,7 @@ fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
     format!("FOREIGN KEY ({}) REFERENCES {parent} ({columns}){actions}", list(&key.columns))
 }
 
-/// The statements that make tables like these: parents first, and what closes a circle in the end.
+/// The statements that make tables like these: parents first, and what closes a cycle in the end.
 pub(super) fn create_statements(tables: &[Table], dialect: Dialect) -> Result<Vec<String>> {
     check_names(tables, Engine::Mysql)?;
     let making = making(tables);
@@ -176,7 +175,6 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     )
 }
 
-/// The statement that adds a column like this one.
 pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialect) -> String {
     let layout = ColumnLayout { in_key: None, in_row: true, is_own: false };
     let definition = definition(column, &CarriedColumn::default(), &layout, dialect);

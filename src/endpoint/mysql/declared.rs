@@ -1,13 +1,12 @@
 //! Types as the server declares them, and what they mean.
 //!
-//! A plan's columns carry the declared type with its collation, `varchar(20) COLLATE utf8mb4_bin`, so that nobody
-//! needs to ask the catalogue again: it tells how the column sorts, and what it takes for equal.
+//! A plan's columns carry the declared type with its collation, `varchar(20) COLLATE utf8mb4_bin`, so that the
+//! catalogue need not be queried again: it tells how the column sorts, and what it takes for equal.
 //!
 //! Left out: what is inside geometries. They are compared as the bytes that the server stores.
 
 use crate::endpoint::Type;
 
-/// A declared type, taken apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Declared<'a> {
     /// Its first word, in lower case as the server writes it.
@@ -142,12 +141,10 @@ impl Dialect {
     }
 }
 
-/// An identifier as SQL writes it.
 pub(super) fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 
-/// Names, separated by commas.
 pub(super) fn list<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     names.into_iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", ")
 }

@@ -1,4 +1,4 @@
-//! Errors of the server, by whose fault they are.
+//! Maps the server's errors to an endpoint's error codes.
 //!
 //! Left out: errors that a server gives in place of a row's own, such as a trigger that reports a full disk as
 //! a wrong value.
@@ -11,7 +11,6 @@ use crate::error::{Error, Kind};
 
 const LATER: &str = "run the same command again: what was done stays, and the rest follows";
 
-/// An error of a statement.
 pub(super) fn failed(error: Driver) -> Error {
     match error {
         Driver::Server(server) => of_server(server),
@@ -23,7 +22,6 @@ pub(super) fn failed(error: Driver) -> Error {
     }
 }
 
-/// An error of connecting to a place.
 pub(super) fn not_reached(place: &str, error: Driver) -> Error {
     match error {
         Driver::Server(server) => {
@@ -37,7 +35,7 @@ pub(super) fn not_reached(place: &str, error: Driver) -> Error {
         }
         Driver::Driver(DriverError::UnknownAuthPlugin { name }) => {
             let what = format!("{place} asks for a password by {name}, which Syncline does not have");
-            // MySQL asks for any of its ways where it does not know the user.
+            // For an unknown user, MySQL asks for an arbitrary authentication method.
             Error::new(Kind::Forbidden, "ENDPOINT_LOGIN", what)
                 .hint("check the user in the URL; if it is right, ALTER USER … IDENTIFIED WITH caching_sha2_password lets it in")
         }
@@ -49,7 +47,6 @@ pub(super) fn not_reached(place: &str, error: Driver) -> Error {
     }
 }
 
-/// Nobody answered at a place.
 pub(super) fn unreachable_at(place: &str, why: &str) -> Error {
     Error::unavailable("ENDPOINT_UNREACHABLE", format!("{place} cannot be reached: {why}"))
         .hint("is the host right, and the port, and does the server run there?")
@@ -59,7 +56,7 @@ fn is_certificate(error: &dyn StdError) -> bool {
     said(error).contains("certificate")
 }
 
-/// The innermost words, which say most.
+/// The innermost error's message, which is the most specific.
 fn said(error: &dyn StdError) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
@@ -94,7 +91,7 @@ fn of_server(server: ServerError) -> Error {
         }
         (1021 | 1114, _) => Error::unavailable("DISK_FULL", said)
             .hint("free space on the server's disk, and run the same command again"),
-        // So it was set by whoever opened this session.
+        // The session was opened read-only.
         (1792, _) => Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", said)
             .hint("this side is only read: nothing is ever written to it"),
         (1290 | 1836, _) => Error::unavailable("ENDPOINT_READ_ONLY", said)

@@ -1,4 +1,4 @@
-//! What keeps a batch from reaching rows that it does not name.
+//! Refuses batches that would cascade to other rows.
 //!
 //! A foreign key that cascades would delete or change children together with their parent. Whether there are
 //! any is asked in the same transaction, before the parent is touched.
@@ -81,7 +81,7 @@ fn refers(
     let of_key = Plan { columns: plan.columns[..plan.key].to_vec(), ..plan.clone() };
     let (own, theirs) = (list(&referrer.columns), list(&referrer.parent_columns));
     let parent = quoted(&plan.table);
-    // Of another table one child is enough; of the same one it depends on which. Nobody may add one meanwhile.
+    // In another table any child counts; in the same table it depends on its key. The lock keeps new children out.
     let (shown, end) = match referrer.is_itself {
         true => (list(of_key.columns.iter().map(|column| &column.name)), ""),
         false => ("1".into(), " LIMIT 1"),

@@ -13,9 +13,9 @@
 //!
 //! How keys sort is in [`order`], what types mean in [`declared`].
 //!
-//! Left out: taking back what was made, for the server commits each table that it makes. Tables of engines
-//! without transactions are read and written all the same, and [`warnings`](crate::endpoint::Endpoint::warnings)
-//! tell what that means. The bytes on the wire, which the driver does not count.
+//! Left out: taking back what was made, for the server commits each table that it makes. Tables of engines without
+//! transactions are read and written anyway, and [`warnings`](crate::endpoint::Endpoint::warnings) tell what that
+//! means. The bytes on the wire, which the driver does not count.
 
 mod apply;
 mod catalogue;
@@ -167,7 +167,7 @@ impl Endpoint for MysqlEndpoint {
 
     fn create(&mut self, statements: &[String]) -> Result<()> {
         self.end()?;
-        // A table may refer to one that nobody asked for.
+        // A table may refer to one that is not selected.
         self.session.unchecked(|session| statements.iter().try_for_each(|sql| session.run(sql)))
     }
 

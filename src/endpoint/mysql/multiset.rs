@@ -3,7 +3,7 @@
 //! The key of such a row is its hash, and its number among equal ones. Each batch scans the table once to count
 //! the rows with its hashes, and once more to see that those were written which must be.
 //!
-//! Left out: any index. A table without a key is slow to write, and says so by its lack of one.
+//! Left out: indexes. Writing a keyless table is slow.
 
 use std::collections::HashMap;
 
@@ -21,10 +21,9 @@ use crate::error::{Error, Result};
 /// A row's hash, as its key begins.
 const HASH: usize = 16;
 
-/// All rows with some hashes, by these: their raw values.
+/// The raw values of rows, by row hash.
 type RowsByHash = HashMap<Vec<u8>, Vec<Vec<Sql>>>;
 
-/// Applies a batch.
 pub(super) fn apply(
     session: &mut MysqlSession,
     plan: &Plan,

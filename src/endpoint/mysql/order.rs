@@ -1,4 +1,4 @@
-//! How the columns of a key sort and are found here, against how their canonical bytes do.
+//! SQL that sorts and finds keys in the order of their canonical bytes.
 //!
 //! ```text
 //! column                        agreed       sorted by                         found by
@@ -13,7 +13,7 @@
 //! A condition may let through more than was asked for, never less; what is read is checked again by its
 //! canonical bytes. So a bound that a column cannot be compared with is simply left out.
 //!
-//! Left out: an index for expressions. Where no key sorts by itself, each question scans the table.
+//! Left out: an index for expressions. Where no key sorts by itself, each query scans the table.
 
 use mysql_async::Value as Sql;
 
@@ -33,7 +33,6 @@ pub(super) enum SortBy {
     Nothing,
 }
 
-/// What this column sorts by.
 pub(super) fn by(column: &PlannedColumn) -> SortBy {
     let (name, declared) = (quoted(&column.name), Declared::of(&column.declared));
     let utf8 = || format!("CONVERT({name} USING utf8mb4)");
@@ -155,7 +154,7 @@ fn spelled(declared: Declared<'_>, text: &str) -> Vec<Sql> {
     all
 }
 
-/// What stands for a value that is compared with this column. As text, a decimal would be compared as a float.
+/// The placeholder for a value of this column. A decimal needs a cast, or it is compared as a float.
 pub(super) fn place(column: &PlannedColumn) -> String {
     let declared = Declared::of(&column.declared);
     match (declared.word, declared.size) {

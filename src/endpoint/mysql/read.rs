@@ -18,11 +18,11 @@ use crate::endpoint::version;
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type};
 use crate::error::Result;
 
-/// So many ranges are asked for at once.
+/// Ranges per query.
 const RANGES: usize = 64;
-/// … where each question reads the whole table.
+/// Ranges per query if each query scans the table.
 const SCANNED: usize = 512;
-/// So many keys.
+/// Keys per query.
 pub(super) const KEYS: usize = 200;
 
 /// The rows for which a condition and the filter hold.
@@ -32,7 +32,6 @@ pub(super) fn selection(plan: &Plan, condition: Option<String>) -> String {
     format!("SELECT {} FROM {}{condition}", list(&plan.names()), quoted(&plan.table))
 }
 
-/// Hands over what a [`selection`] finds.
 fn stream(
     session: &mut MysqlSession,
     plan: &Plan,
@@ -174,7 +173,7 @@ fn halved(
     let (lower, upper) = ranges.split_at(ranges.len() / 2);
     let end = lower.last().and_then(|range| range.upto.as_ref());
     let end = end.map(|end| terms(plan, order, end)).transpose()?;
-    // An end of which a value is not known would take in more, which then were missed above.
+    // An inexact boundary would send rows of the upper half to the lower one, which would drop them.
     let exact = end.filter(|terms| terms.iter().all(|(_, value)| value.is_some()));
     let is_lower = exact.and_then(|terms| order::beyond(&terms, false, arguments));
     let lower = halved(plan, order, lower, arguments)?;
@@ -201,7 +200,6 @@ impl Nth {
     }
 }
 
-/// The key of the n-th row behind a key.
 pub(super) fn nth_key(
     session: &mut MysqlSession,
     unordered: &mut HashSet<String>,
@@ -247,7 +245,7 @@ pub(super) struct StoredRow {
     pub raw: Vec<Sql>,
 }
 
-/// The rows with these keys, by key. `lock`: nobody else may change them until the transaction ends.
+/// Looks up rows by key. `lock` locks them until the transaction ends.
 pub(super) fn found(
     session: &mut MysqlSession,
     plan: &Plan,
@@ -296,7 +294,7 @@ fn looked_up(
         let mut renderer = MysqlRenderer::new(plan);
         stream(session, plan, &sql, arguments, &mut |sql_row| {
             let (key, row) = renderer.render(sql_row);
-            // Where a collation takes several for one, only the very key counts.
+            // The collation may match other keys too.
             match wanted.contains(key) {
                 true => sink(key, row, (0..plan.key).map(|i| raw(sql_row, i)).collect()),
                 false => Ok(()),
@@ -306,7 +304,6 @@ fn looked_up(
     Ok(())
 }
 
-/// The rows with these keys.
 pub(super) fn keys(
     session: &mut MysqlSession,
     plan: &Plan,
@@ -339,7 +336,6 @@ fn version_column(plan: &Plan) -> (String, String) {
     (name, by)
 }
 
-/// The rows from a version on.
 pub(super) fn since(
     session: &mut MysqlSession,
     plan: &Plan,
@@ -369,7 +365,7 @@ pub(super) fn since(
     })
 }
 
-/// Whether the server's order is that of versions: text that stands for numbers or moments has its own.
+/// Whether the server's order is that of versions: text that stands for numbers or timestamps has its own.
 fn sorts_as_versions(plan: &Plan) -> bool {
     let column = &plan.columns[plan.version.expect("the plan has a version")];
     let by_bytes = matches!(column.agreed, Type::Text { .. } | Type::Uuid | Type::Bytes);
@@ -387,7 +383,6 @@ fn version_bound(column: &PlannedColumn, value: &Value) -> Option<Sql> {
     }
 }
 
-/// The highest version.
 pub(super) fn newest(session: &mut MysqlSession, plan: &Plan) -> Result<Option<Key>> {
     let plan = plan.only_versions();
     let (name, by) = version_column(&plan);

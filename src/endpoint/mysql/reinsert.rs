@@ -1,8 +1,8 @@
-//! The second way: rows whose unique values change places are taken out, and put back as they must be.
+//! Swaps unique values by deleting the rows and inserting them again.
 //!
-//! The server checks a unique key after every row, so that two values cannot be swapped in place. The columns
-//! that nobody compares come back as they were. Rows that refer to one of these do not miss it: while it is away
-//! no foreign key is checked, and none cascades. What they refer to must come back as it was.
+//! The server checks unique keys after every row, so values cannot be swapped in place. Columns outside the plan keep
+//! their values. Foreign keys are neither checked nor cascaded during the delete, so the referenced columns must come
+//! back unchanged.
 //!
 //! Left out: rows that change places and refer to each other. The first one back would miss the next.
 
@@ -25,7 +25,6 @@ pub(super) struct RemovedRows {
     rows: Vec<Vec<Sql>>,
 }
 
-/// Takes rows out.
 pub(super) fn take_out(
     session: &mut MysqlSession,
     plan: &Plan,
@@ -58,7 +57,6 @@ pub(super) fn take_out(
     Ok(removed)
 }
 
-/// Puts them back.
 pub(super) fn put_back(
     session: &mut MysqlSession,
     plan: &Plan,

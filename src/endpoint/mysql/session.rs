@@ -1,11 +1,10 @@
-//! One session on the server, and how a thread asks over it.
+//! A MySQL session with blocking calls.
 //!
-//! A session that may only read says so to the server, which then refuses every write: nothing on A can change,
-//! whatever this program does. A connection that was lost is made anew by the next question; within a snapshot
-//! it is an error, because the snapshot went with it.
+//! A read-only session is declared so to the server, which then refuses every write. The next request reopens a lost
+//! connection, except within a snapshot, which is lost with it.
 //!
-//! A result that nobody wants to read to its end is killed from a second connection. Read to its end it might
-//! take hours, and dropping the connection would end the snapshot.
+//! An abandoned result is killed from a second connection. Draining it might take hours, and dropping the connection
+//! would end the snapshot.
 //!
 //! Left out: pools.
 
@@ -22,7 +21,6 @@ use crate::error::{Error, Result};
 
 /// How long the server may be silent: it may have to sort a large table before the first row.
 const READ_TIMEOUT: Duration = Duration::from_secs(3600);
-/// How long saying goodbye may take.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Without NO_ZERO_DATE, because other sessions may store such dates, and time as UTC. A reader that pauses does
@@ -33,10 +31,8 @@ const SETTINGS: &str = "SET NAMES utf8mb4, time_zone = '+00:00', \
     net_write_timeout = 86400, net_read_timeout = 86400, wait_timeout = 86400, \
     innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, max_sort_length = 4096";
 
-/// What the server is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ServerInfo {
-    /// MariaDB, and not MySQL.
     pub is_maria: bool,
     pub version: (u16, u16, u16),
     /// The largest statement that it takes, in bytes.
@@ -47,7 +43,7 @@ pub(super) struct ServerInfo {
 enum Snapshot {
     None,
     Open,
-    /// The connection was lost, and it with it.
+    /// The snapshot was lost with the connection.
     Lost,
 }
 
@@ -96,7 +92,7 @@ impl MysqlSession {
         Ok(())
     }
 
-    /// The connection, made anew if it was lost.
+    /// The connection, recreated if it was lost.
     fn connected(&mut self) -> Result<&mut Conn> {
         if self.snapshot == Snapshot::Lost {
             let what = "the connection was lost, and the snapshot with it";
@@ -116,7 +112,7 @@ impl MysqlSession {
         }
     }
 
-    /// The answer, or why there is none; a connection that is no longer good is let go.
+    /// Maps the result, and drops the connection if it is unusable.
     fn settled<T>(&mut self, answer: Option<mysql_async::Result<T>>) -> Result<T> {
         match answer {
             Some(Ok(value)) => Ok(value),
@@ -133,7 +129,7 @@ impl MysqlSession {
         }
     }
 
-    /// Asks something that is answered at once.
+    /// Makes a request with a single response.
     pub fn ask<T>(
         &mut self,
         question: impl AsyncFnOnce(&mut Conn) -> mysql_async::Result<T>,
@@ -203,9 +199,8 @@ impl MysqlSession {
         }
     }
 
-    /// … of a SELECT with somebody else's condition in it, for which `probe` is a statement only if it is nothing but
-    /// an expression. It runs where nothing can be written: the server lets no transaction change that which has
-    /// begun.
+    /// Streams a SELECT with an untrusted filter, which `probe` validates. It runs in a read-only transaction, whose
+    /// mode cannot change once it has begun.
     pub fn stream_guarded(
         &mut self,
         probe: &str,
@@ -261,7 +256,6 @@ impl MysqlSession {
         Ok(())
     }
 
-    /// Ends it.
     pub fn end(&mut self) -> Result<()> {
         match std::mem::replace(&mut self.snapshot, Snapshot::None) {
             Snapshot::Open => self.run("ROLLBACK"),
@@ -269,7 +263,6 @@ impl MysqlSession {
         }
     }
 
-    /// Does something without foreign keys being checked.
     pub fn unchecked<T>(&mut self, work: impl FnOnce(&mut MysqlSession) -> Result<T>) -> Result<T> {
         self.run("SET foreign_key_checks = 0")?;
         let done = work(self);
@@ -283,7 +276,7 @@ impl MysqlSession {
         work: impl FnOnce(&mut MysqlSession) -> Result<T>,
     ) -> Result<T> {
         self.run("START TRANSACTION")?;
-        // A connection that is lost in the middle must not be made anew: the rest would be on its own.
+        // Do not reconnect in the middle: the rest would run outside the transaction.
         self.snapshot = Snapshot::Open;
         let done = work(self).and_then(|done| self.run("COMMIT").map(|()| done));
         if done.is_err() && self.snapshot == Snapshot::Open {

@@ -39,7 +39,6 @@ pub(super) fn keep(session: &mut MysqlSession, entries: &[StateEntry]) -> Result
     Ok(())
 }
 
-/// The entries whose names begin so.
 pub(super) fn entries(session: &mut MysqlSession, prefix: &str) -> Result<Vec<(String, String)>> {
     if !is_there(session)? {
         return Ok(Vec::new());

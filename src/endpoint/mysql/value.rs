@@ -12,10 +12,10 @@ use crate::change::{Value, ValueRef};
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::{Key, Plan, PlannedColumn, Type};
 
-/// The character set of what has none.
+/// The character set number of binary data.
 const BINARY: u16 = 63;
 
-/// A value as it arrived, or in words.
+/// A value borrowed from the row, or converted.
 enum DecodedValue<'a> {
     Ref(ValueRef<'a>),
     Own(Value),
@@ -102,7 +102,6 @@ pub(super) fn raw(row: &SqlRow, i: usize) -> Sql {
     }
 }
 
-/// Renders rows of a plan.
 pub(super) struct MysqlRenderer<'a> {
     plan: &'a Plan,
     key: Key,
@@ -114,7 +113,6 @@ impl<'a> MysqlRenderer<'a> {
         MysqlRenderer { plan, key: Vec::new(), row: Vec::new() }
     }
 
-    /// Key and row.
     pub fn render(&mut self, row: &SqlRow) -> (&[u8], &[u8]) {
         self.key.clear();
         self.row.clear();

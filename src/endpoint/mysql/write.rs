@@ -12,16 +12,15 @@ use crate::error::{Error, Result};
 
 /// More rows for each statement make it no faster.
 const ROWS: usize = 100;
-/// A statement has no more places than that.
+/// The server's limit of placeholders per statement.
 const PLACES: usize = 65_535;
-/// What a statement is besides its values, at most: text and the key of the row.
+/// An upper bound for a statement's bytes besides its values.
 const MARGIN: usize = 8192;
 
-/// A row that must be so.
+/// A row to insert or update.
 pub(super) type Put = (Key, Row);
 
-/// The values of a canonical row as the server takes them; a row that it would not take is refused unsent, for
-/// it would only close the connection.
+/// Converts a canonical row. An oversized row is refused here, because the server would close the connection.
 pub(super) fn to_send(session: &MysqlSession, plan: &Plan, row: &[u8]) -> Result<Vec<Sql>> {
     let values = plan.values(row)?;
     if let Some((value, column)) =
@@ -53,7 +52,7 @@ pub(super) fn places(names: &[String]) -> String {
     format!("({})", vec!["?"; names.len()].join(", "))
 }
 
-/// Inserts rows, so many at once as the server takes.
+/// Inserts rows, as many per statement as the server accepts.
 pub(super) fn insert(
     session: &mut MysqlSession,
     table: &str,
@@ -99,7 +98,6 @@ pub(super) fn any_raw(plan: &Plan, raws: &[Vec<Sql>], arguments: &mut Vec<Sql>) 
     order::any_of(&plan.columns[..plan.key], &keys, arguments)
 }
 
-/// What a column would do with a value.
 pub(super) fn not_kept(plan: &Plan, column: &PlannedColumn, would: String) -> Error {
     let (name, declared) = (&column.name, &column.declared);
     refused(format!("{}.{name} ({declared}) would {would}", plan.table))

@@ -1,19 +1,18 @@
 //! Writing rows.
 //!
 //! ```text
-//! BEGIN ISOLATION LEVEL REPEATABLE READ      nobody's change goes under: 40001 instead
+//! BEGIN ISOLATION LEVEL REPEATABLE READ      a concurrent change fails it with 40001
 //!   which rows are there, and where           keys ─▶ (ctid, row)
 //!   COPY … FROM STDIN                         the missing ones
 //!   UPDATE … FROM unnest(…) WHERE ctid = …    the different ones, the columns that differ
-//!   guard; DELETE … WHERE ctid = ANY(…)       the doomed ones
+//!   guard; DELETE … WHERE ctid = ANY(…)       the rows to delete
 //!   the written ones again                    where they may have become others (`kept`)
 //!   state; SET CONSTRAINTS ALL IMMEDIATE; COMMIT
 //! ```
 //!
-//! Rows are found by their canonical keys once, and then by where they are: what PostgreSQL takes for equal
-//! does not matter. If a unique value was in the way, it may be that of a row that changes or goes, too: then
-//! doomed rows go first, and those that change are taken out and put back by one statement; where others refer to
-//! them, only their values are put out of the way ([`set_placeholders`](super::set_placeholders)).
+//! Rows are found once by canonical key and then addressed by location, so PostgreSQL's equality does not matter. A
+//! unique conflict may be with a row that the batch also changes or deletes. Then deletes run first, and one statement
+//! deletes and reinserts the changed rows. Rows with children get [`placeholders`](super::placeholders) instead.
 //!
 //! Foreign keys are enforced, and triggers run. `session_replication_role` would turn off both.
 
@@ -32,29 +31,24 @@ use crate::error::{Error, Kind, Result};
 
 const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name text PRIMARY KEY, value text NOT NULL)";
-/// From so many rows on it is worth a question whether the table has any between the first and the last.
+/// From this batch size on, check first whether the table has any rows in the batch's key range.
 const MANY: usize = 200;
 
-/// A batch, its table, and the session that writes.
 pub(super) struct BatchWriter<'a> {
     pub session: &'a mut EndpointSession,
     pub relation: &'a Relation,
     pub batch: &'a Batch<'a>,
 }
 
-/// How rows come to be as they must.
 #[derive(Clone, Copy, PartialEq)]
 enum PostgresStrategy {
-    /// One after another.
     InPlace,
-    /// Doomed rows go first, and changed ones are taken out and put back: unique values may have changed
-    /// places.
+    /// Deletes first, then deletes and reinserts the changed rows, whose unique values may be swapped.
     Reinsert,
-    /// Changed ones stay, because others refer to them, and only their unique values are put out of the way.
+    /// Changed rows have children, so their unique values pass through placeholders.
     Placeholders,
 }
 
-/// What is to be done.
 struct BatchChanges {
     insert: Vec<Vec<Value>>,
     update: Vec<RowUpdate>,
@@ -63,13 +57,11 @@ struct BatchChanges {
 }
 
 impl BatchChanges {
-    /// The rows that are written.
     fn written(&self) -> impl Iterator<Item = &Vec<Value>> {
         self.insert.iter().chain(self.update.iter().map(|change| &change.new))
     }
 }
 
-/// A row that differs.
 pub(super) struct RowUpdate {
     pub place: RowLocation,
     pub old: Vec<Value>,
@@ -77,13 +69,13 @@ pub(super) struct RowUpdate {
 }
 
 impl BatchWriter<'_> {
-    /// Applies the batch; where a unique value was in the way, in another way.
+    /// Applies the batch, and tries other strategies after a unique conflict.
     pub fn run(&mut self) -> Result<Applied> {
         let several = self.batch.puts.len() + self.batch.deletes.len() > 1;
         let applied = match self.try_to(PostgresStrategy::InPlace) {
             Err(error) if is_taken(&error) && several => {
                 match self.try_to(PostgresStrategy::Reinsert) {
-                    // Others refer to the rows. If that fails, too, the value in the way is what is wrong.
+                    // The rows have children. If this fails too, report the unique conflict.
                     Err(second) if second.kind() == Kind::Behind && !is_taken(&second) => self
                         .try_to(PostgresStrategy::Placeholders)
                         .map_err(|third| match third.kind() {
@@ -112,7 +104,7 @@ impl BatchWriter<'_> {
         })
     }
 
-    /// An error that tells more to whoever knows the batch.
+    /// Makes an error more specific by what the batch contains.
     fn explained(&self, error: Error) -> Error {
         let name = &self.relation.table.name;
         let only_deletes = self.batch.puts.is_empty();
@@ -243,7 +235,7 @@ impl BatchWriter<'_> {
         self.must_be(written, rows.len())
     }
 
-    /// A trigger or a rule can drop a row without a word.
+    /// A trigger or a rule can drop a row silently.
     fn must_be(&self, written: u64, wanted: usize) -> Result<()> {
         match written == wanted as u64 {
             true => Ok(()),
@@ -310,8 +302,8 @@ impl BatchWriter<'_> {
         self.must_be(gone, places.len())
     }
 
-    /// Takes rows out and puts them back as they must be, with what nobody compares. The order makes the server
-    /// take out all of them before the first one comes back.
+    /// Deletes and reinserts rows, keeping the columns outside the plan. The ordering makes the server delete all of
+    /// them before the first insert.
     fn put_back(&mut self, columns: &[Planned<'_>], changes: &[RowUpdate]) -> Result<()> {
         if changes.is_empty() {
             return Ok(());
@@ -371,7 +363,7 @@ impl BatchWriter<'_> {
         Ok(())
     }
 
-    /// Sequences that belong to columns go on behind what was written; never back.
+    /// Advances the columns' sequences past the written values, never backwards.
     fn advance_sequences(&mut self, columns: &[Planned<'_>], work: &BatchChanges) -> Result<()> {
         for (place, (_, storage)) in columns.iter().enumerate() {
             let Some(sequence) = &storage.sequence else { continue };
@@ -433,7 +425,6 @@ fn has_state(session: &mut EndpointSession) -> Result<bool> {
     Ok(!session.rows(sql)?.is_empty())
 }
 
-/// The entries of the state whose names begin so.
 pub(super) fn state(session: &mut EndpointSession, prefix: &str) -> Result<Vec<(String, String)>> {
     if !has_state(session)? {
         return Ok(Vec::new());

@@ -72,8 +72,8 @@ impl Base {
         }
     }
 
-    /// Whether two values of this type, with so many digits of a second, are equal under this agreed type only
-    /// if they are equal to PostgreSQL.
+    /// Whether two values of this type, with this many digits of a second, are equal under this agreed type only if
+    /// they are equal to PostgreSQL.
     pub fn is_exact(self, digits: u8, agreed: Type) -> bool {
         match (self, agreed) {
             (

@@ -1,7 +1,7 @@
 //! Values as PostgreSQL sends them in binary, in canonical form.
 //!
-//! The formats are those of the types' send functions. Dates count days, and moments microseconds, from
-//! 2000-01-01; a `numeric` is digits to the base of 10000, and where the point is.
+//! The formats are those of the types' send functions. Dates count days, and timestamps microseconds, from 2000-01-01;
+//! a `numeric` is digits to the base of 10000, and where the point is.
 //!
 //! Left out: what PostgreSQL sends for types that it is asked to give as text.
 
@@ -16,7 +16,6 @@ use crate::endpoint::canon::{self, form};
 use crate::endpoint::{Key, Plan, Row, Type};
 use crate::error::{Error, Result};
 
-/// Renders the rows of a plan.
 pub(super) struct PostgresRenderer {
     columns: Vec<(Base, Type, bool)>,
     key_columns: usize,
@@ -31,7 +30,6 @@ pub(super) fn is_text(base: Base) -> bool {
 }
 
 impl PostgresRenderer {
-    /// For rows of these columns.
     pub fn new(plan: &Plan, columns: &[Planned<'_>]) -> PostgresRenderer {
         let columns = columns.iter().map(|(column, storage)| {
             let exact =
@@ -42,7 +40,6 @@ impl PostgresRenderer {
         PostgresRenderer { columns: columns.collect(), key_columns: plan.key, key, row, scratch }
     }
 
-    /// Key and row.
     pub fn render(&mut self, fields: &mut TupleFields<'_>) -> Result<(&[u8], &[u8])> {
         self.key.clear();
         self.row.clear();
@@ -184,8 +181,8 @@ fn push_date(out: &mut String, days: i64) -> &'static str {
     before
 }
 
-/// Year, month and day of so many days since 2000-01-01. Years begin in March, so that the leap day is the
-/// last one of its year, and eras of 400 years are all of one length.
+/// Year, month and day of this many days since 2000-01-01. Years begin in March, so that the leap day is the last one
+/// of its year, and eras of 400 years are all of one length.
 fn civil(days: i64) -> (i64, i64, i64) {
     let days = days + 730_425;
     let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
@@ -212,7 +209,7 @@ fn clock(out: &mut String, micros: i64) {
     }
 }
 
-/// A `numeric` as decimals are written: without zeros that say nothing, and without a sign on zero.
+/// A `numeric` as decimals are written: without insignificant zeros, and without a sign on zero.
 fn numeric(out: &mut String, bytes: &[u8]) -> Option<()> {
     let words = bytes.chunks_exact(2).map(|word| i16::from_be_bytes([word[0], word[1]]));
     let words: Vec<i16> = words.collect();

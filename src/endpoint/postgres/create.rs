@@ -1,4 +1,4 @@
-//! The statements that make tables like others.
+//! Generates CREATE TABLE and ALTER TABLE for PostgreSQL.
 //!
 //! Text in keys gets the collation "C": its index then has the order in which rows are compared. Foreign keys
 //! can be deferred, so that a batch may bring rows in any order. A schema that is not there is made.
@@ -50,12 +50,11 @@ fn declared(column: &Column) -> String {
     }
 }
 
-/// Whether the length is only said: SQLite keeps texts of any.
+/// Whether the declared length is not enforced, as in SQLite.
 fn is_lax(column: &Column) -> bool {
     column.declared.to_ascii_uppercase().contains("TEXT")
 }
 
-/// How a column is to be made.
 struct ColumnOptions<'c> {
     in_key: bool,
     /// The type as another PostgreSQL declares it.
@@ -93,7 +92,7 @@ fn table_name(name: &str) -> String {
     }
 }
 
-/// Makes a schema that is not there: who may not make schemas may still use one that is.
+/// Creates a schema only if it is missing, so that using an existing one needs no CREATE privilege.
 fn schema_statement(schema: &str) -> String {
     let name = quoted(schema);
     let body = format!(
@@ -113,7 +112,7 @@ fn reference(key: &ForeignKey, carried: &Carried<'_>) -> String {
     format!("FOREIGN KEY ({columns}) REFERENCES {parent}{parents}{actions} DEFERRABLE")
 }
 
-/// The statements that make tables like these: schemas, parents first, and what closes a circle in the end.
+/// The statements that make tables like these: schemas, parents first, and what closes a cycle in the end.
 pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
     check_names(tables, Engine::Postgres)?;
     let schemas = tables.iter().filter_map(|table| Some(table.name.split_once('.')?.0));
@@ -129,7 +128,7 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
     Ok(statements)
 }
 
-/// What may be wrong with such statements.
+/// Adds a hint to an error of these statements.
 pub(super) fn explained(error: Error) -> Error {
     match error.code() {
         "ENDPOINT_STATEMENT" => Error::invalid("ENDPOINT_STATEMENT", error.message().to_owned())
@@ -162,7 +161,6 @@ fn create_statement(table: &Table) -> String {
     format!("CREATE TABLE {} (\n  {}\n)", table_name(&table.name), parts.join(",\n  "))
 }
 
-/// The statement that adds a column like this one.
 pub(super) fn add_column_statement(table: &str, column: &Column) -> String {
     let options = ColumnOptions { in_key: false, own: None, carried: &CarriedColumn::default() };
     format!("ALTER TABLE {} ADD COLUMN {}", table_name(table), definition(column, options))

@@ -1,4 +1,4 @@
-//! What made a table, in the words of `CREATE TABLE`: PostgreSQL keeps no such text, and its catalogue has all parts.
+//! Reconstructs `CREATE TABLE` from the catalogue, since PostgreSQL does not keep the text.
 
 use super::describe;
 use super::session::EndpointSession;
@@ -6,7 +6,7 @@ use crate::endpoint::Table;
 use crate::endpoint::ddl::POSTGRES;
 use crate::error::Result;
 
-/// These tables, each with what made it.
+/// Fills in `made_by`.
 pub(super) fn with_definitions(
     session: &mut EndpointSession,
     mut tables: Vec<Table>,

@@ -1,4 +1,4 @@
-//! What the catalogue says of tables.
+//! Describes tables from `pg_catalog`.
 //!
 //! A partitioned table is one table, and its partitions are none. Left out: views, foreign tables, tables of
 //! PostgreSQL's own schemas, temporary ones, and ours; so is the column by which a node addresses the rows of a
@@ -16,7 +16,7 @@ use crate::change::quoted;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 use crate::error::Result;
 
-/// A table's name to everybody, and to SQL.
+/// A table's display name, and its name in SQL.
 const NAME: &str = "CASE WHEN n.nspname = current_schema() THEN c.relname::text \
                     ELSE n.nspname || '.' || c.relname END";
 const SQL: &str = "format('%I.%I', n.nspname, c.relname)";
@@ -44,7 +44,6 @@ pub(super) fn relations(
     Ok(relations)
 }
 
-/// The tables that are asked for.
 struct RelationSet {
     places: HashMap<u32, usize>,
     oids: String,
@@ -313,7 +312,7 @@ fn triggers(
     Ok(())
 }
 
-/// What cannot be kept from running when rows are written.
+/// Triggers and rules that will run when rows are written.
 pub(super) fn warnings(relation: &Relation) -> Vec<String> {
     let (name, sql) = (&relation.table.name, &relation.sql);
     let triggers = relation.table.triggers.iter().map(|trigger| {

@@ -1,8 +1,8 @@
 //! Canonical values as the text that a column's input function reads.
 //!
-//! What the column would keep as another value is refused here: PostgreSQL rounds decimals and floats, cuts blanks
-//! from a text, and takes the number 20240506 for a day, without a word. Everything else that does not fit it refuses
-//! itself, but for texts that it reads as moments or documents in its own way: those are read back ([`is_doubtful`]).
+//! What the column would keep as another value is refused here: PostgreSQL rounds decimals and floats, cuts blanks from
+//! a text, and takes the number 20240506 for a day, silently. Everything else that does not fit it refuses itself, but
+//! for texts that it reads as timestamps or documents in its own way: those are read back ([`is_doubtful`]).
 
 use super::base::Base;
 use super::failure::refused;
@@ -93,7 +93,7 @@ fn gives_back((planned, storage): Planned<'_>, value: &Value) -> bool {
     }
 }
 
-/// Whether a `numeric` with so many digits behind the point, or any, would be written like this.
+/// Whether a `numeric` with this many digits after the decimal point, or any, would be written like this.
 fn is_own_decimal(text: &str, scale: Option<u32>) -> bool {
     let fraction = text.split_once('.').map(|(_, fraction)| fraction);
     let digits = fraction.map_or(0, str::len);
@@ -125,7 +125,7 @@ pub(super) fn is_doubtful((planned, storage): Planned<'_>, value: &Value) -> boo
     }
 }
 
-/// Whether a text has digits where the pattern has zeros, is like it elsewhere, and goes on with no more than so many
+/// Whether a text has digits where the pattern has zeros, is like it elsewhere, and goes on with no more than this many
 /// digits of a second.
 fn is_moment(text: &str, pattern: &str, digits: u8) -> bool {
     let Some((begin, rest)) = text.as_bytes().split_at_checked(pattern.len()) else { return false };
@@ -158,7 +158,7 @@ fn too_long(text: &str, size: Option<u32>) -> bool {
     size.is_some_and(|size| text.len() > size as usize && text.chars().count() > size as usize)
 }
 
-/// Digits behind the point.
+/// Digits after the decimal point.
 fn digits(value: &Value) -> usize {
     value_text(value).split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }

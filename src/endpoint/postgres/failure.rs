@@ -1,4 +1,4 @@
-//! PostgreSQL's errors as an endpoint's, by whose fault they are.
+//! Maps PostgreSQL's errors to an endpoint's error codes.
 
 use tokio_postgres::error::SqlState;
 
@@ -14,34 +14,30 @@ pub(super) const ERRORS: SessionErrors = SessionErrors {
     closed: || lost("it was closed"),
 };
 
-/// The error of a connection that ended, or of a server that does not answer.
 pub(super) fn lost(what: impl std::fmt::Display) -> Error {
     Error::unavailable("ENDPOINT_LOST", format!("the connection to PostgreSQL was lost: {what}"))
         .hint("run the same command again; see the server's log if this lasts")
 }
 
-/// The error of a right that the user lacks.
 pub(super) fn forbidden(what: impl Into<String>, grant: impl Into<String>) -> Error {
     Error::new(Kind::Forbidden, "ENDPOINT_FORBIDDEN", what).hint(grant)
 }
 
-/// A row that the table does not take.
 pub(super) fn refused(what: impl Into<String>) -> Error {
     Error::invalid("ROW_REFUSED", what)
 }
 
-/// A row of which the server would make another one.
+/// The server would store a different row.
 pub(super) fn altered(what: String) -> Error {
     refused(what).hint("a trigger, a rule, or the column's type changes what is written; --columns leaves a column out")
 }
 
-/// A delete, or a change, that would reach rows which nobody named.
+/// A delete or update would cascade to rows outside the batch.
 pub(super) fn would_cascade(what: impl Into<String>) -> Error {
     Error::new(Kind::Behind, "CASCADE_REFUSED", what)
         .hint("the rows that refer to it must go, or change, first")
 }
 
-/// What a call of the client library failed by.
 pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
     let text = error_text(&cause);
     let error = match FailureCause::of(&cause) {
@@ -98,7 +94,6 @@ fn of_row(cause: &tokio_postgres::Error, text: String) -> Error {
     }
 }
 
-/// A value that another row has, which must change or go first.
 pub(super) fn value_taken(what: impl Into<String>) -> Error {
     Error::new(Kind::Behind, "VALUE_TAKEN", what)
         .hint("another row has this value, and must change or go first")
@@ -106,14 +101,13 @@ pub(super) fn value_taken(what: impl Into<String>) -> Error {
 
 const TAKEN: [SqlState; 2] = [SqlState::UNIQUE_VIOLATION, SqlState::EXCLUSION_VIOLATION];
 
-/// What a trigger raised, what a view does not show, and what is too large for the server.
+/// Exceptions of triggers, check options of views, and exceeded size limits.
 fn is_refusal(cause: &tokio_postgres::Error) -> bool {
     let Some(db) = cause.as_db_error() else { return false };
     matches!(&db.code().code()[..2], "54" | "P0" | "44" | "09" | "27")
         || db.message().starts_with("invalid memory alloc request size")
 }
 
-/// The error of a server that could not be reached.
 pub(super) fn not_reached(place: &PostgresPlace, cause: Option<tokio_postgres::Error>) -> Error {
     let unreachable = |what: String| {
         Error::unavailable("ENDPOINT_UNREACHABLE", what)

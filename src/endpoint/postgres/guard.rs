@@ -1,8 +1,7 @@
-//! What a delete, or a change, would reach beyond the rows that it names.
+//! Refuses deletes and updates that would cascade to other rows.
 //!
-//! A foreign key may delete or change children with their parent. Whether any child refers to a row is asked in
-//! the transaction that is about to remove it. One that comes meanwhile is seen by nobody's snapshot; then the
-//! server finds it while it cascades, and ends a REPEATABLE READ transaction with an error.
+//! The transaction checks for children before it removes a row. A child inserted meanwhile is invisible to its
+//! snapshot, but the cascade finds it and fails the REPEATABLE READ transaction.
 
 use super::failure::would_cascade;
 use super::read::{RowLocation, tid};
@@ -36,7 +35,7 @@ pub(super) fn check(
         let pairs = reference.columns.iter().zip(&reference.parent_columns);
         let same = pairs.map(|(own, parents)| format!("c.{} = p.{}", quoted(own), quoted(parents)));
         let same = same.collect::<Vec<_>>().join(" AND ");
-        // Children that go, too, are nobody's loss.
+        // Children that the batch also deletes do not count.
         let stays = match reference.child == relation.oid {
             true => format!(" AND NOT {}", at("c.", places)),
             false => String::new(),

@@ -1,8 +1,8 @@
 //! Canonical values as literals of SQL, and whether PostgreSQL's own comparison of them can be trusted.
 //!
-//! A value may be one that the column's type cannot hold, for the other side's can: a key of text, `2024-02-30`,
-//! a date that is none. PostgreSQL would refuse the statement. Such a value has no literal, and whoever asks
-//! compares by himself.
+//! A value may be one that the column's type cannot hold, for the other side's can: a key of text, `2024-02-30`, a date
+//! that is none. PostgreSQL would refuse the statement. Such a value has no literal, and the caller compares it
+//! locally.
 
 use super::base::Base;
 use super::relation::{ColumnStorage, Planned};
@@ -95,7 +95,7 @@ pub(super) fn value_text(value: &Value) -> String {
 /// Whether a canonical text is one of this type. What conforms in a longer form conforms.
 fn is_of(base: Base, text: &str) -> bool {
     let back = |longer: String, agreed: Type| matches!(form::conform(ValueRef::Text(&longer), agreed).as_ref(), Value::Text(t) if t == text);
-    // Of the second after the last one of a minute PostgreSQL makes the next minute.
+    // PostgreSQL turns a leap second into the next minute.
     let even = !text.contains(":60");
     match base {
         Base::Date | Base::Timestamp | Base::Timestamptz
@@ -129,7 +129,7 @@ pub(super) fn of(storage: &ColumnStorage, value: &Value) -> Option<String> {
     let literal = format!("{}::{}", quote(&text), storage.base.literal());
     Some(match storage.base {
         Base::Other => format!("{literal} COLLATE \"C\""),
-        // A collation that is said would not be that of the index, even if it is the same.
+        // An explicit collation would prevent the use of the index, even an equal one.
         Base::Text | Base::Char if !storage.bytewise => format!("{literal} COLLATE \"C\""),
         _ => literal,
     })

@@ -6,9 +6,9 @@
 //!   apply      COPY … FROM STDIN, UPDATE, DELETE by ctid: one transaction
 //! ```
 //!
-//! A snapshot is a REPEATABLE READ transaction that only reads, on a primary or on a standby. A session that is
-//! opened to read can do nothing else: PostgreSQL itself refuses. Row security is off: who may not see all rows
-//! hears so, and never compares a part.
+//! A snapshot is a REPEATABLE READ transaction that only reads, on a primary or on a standby. A session that is opened
+//! to read can do nothing else: PostgreSQL itself refuses. Row security is off: a user who may not see all rows gets an
+//! error instead of a partial comparison.
 //!
 //! Nothing is loaded whole. Values that PostgreSQL sends in binary are rendered from that ([`canonical`]); the
 //! rest is asked for as text, under settings that no server or user can have changed.
@@ -89,7 +89,7 @@ impl PostgresEndpoint {
         })
     }
 
-    /// A session that answers. With one that broke off its snapshot is gone, and no other may pass for it.
+    /// Reconnects if the session is lost, unless a snapshot was lost with it.
     fn session(&mut self) -> Result<&mut EndpointSession> {
         if self.session.is_lost() {
             if self.session.is_in_transaction() {
@@ -143,7 +143,7 @@ impl PostgresEndpoint {
         }
     }
 
-    /// What was learnt of tables and rows may be true no more.
+    /// Clears the cached descriptions and digests.
     fn forget(&mut self) {
         self.leaves.forget();
         self.relations.clear();
@@ -279,7 +279,7 @@ impl Endpoint for PostgresEndpoint {
     fn create(&mut self, statements: &[String]) -> Result<()> {
         self.may_write()?;
         self.end()?;
-        // Statements that come in one question are one transaction.
+        // Statements in one request run as one transaction.
         self.session()?.batch(&statements.join(";\n")).map_err(create::explained)
     }
 

@@ -1,15 +1,14 @@
-//! Unique values that change places among rows which others refer to.
+//! Swaps unique values among rows that other rows refer to.
 //!
-//! Such rows cannot be taken out: what refers to them would go with them, or forbids it. So the values are put
-//! out of the way first, where nobody's are, and the rows then get what they must have.
+//! Deleting such rows would cascade or fail. So they first get unused placeholder values, and then their final ones.
 //!
 //! ```text
 //!   1: a   2: b          1: NULL   2: NULL          1: b   2: a
 //!          UPDATE … SET u = NULL        UPDATE … SET u = what it must be
 //! ```
 //!
-//! Left out: types of which no value is known that nobody has; partitioned tables, in which a value may decide
-//! where the row is; indexes over expressions or over a part of the rows.
+//! Left out: types without a known unused value, partitioned tables (the value may select the partition), and
+//! expression or partial indexes.
 
 use super::apply::RowUpdate;
 use super::base::Base;
@@ -20,7 +19,7 @@ use super::session::EndpointSession;
 use crate::change::quoted;
 use crate::error::Result;
 
-/// Puts the unique values of rows that change out of each other's way; the rows are somewhere else then.
+/// Replaces the changing unique values, and records the rows' new locations.
 pub(super) fn set_placeholders(
     session: &mut EndpointSession,
     relation: &Relation,
@@ -58,7 +57,7 @@ pub(super) fn set_placeholders(
     Ok(())
 }
 
-/// Of each unique key in which rows change one column, and what to put there.
+/// One changing column of each unique key, with its placeholder.
 fn choose_placeholders(
     relation: &Relation,
     columns: &[Planned<'_>],
@@ -76,7 +75,7 @@ fn choose_placeholders(
         }
         let values =
             changed.iter().filter_map(|at| Some((*at, unused_value(relation, columns[*at])?)));
-        // Where there may be NULL, that is no value at all.
+        // Prefer NULL, which never conflicts.
         match values.min_by_key(|(_, value)| value != "NULL") {
             Some(value) if !relation.partitioned => parked.push(value),
             _ => return Err(refused("unique values change places, and cannot be put aside")),
@@ -85,7 +84,7 @@ fn choose_placeholders(
     Ok(parked)
 }
 
-/// A value that no row has, other ones for other `v.n`; if some row has it all the same, the statement fails.
+/// A value that no row has, other ones for other `v.n`; if some row has it anyway, the statement fails.
 fn unused_value(relation: &Relation, (column, storage): Planned<'_>) -> Option<String> {
     let name = quoted(&column.name);
     let highest = format!("(SELECT max({name}) FROM {})", relation.from());
@@ -106,7 +105,6 @@ fn unused_value(relation: &Relation, (column, storage): Planned<'_>) -> Option<S
     })
 }
 
-/// A place as it is kept here.
 fn place(table: u32, tid: &str) -> RowLocation {
     let mut parts = tid.trim_matches(['(', ')']).split(',').map(|n| n.parse::<u64>().unwrap_or(0));
     let (block, offset) = (parts.next().unwrap_or(0), parts.next().unwrap_or(0));

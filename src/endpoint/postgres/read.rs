@@ -5,11 +5,10 @@
 //! other keys, and no keys      everything, through a sort      `numeric`, rounded types, multisets
 //! ```
 //!
-//! Text is ordered by its bytes: by the index, where the column's collation is "C", and else by a sort on the
-//! server. What comes out of order all the same (a date before Christ) ends the read, and the next one of that
-//! table sorts here.
+//! Text is ordered by its bytes: by the index, where the column's collation is "C", and else by a sort on the server.
+//! What comes out of order anyway (a date before Christ) ends the read, and the next one of that table sorts here.
 //!
-//! Every row is looked at again when it has come: a bound that has no literal is only a wider question.
+//! Every received key is checked against the ranges, so a bound without a literal only widens the query.
 
 use std::collections::HashSet;
 
@@ -26,23 +25,21 @@ use crate::endpoint::version;
 use crate::endpoint::{Key, Plan, PlannedColumn, Sink, nth_of};
 use crate::error::{Error, Result};
 
-/// As many ranges are asked for at once.
+/// Ranges per query.
 const RANGES: usize = 64;
-/// … where each question reads the whole table.
+/// Ranges per query if each query scans the table.
 const SCANNED: usize = 512;
-/// As many keys are.
+/// Keys per query.
 const KEYS: usize = 5000;
 
-/// What is read, of which table.
 #[derive(Clone, Copy)]
 pub(super) struct TableReader<'a> {
     pub relation: &'a Relation,
     pub plan: &'a Plan,
 }
 
-/// Where a row is: the table or partition, and the place in it.
+/// A row's `tableoid` and `ctid`.
 pub(super) type RowLocation = (u32, u64);
-/// Takes rows one after another: place, key and row.
 type LocatedSink<'a> = dyn FnMut(RowLocation, &[u8], &[u8]) -> Result<()> + 'a;
 
 impl<'a> TableReader<'a> {
@@ -70,7 +67,6 @@ impl<'a> TableReader<'a> {
         }
     }
 
-    /// Hands on the rows of a SELECT.
     fn each(&self, session: &mut EndpointSession, select: &str, then: &mut Sink<'_>) -> Result<()> {
         let mut renderer = PostgresRenderer::new(self.plan, &self.columns()?);
         self.copy_out(session, select, &mut |mut fields| {
@@ -122,7 +118,7 @@ impl<'a> TableReader<'a> {
         Ok(())
     }
 
-    /// The key of the n-th row behind a key: the server counts, and only that key comes over the line.
+    /// The key of the n-th row after a key: the server counts, and only that key comes over the network.
     pub fn nth_key(
         &self,
         session: &mut EndpointSession,
@@ -191,7 +187,6 @@ impl<'a> TableReader<'a> {
         })
     }
 
-    /// The rows with these keys.
     pub fn keys(
         &self,
         session: &mut EndpointSession,
@@ -201,7 +196,7 @@ impl<'a> TableReader<'a> {
         self.keys_with(session, "", keys, &mut |_, key, row| sink(key, row))
     }
 
-    /// … and where they are.
+    /// Like `keys`, with each row's location.
     pub fn places(
         &self,
         session: &mut EndpointSession,
@@ -272,7 +267,6 @@ impl<'a> TableReader<'a> {
         self.each(session, &select, then)
     }
 
-    /// All rows, with where they are.
     pub fn all_placed(
         &self,
         session: &mut EndpointSession,
@@ -327,7 +321,6 @@ impl<'a> TableReader<'a> {
         })
     }
 
-    /// The highest version.
     pub fn newest(&self, session: &mut EndpointSession) -> Result<Option<Key>> {
         let (name, _) = self.version()?;
         let plan = self.plan.only_versions();
@@ -367,17 +360,16 @@ fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// A place as `tid` is written.
 pub(super) fn tid(place: RowLocation) -> String {
     format!("({},{})", place.1 >> 16, place.1 & 0xffff)
 }
 
-/// What is asked of the keys of a range; none if nothing is.
+/// The condition for a range; `None` if it is unbounded.
 fn condition(key: &[Planned<'_>], order: &[String], range: &Range) -> Result<Option<String>> {
     bounded(key, order, &[(range.after.as_ref(), ">"), (range.upto.as_ref(), "<=")])
 }
 
-/// What is asked of keys in any of the ranges; none if nothing is.
+/// The condition for any of the ranges; `None` if one is unbounded.
 fn any_of(key: &[Planned<'_>], order: &[String], ranges: &[Range]) -> Result<Option<String>> {
     let mut any = Vec::new();
     for range in ranges {

@@ -1,4 +1,4 @@
-//! Whether the server keeps what is written to it.
+//! Verifies that the server stored the rows unchanged.
 //!
 //! A trigger or a rule may make another row of it, and types that write a value in one way of several give back that
 //! one: `1.2.3.4/32` comes back as `1.2.3.4`, and `2024-05-06 07:08` without its time in a `date`. Such rows would
@@ -18,14 +18,14 @@ use crate::change::Value;
 use crate::endpoint::{Key, Plan, Row, short};
 use crate::error::{Error, Result};
 
-/// Whether something may make another row of one that is written.
+/// Whether a trigger, rule or column type may change a written row.
 fn may_alter(relation: &Relation, columns: &[Planned<'_>]) -> bool {
     let has_hooks = !relation.table.triggers.is_empty() || !relation.rules.is_empty();
     has_hooks || columns.iter().any(|(_, storage)| !storage.verbatim)
 }
 
 impl BatchWriter<'_> {
-    /// Refuses the batch if not all of its rows, of which these were written, are there as they must be.
+    /// Refuses the batch if one of its rows is stored differently.
     pub(super) fn verify_stored<'v>(
         &mut self,
         columns: &[Planned<'_>],
@@ -77,7 +77,6 @@ impl BatchWriter<'_> {
     }
 }
 
-/// What became of a row.
 fn not_kept(plan: &Plan, row: &[u8], kept: Option<&Row>) -> Result<Error> {
     let Some(kept) = kept else {
         return Ok(altered("the row is not there as it was written, once it is written".into()));

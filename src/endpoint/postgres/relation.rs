@@ -4,10 +4,8 @@ use super::base::Base;
 use crate::endpoint::{OnDelete, Plan, PlannedColumn, Table, Type};
 use crate::error::{Error, Result};
 
-/// A table on this server.
 #[derive(Debug, Clone)]
 pub(super) struct Relation {
-    /// As everybody sees it.
     pub table: Table,
     pub oid: u32,
     /// As SQL names it, with its schema.
@@ -30,11 +28,11 @@ pub(super) struct ColumnStorage {
     pub cast: String,
     /// It gives back every text that it takes, as it was.
     pub verbatim: bool,
-    /// Digits of a second, of a type that has some.
+    /// Fractional-second digits, of a type that has some.
     pub digits: u8,
     /// Longest text in characters.
     pub size: Option<u32>,
-    /// Digits of a decimal behind the point.
+    /// Digits of a decimal after the decimal point.
     pub scale: Option<u32>,
     /// Texts compare as their bytes do.
     pub bytewise: bool,
@@ -42,7 +40,6 @@ pub(super) struct ColumnStorage {
     pub identity: bool,
     /// The sequence that belongs to it, as SQL names it, if the user may read and set it.
     pub sequence: Option<String>,
-    /// Whether the user may read it.
     pub readable: bool,
 }
 
@@ -71,7 +68,6 @@ impl Relation {
         if self.partitioned { self.sql.clone() } else { format!("ONLY {}", self.sql) }
     }
 
-    /// The columns of a plan.
     pub fn planned<'a>(&'a self, plan: &'a Plan) -> Result<Vec<Planned<'a>>> {
         let columns = plan.columns.iter().map(|column| {
             let place = self.table.columns.iter().position(|c| c.name == column.name);

@@ -1,11 +1,10 @@
-//! A session: what is set on it, and how questions are asked.
+//! The endpoint's session: settings, transactions and COPY.
 //!
 //! Rows are read by `COPY (SELECT …) TO STDOUT` in the binary format, whatever is read: one row after another,
 //! and the server is not asked for more than is being looked at. COPY takes no parameters, so values stand in
 //! the statement as literals ([`quote`]).
 //!
-//! A session that broke off is of no more use. One that was asked for rows which nobody wants any more is told
-//! to stop, and goes on from a savepoint: the snapshot stays.
+//! A read that the caller abandons is cancelled and rolled back to a savepoint, which keeps the snapshot.
 //!
 //! Left out: prepared statements. Every plan is made for the values that it is for, and a pooler may stand
 //! between.
@@ -26,21 +25,17 @@ use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
 
-/// As long as the server may think about rows before it sends the next one. One that is gone is noticed by
-/// its silence on the wire long before.
+/// The longest wait for the next row. TCP keepalive detects a dead server much earlier.
 const READ_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// How long a batch's statement may take on the server; ours waits a little longer.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long locks of others are waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes of an answer that nobody wants any more, which are taken all the same.
+/// Bytes of an abandoned result to drain before cancelling it.
 const DRAIN_BYTES: usize = 1 << 20;
-/// As if nothing had been done since the savepoint.
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
 
-/// A connection to the server.
 pub(super) struct EndpointSession {
     inner: PostgresSession,
     place: PostgresPlace,
@@ -48,16 +43,14 @@ pub(super) struct EndpointSession {
     traffic: Traffic,
 }
 
-/// What an open transaction is for.
 #[derive(Clone, Copy, PartialEq)]
 enum TransactionKind {
-    /// A snapshot: it stays, whatever a read comes to.
+    /// Survives a failed read.
     Snapshot,
     /// A batch: any error ends it.
     Batch,
 }
 
-/// Text as SQL writes it.
 pub(super) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
@@ -93,7 +86,7 @@ impl EndpointSession {
     }
 
     fn set_up(&mut self, access: Access) -> Result<()> {
-        // Whoever made a database read only has a reason: that is not for us to undo.
+        // Never override a database's own read-only setting.
         let read_only = match access {
             Access::Read => "SET default_transaction_read_only = on; ",
             Access::Write => "",
@@ -109,12 +102,10 @@ impl EndpointSession {
         ))
     }
 
-    /// Whether it is of no more use.
     pub fn is_lost(&self) -> bool {
         self.inner.is_lost()
     }
 
-    /// Whether a transaction is open.
     pub fn is_in_transaction(&self) -> bool {
         self.open.is_some()
     }
@@ -133,13 +124,11 @@ impl EndpointSession {
         self.traffic.round_trips += 1;
     }
 
-    /// Runs statements that give no rows.
     pub fn batch(&mut self, sql: &str) -> Result<()> {
         self.count_request(sql);
         self.wait(self.inner.client.batch_execute(sql))
     }
 
-    /// Runs one statement and gives its few rows.
     pub fn rows(&mut self, sql: &str) -> Result<Vec<Row>> {
         self.rows_over(sql, &[])
     }
@@ -150,7 +139,7 @@ impl EndpointSession {
         self.wait(self.inner.client.execute_typed(sql, &parameters))
     }
 
-    /// … and gives its few rows.
+    /// Like `execute`, but returns the rows.
     pub fn rows_over(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<Vec<Row>> {
         let parameters = self.bind_columns(sql, columns);
         self.wait(self.inner.client.query_typed(sql, &parameters))
@@ -175,7 +164,7 @@ impl EndpointSession {
         Ok(())
     }
 
-    /// Begins one that writes. Nobody's lock, and no statement of ours, keeps it for long.
+    /// Begins a write transaction, with lock and statement timeouts.
     pub fn begin_batch(&mut self) -> Result<()> {
         self.rollback()?;
         let limit = STATEMENT_TIMEOUT.as_millis();
@@ -189,8 +178,8 @@ impl EndpointSession {
 
     /// Commits, with these statements before.
     ///
-    /// What was deferred is checked first, so that the error is one of a statement. A time limit would end the
-    /// wait for a synchronous standby, and the server would say that all is well.
+    /// Deferred constraints are checked first, so that a violation is a statement's error. COMMIT has no timeout: that
+    /// would end the wait for a synchronous standby and still report success.
     pub fn commit(&mut self, before: &str) -> Result<()> {
         self.batch(&format!(
             "{before}; SET CONSTRAINTS ALL IMMEDIATE; SET LOCAL statement_timeout = 0; COMMIT"
@@ -199,7 +188,6 @@ impl EndpointSession {
         Ok(())
     }
 
-    /// Ends the transaction, if one is open, and whatever is left of it.
     pub fn rollback(&mut self) -> Result<()> {
         match self.open.take() {
             Some(_) => self.batch("ROLLBACK"),
@@ -207,10 +195,9 @@ impl EndpointSession {
         }
     }
 
-    /// Does something that is to go by indexes, however large a part of the table it asks for.
+    /// Runs `work` with sequential scans disabled.
     ///
-    /// Of a table that grows while it is filled the server knows so little that it would scan all of it for
-    /// every batch.
+    /// The statistics of a table that is being filled are stale, so the planner would scan it for every batch.
     pub fn by_index<T>(
         &mut self,
         work: impl FnOnce(&mut EndpointSession) -> Result<T>,
@@ -225,7 +212,6 @@ impl EndpointSession {
         done
     }
 
-    /// Reads rows, one at a time.
     pub fn copy_out(
         &mut self,
         select: &str,
@@ -241,12 +227,11 @@ impl EndpointSession {
         }
     }
 
-    /// … with somebody else's condition in the SELECT, for which `probe` is a statement only if it is nothing but an
-    /// expression: EXPLAIN looks at that, and runs nothing.
+    /// Like `copy_out`, for a SELECT with an untrusted filter. EXPLAIN of `probe` validates the filter without running
+    /// it.
     ///
-    /// The condition may call functions. They run in a transaction that only reads, which the server lets nobody
-    /// change once it has begun to read; and what they set is undone, for the next statement is read by those
-    /// settings (`standard_conforming_strings` says where a literal ends).
+    /// The filter may call functions. They run in a read-only transaction, whose mode cannot change after its first
+    /// read. Settings that they change are rolled back, because those affect parsing (`standard_conforming_strings`).
     pub fn copy_out_guarded(
         &mut self,
         probe: &str,
@@ -258,7 +243,7 @@ impl EndpointSession {
             self.begin_snapshot()?;
         }
         self.count_request(select);
-        // A batch does not only read, but this does.
+        // The read is read-only even inside a batch.
         self.batch("SAVEPOINT reading; SET LOCAL transaction_read_only = on")?;
         let read = self.in_savepoint(UNDO, |session| {
             session.rows(&format!("EXPLAIN {probe}"))?;
@@ -268,7 +253,7 @@ impl EndpointSession {
         read.and(ended)
     }
 
-    /// Does something behind a savepoint: what was before stays, whatever it comes to.
+    /// Runs `work` and then `end`; rolls back to the savepoint on failure.
     fn in_savepoint(
         &mut self,
         end: &str,
@@ -301,11 +286,10 @@ impl EndpointSession {
         tuples.finish()
     }
 
-    /// Has the server stop, and takes what it had sent.
+    /// Cancels the running COPY and drains it.
     ///
-    /// What asks it to stop goes another way, and may come late, when the answer has ended by itself: then the
-    /// next question would be stopped. So a short answer is taken to its end, and behind a long one that ended
-    /// all the same a question waits that may well be stopped.
+    /// A cancel request uses another connection and may arrive late, hitting the next statement. So a short result is
+    /// just drained, and if a long one completes anyway, a `pg_sleep` absorbs the request.
     fn stop(&mut self, stream: &mut Pin<&mut CopyOutStream>) {
         if self.drain(stream, DRAIN_BYTES).is_some() {
             return;
@@ -319,7 +303,7 @@ impl EndpointSession {
         }
     }
 
-    /// Takes so many bytes; if the answer ended with them, whether it came to its end and was not broken off.
+    /// Discards up to `bytes`. If the stream ends, returns whether it ended without an error.
     fn drain(&mut self, stream: &mut Pin<&mut CopyOutStream>, bytes: usize) -> Option<bool> {
         let mut taken = 0;
         while taken < bytes {
@@ -332,8 +316,7 @@ impl EndpointSession {
         None
     }
 
-    /// Brings rows, each as `text` writes it in COPY's text format; gives how many the server took. The server is at
-    /// work on some while the next ones are written.
+    /// Streams rows in COPY's text format, and returns how many the server stored.
     pub fn copy_in<R>(
         &mut self,
         copy: &str,

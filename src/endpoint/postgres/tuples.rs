@@ -22,7 +22,6 @@ pub(super) struct Tuples {
     carry: Vec<u8>,
 }
 
-/// The fields of a row, from first to last.
 pub(super) struct TupleFields<'a>(&'a [u8]);
 
 impl<'a> TupleFields<'a> {
@@ -41,7 +40,7 @@ fn damaged() -> Error {
 }
 
 impl Tuples {
-    /// Hands on the rows that are whole.
+    /// Yields the rows that are whole.
     pub fn feed(
         &mut self,
         message: &[u8],
@@ -106,7 +105,7 @@ fn header(bytes: &[u8]) -> Result<Option<usize>> {
     }
 }
 
-/// How long a row of so many columns is, if all of it has come.
+/// How long a row of this many columns is, if all of it has come.
 fn whole(bytes: &[u8], columns: i16) -> Result<Option<usize>> {
     let mut length = 0;
     for _ in 0..columns {

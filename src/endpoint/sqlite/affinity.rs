@@ -5,7 +5,6 @@
 use crate::change::Value;
 use crate::endpoint::{Plan, Type};
 
-/// What a column's declared type comes to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Affinity {
     Integer,

@@ -1,7 +1,7 @@
 //! Writing rows into a SQLite file.
 //!
-//! Every statement says `OR ABORT`: a table may be declared with `ON CONFLICT REPLACE`, which would remove an equal
-//! row that is in the way of another one, or with `IGNORE`, which would drop the new one without a word.
+//! Every statement says `OR ABORT`: a table may be declared with `ON CONFLICT REPLACE`, which would remove an equal row
+//! that is in the way of another one, or with `IGNORE`, which would drop the new one silently.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,7 @@ use crate::error::{Error, Result};
 const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
 
-/// Applies a batch; where unique values change places among its rows, in a second way.
+/// Applies a batch, and reinserts its rows after a unique conflict.
 pub(super) fn apply(connection: &mut Connection, batch: &Batch<'_>) -> Result<Applied> {
     let applied = match apply_in(connection, batch, SqliteStrategy::InPlace) {
         Err(WriteError::Sqlite(error)) if is_taken(&error) && batch.puts.len() > 1 => {
@@ -31,13 +31,10 @@ pub(super) fn apply(connection: &mut Connection, batch: &Batch<'_>) -> Result<Ap
     applied.map_err(WriteError::into_error)
 }
 
-/// How rows that differ are brought up to date.
 #[derive(Clone, Copy, PartialEq)]
 enum SqliteStrategy {
-    /// One after another.
     InPlace,
-    /// All of them are taken out first, and put back as they must be: their unique values may have changed
-    /// places.
+    /// Deletes all changed rows and inserts them again, since their unique values may be swapped.
     Reinsert,
 }
 
@@ -190,7 +187,7 @@ fn altered(plan: &Plan, kept: &[u8], wanted: &[u8]) -> Result<Error> {
         .hint("NaN has no place in SQLite, nor has text like 007 in a column of numbers"))
 }
 
-/// A row that was taken out, with the columns that nobody compares.
+/// A deleted row, including the columns outside the plan.
 struct RemovedRow {
     names: Vec<String>,
     values: Vec<Value>,
@@ -360,7 +357,6 @@ fn keep_state(
     Ok(())
 }
 
-/// The entries of the state whose names begin so.
 pub(super) fn state(connection: &Connection, prefix: &str) -> Result<Vec<(String, String)>> {
     let is_there = "SELECT 1 FROM sqlite_schema WHERE name = '_syncline_sync'";
     if connection.query_row(is_there, [], |_| Ok(())).optional().map_err(failed)?.is_none() {

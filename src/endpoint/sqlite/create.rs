@@ -1,4 +1,4 @@
-//! The statements that make tables and columns like others.
+//! Generates and runs CREATE TABLE and ALTER TABLE for SQLite.
 //!
 //! A table of another SQLite file is made by the statements that made it there: with its STRICT and WITHOUT ROWID,
 //! its defaults, checks, collations and generated columns, and with types that keep every value as the other
@@ -44,7 +44,6 @@ fn declared(column: &Column) -> String {
     }
 }
 
-/// A column as CREATE TABLE and ADD COLUMN write it.
 pub(super) fn column_definition(column: &Column) -> String {
     let not_null = if column.not_null { " NOT NULL" } else { "" };
     format!("{} {}{not_null}", quoted(&column.name), declared(column))
@@ -64,8 +63,7 @@ pub(super) fn never_attach(connection: &Connection) -> rusqlite::Result<()> {
     connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 0).map(drop)
 }
 
-/// Runs such statements, each one alone, in one transaction: they may hold words of another machine's, and can make
-/// tables, indexes and columns, and nothing else.
+/// Runs DDL in one transaction. It may come from another machine, so it may only create tables, indexes and columns.
 pub(super) fn run(connection: &mut Connection, statements: &[String]) -> rusqlite::Result<()> {
     if connection.is_readonly(MAIN_DB)? {
         return Err(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_READONLY), None));
@@ -113,7 +111,7 @@ fn makes_the_table(table: &Table) -> bool {
         && run_in_memory(table).is_ok_and(|made| made == [table.name.clone()])
 }
 
-/// Runs them on nothing: the tables that there are then. A second statement behind one of them is an error.
+/// Runs the DDL on an empty database and lists the resulting tables. Each text must be a single statement.
 fn run_in_memory(table: &Table) -> rusqlite::Result<Vec<String>> {
     let mut empty = Connection::open_in_memory()?;
     never_attach(&empty)?;
@@ -151,7 +149,7 @@ fn described(table: &Table) -> String {
     format!("CREATE TABLE {} (\n  {}\n)", quoted(&table.name), parts.join(",\n  "))
 }
 
-/// What stands in a column where no value is given. Numbers are made only for a column that is the key.
+/// The DEFAULT, GENERATED or AUTOINCREMENT clause. Only a key column can be numbered.
 fn value(column: &CarriedColumn) -> String {
     match (&column.generated, &column.default) {
         (Some(expression), _) => format!(" GENERATED ALWAYS AS ({expression}) STORED"),

@@ -1,4 +1,4 @@
-//! What a SQLite file says of its tables.
+//! Describes the tables of a SQLite file.
 
 use rusqlite::{Connection, OptionalExtension};
 
@@ -74,7 +74,7 @@ fn table(connection: &Connection, name: &str) -> Result<Table> {
 }
 
 /// Whether a primary key tells no rows apart: SQLite lets it be NULL as often as one likes, unless it is the rowid or
-/// says otherwise. Where none is, as nearly everywhere, it is a key all the same.
+/// says otherwise. Where none is, as nearly everywhere, it is a key anyway.
 fn may_hold_null(
     connection: &Connection,
     table: &str,

@@ -15,7 +15,7 @@ pub(super) fn is_taken(error: &rusqlite::Error) -> bool {
     error.sqlite_error().is_some_and(|error| taken.contains(&error.extended_code))
 }
 
-/// An error of SQLite's, by whose fault it is.
+/// Classifies an error of SQLite.
 pub(super) fn failed(error: rusqlite::Error) -> Error {
     let code = error.sqlite_error_code();
     let text = match &error {
@@ -25,7 +25,7 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
     };
     let error = match code {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
-            Error::retry("ENDPOINT_BUSY", format!("somebody else holds the file: {text}"))
+            Error::retry("ENDPOINT_BUSY", format!("another program holds the file: {text}"))
                 .hint("try again when the other program has finished its transaction")
         }
         Some(ErrorCode::OperationInterrupted) => {

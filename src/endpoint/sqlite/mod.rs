@@ -62,7 +62,7 @@ pub enum Access {
     Write,
 }
 
-/// How long a lock of somebody else's is waited for.
+/// How long to wait for another program's lock.
 const BUSY: Duration = Duration::from_secs(10);
 
 fn prepare(connection: &Connection) -> rusqlite::Result<()> {
@@ -111,7 +111,7 @@ impl SqliteEndpoint {
         std::mem::replace(&mut self.connection, connection)
     }
 
-    /// The connection, for whoever shares it.
+    /// The underlying connection.
     pub fn connection(&mut self) -> &mut Connection {
         &mut self.connection
     }

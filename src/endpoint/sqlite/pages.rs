@@ -34,14 +34,14 @@ pub(super) struct Pages<'c> {
     record: Vec<u8>,
 }
 
-/// Rowids above `after`, up to and with `upto`.
+/// Rowids above `after`, up to and including `upto`.
 #[derive(Clone, Copy)]
 pub(super) struct Rowids {
     pub after: Option<i64>,
     pub upto: Option<i64>,
 }
 
-/// What is done with a row.
+/// Receives a rowid and its record.
 pub(super) type RecordSink<'a> = dyn FnMut(i64, &[u8]) -> Result<()> + 'a;
 
 impl<'c> Pages<'c> {
@@ -214,7 +214,6 @@ fn long_varint(bytes: &mut &[u8]) -> Result<u64> {
     Err(damaged())
 }
 
-/// Pages that do not fit together.
 pub(super) fn damaged() -> Error {
     Error::corrupt("ENDPOINT_CORRUPT", "a page of the file is not what SQLite writes")
         .hint("PRAGMA integrity_check says more")

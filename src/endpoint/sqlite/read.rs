@@ -17,7 +17,6 @@ use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
 use crate::error::Result;
 
-/// A value to bind.
 pub(super) struct Bound<'a>(pub &'a Value);
 
 impl rusqlite::ToSql for Bound<'_> {
@@ -52,7 +51,6 @@ fn key_columns(plan: &Plan) -> Vec<String> {
     of_key.iter().map(|column| format!("{} COLLATE BINARY", quoted(&column.name))).collect()
 }
 
-/// Renders rows of a plan.
 pub(super) struct SqliteRenderer<'a> {
     plan: &'a Plan,
     /// For each column, whether it [`holds_texts`] among numbers.
@@ -67,7 +65,6 @@ impl<'a> SqliteRenderer<'a> {
         SqliteRenderer { plan, texts, key: Vec::new(), row: Vec::new() }
     }
 
-    /// Key and row of what SQL answered.
     pub fn render_sql(&mut self, row: &SqlRow<'_>) -> Result<(&[u8], &[u8])> {
         self.render(|i| Ok(value(row.get_ref(i).map_err(failed)?)))
     }
@@ -106,7 +103,6 @@ fn is_other_text(value: ValueRef<'_>) -> bool {
     matches!(value, ValueRef::Text(text) if !form::is_plain_decimal(text))
 }
 
-/// A value as SQL gives it.
 pub(super) fn value(sql: Sql<'_>) -> ValueRef<'_> {
     match sql {
         Sql::Null => ValueRef::Null,
@@ -244,11 +240,10 @@ impl<'a> KeyLookup<'a> {
         Ok(KeyLookup { plan, select })
     }
 
-    /// The row with this key, as it is now.
     pub fn find(&mut self, key: &[u8]) -> Result<Option<Row>> {
         let mut there = None;
         each(self.plan, &mut self.select, &canon::decode_key(key)?, |found, row| {
-            // Where a collation takes several for one, only the very key counts.
+            // The collation may match other keys too.
             if found == key {
                 there = Some(row.to_vec());
             }
@@ -258,14 +253,12 @@ impl<'a> KeyLookup<'a> {
     }
 }
 
-/// The rows with a key.
 fn by_key(plan: &Plan) -> String {
     let of_key = plan.columns[..plan.key].iter();
     let equal = of_key.map(|column| format!("{} IS ?", quoted(&column.name)));
     selection(plan, &equal.collect::<Vec<_>>())
 }
 
-/// The rows with these keys.
 pub(super) fn keys(
     connection: &Connection,
     plan: &Plan,
@@ -332,7 +325,6 @@ fn at_least(plan: &Plan, version: Option<&[u8]>) -> Result<(String, Vec<Value>)>
     })
 }
 
-/// The rows from a version on.
 pub(super) fn since(
     connection: &Connection,
     plan: &Plan,
@@ -379,7 +371,6 @@ pub(super) fn newest(connection: &Connection, plan: &Plan) -> Result<Option<Key>
     Ok(Some(newest))
 }
 
-/// The key of the n-th row behind a key.
 pub(super) fn nth_key(
     connection: &Connection,
     unordered: &mut HashSet<String>,

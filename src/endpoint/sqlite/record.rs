@@ -24,14 +24,13 @@ use crate::error::Result;
 /// The name for the rowid that a column takes least often.
 const ROWID: &str = "_rowid_";
 
-/// Where a column of the plan is found.
 enum ColumnSource {
     Rowid,
     Field { index: usize, is_real: bool },
 }
 
 impl ColumnSource {
-    /// As many fields has a record at least that holds it.
+    /// The fewest fields of a record that holds this column.
     fn width(&self) -> usize {
         match self {
             ColumnSource::Rowid => 0,
@@ -46,7 +45,7 @@ pub(super) struct RecordReader<'c> {
     pages: Pages<'c>,
     root: u32,
     places: Vec<ColumnSource>,
-    /// As many fields has a record that ends behind the last column of the plan.
+    /// The fewest fields of a record that holds all columns of the plan.
     width: usize,
     /// What a column has in records that end before it; known once one was met.
     defaults: Vec<Option<Value>>,
@@ -162,7 +161,7 @@ fn rowid_column(connection: &Connection, table: &str) -> Result<Option<String>> 
     connection.query_row(sql, [table], |row| row.get(0)).optional().map_err(failed)
 }
 
-/// Asks SQL for the columns that a record with so many fields ends before; they are the same for all such records.
+/// Asks SQL for the columns that a record with this many fields ends before; they are the same for all such records.
 fn learn(
     connection: &Connection,
     plan: &Plan,
@@ -188,7 +187,6 @@ struct Field {
     end: usize,
 }
 
-/// Splits a record.
 fn split(record: &[u8], fields: &mut Vec<Field>) -> Result<()> {
     fields.clear();
     let mut rest = record;

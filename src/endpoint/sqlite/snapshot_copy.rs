@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 
 /// Pages of a step: a few milliseconds.
 const STEP: i32 = 1_000;
-/// After so many attempts that other programs interrupted, the copy is taken in one step.
+/// After this many attempts that other programs interrupted, the copy is taken in one step.
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(5);
 

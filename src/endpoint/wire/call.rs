@@ -1,4 +1,4 @@
-//! What is asked of a gateway, and how its errors travel.
+//! The calls to a gateway, and the encoding of errors.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -55,7 +55,7 @@ pub enum Call {
     Warnings { tables: Vec<Table> },
 }
 
-/// An error on its way.
+/// A serialized error.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Fault {
     kind: String,
@@ -97,7 +97,7 @@ impl Fault {
     }
 }
 
-/// A code of the other side's, kept for as long as this process lives. There are not many.
+/// Interns the peer's error code for the life of the process. There are few of them.
 pub(crate) fn known_code(code: &str) -> &'static str {
     static KNOWN: Mutex<Option<HashSet<&'static str>>> = Mutex::new(None);
     let mut known = KNOWN.lock().expect("no panic while held");

@@ -1,4 +1,4 @@
-//! The line between an endpoint and its gateway, in bytes.
+//! The wire format between an endpoint and its gateway.
 //!
 //! ```text
 //! frame    kind u8 (0x80: deflated) · length u32 · xxh3 u64 · payload        big-endian
@@ -11,15 +11,15 @@
 //! chunks   for each range: count · (end · rows · digest) · …
 //! ```
 //!
-//! The checksum is seeded with the frame's place in its request or answer, so that a frame that was lost,
-//! repeated or changed is an error, and an answer without its end, too: a broken line never looks like equal
-//! tables. A digest takes 16 bytes where a range is one chunk, and its lower 8 where there are several: these are
-//! only compared to find out where to look more closely ([`super::chunk::differing`]).
+//! The checksum is seeded with the frame's place in its request or answer, so that a frame that was lost, repeated or
+//! changed is an error, and an answer without its end, too: a broken connection never looks like equal tables. A digest
+//! takes 16 bytes where a range is one chunk, and its lower 8 where there are several: these are only compared to find
+//! out where to look more closely ([`super::chunk::differing`]).
 //!
-//! Lengths are checked before memory is taken, and a frame that unfolds to more than [`MOST`] is refused.
+//! Lengths are checked before allocating, and a frame that decompresses to more than [`MOST`] is refused.
 //!
-//! Left out: any other version than [`PROTOCOL`], and protection from a peer that lies: whoever has a gateway's
-//! token is believed.
+//! Left out: versions other than [`PROTOCOL`], and protection from a dishonest peer. A client with the token is
+//! trusted.
 
 mod call;
 mod parts;
@@ -40,16 +40,16 @@ pub use parts::{
 
 use crate::error::{Error, Result};
 
-/// What both ends must speak.
+/// The protocol version.
 pub const PROTOCOL: u32 = 3;
-/// The largest frame, and the most that one may unfold to.
+/// The largest frame, compressed or not.
 pub const MOST: usize = 256 << 20;
 /// Rows and chunks are sent in frames of about this size.
 pub const USUAL: usize = 64 << 10;
 
 const HEAD: usize = 13;
 const DEFLATED: u8 = 0x80;
-/// Less than this is not worth folding.
+/// Smaller payloads are not compressed.
 const WORTH: usize = 160;
 
 /// What a frame holds.
@@ -66,11 +66,11 @@ pub enum Kind {
     Rows = 4,
     /// Chunks of some ranges.
     Chunks = 5,
-    /// Nothing: the other side is still at work.
+    /// A heartbeat.
     Waiting = 6,
-    /// Nothing: the answer was all of it.
+    /// The end of a complete response.
     End = 7,
-    /// Why there is no (more) answer.
+    /// An error, which ends the response.
     Fault = 8,
 }
 
@@ -88,11 +88,11 @@ impl Kind {
 pub struct Frame {
     /// What it holds.
     pub kind: Kind,
-    /// Unfolded.
+    /// The decompressed bytes.
     pub payload: Vec<u8>,
 }
 
-/// What the line brought is not what was sent.
+/// The error for corrupted frames.
 pub(super) fn garbled(what: &str) -> Error {
     Error::corrupt("GATEWAY_GARBLED", format!("what came over the line is damaged: {what}"))
         .hint("try again; if it stays so, something between the two ends changes what it passes on")
@@ -141,7 +141,7 @@ impl FrameWriter {
     }
 }
 
-/// Length before, and the folded bytes; none where that is not shorter. Digests do not fold.
+/// The original length and the compressed bytes; `None` if that is no shorter, as with digests.
 fn folded(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
     if payload.len() < WORTH || kind == Kind::Chunks {
         return None;

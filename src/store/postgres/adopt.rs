@@ -4,9 +4,9 @@
 //! survey ──▶ a person agrees ──▶ BEGIN │ lock the tables │ recount │ _syncline_* │ COMMIT
 //! ```
 //!
-//! The rows are read twice, once to find what cannot be adopted and once under a lock that lets nobody write:
-//! the digest that is stored is that of the rows at the COMMIT. The copy stands at version 0, as that of a
-//! SQLite file does that had tables before: its log begins with the first commit of a writer.
+//! The rows are read twice, once to find what cannot be adopted and once under a lock that blocks writers: the digest
+//! that is stored is that of the rows at the COMMIT. The copy stands at version 0, as that of a SQLite file does that
+//! had tables before: its log begins with the first commit of a writer.
 //!
 //! Left out: adopting what is left out later. Release, and adopt again.
 
@@ -61,14 +61,14 @@ fn adopt_inside(
     Ok(position)
 }
 
-/// A table of ours whose primary key somebody else has named.
+/// Finds a table whose primary key Syncline did not name.
 const ADOPTED: &str = "SELECT c.relname::text FROM pg_index i \
     JOIN pg_class c ON c.oid = i.indrelid JOIN pg_class k ON k.oid = i.indexrelid \
     JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = current_schema() \
     AND i.indisprimary AND k.relname !~ '^_syncline_' AND c.relname IN \
     (SELECT name FROM _syncline_schema WHERE kind = 'table') ORDER BY 1 LIMIT 1";
 
-/// Fails if an adopted table would be dropped and made anew: what hangs on it is not Syncline's to lose.
+/// Fails if an adopted table would be recreated, which would lose the objects that depend on it.
 pub(crate) fn refuse_to_remake(session: &mut StoreSession) -> Result<()> {
     let adopted = session.query(ADOPTED, &[])?;
     let Some(table) = adopted.first().map(|row| row.get::<_, String>(0)) else { return Ok(()) };

@@ -5,14 +5,14 @@
 //! └────────── sent without waiting, one round trip ────────┘ answers └─ one more
 //! ```
 //!
-//! The fence moves the position to where the copy will stand: it is the first statement, so whoever was
-//! overtaken writes nothing. Inserts into one table that follow each other are one statement, also across
-//! commits. If anything does not fit, the transaction is taken back and done again commit by commit, which
-//! tells exactly which one it was; those before it are applied.
+//! The fence moves the position to where the copy will stand: it is the first statement, so a superseded writer writes
+//! nothing. Inserts into one table that follow each other are one statement, also across commits. If anything does not
+//! fit, the transaction is rolled back and done again commit by commit, which tells exactly which one it was; those
+//! before it are applied.
 //!
-//! Unique keys are checked at the end of each statement, not at the end of the transaction (they could be):
-//! a violation then belongs to a commit. Rows come in the order in which SQLite accepted them; across tables
-//! only where PostgreSQL has foreign keys that somebody made.
+//! Unique keys are checked at the end of each statement, not at the end of the transaction (they could be): a violation
+//! then belongs to a commit. Rows come in the order in which SQLite accepted them; across tables only where PostgreSQL
+//! has foreign keys.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use crate::store::Parts;
 use crate::store::answers::Answer;
 use crate::store::history::{self, diverged};
 
-/// A run of inserts is sent when it has so many bytes, or rows.
+/// A run of inserts is sent when it reaches either limit.
 const RUN_BYTES: usize = 1 << 20;
 const RUN_ROWS: usize = 10_000;
-/// A run of so many rows is worth the round trips of a COPY.
+/// From this length on, a run is worth the round trips of a COPY.
 const COPY_ROWS: usize = 1_000;
 
 /// Inserts into one table, column by column.
@@ -56,7 +56,6 @@ impl InsertRun {
     }
 }
 
-/// An open transaction.
 pub(crate) struct WriteTransaction {
     /// Where the copy stands once it is committed.
     pub becomes: (Position, Tag),
@@ -67,13 +66,12 @@ pub(crate) struct WriteTransaction {
     runs: HashMap<String, InsertRun>,
     moved: HashMap<String, (i64, Digest)>,
     hasher: RowHasher,
-    /// The schema is another than at its beginning.
+    /// The transaction has changed the schema.
     pub schema_changed: bool,
     /// The last row of the log, which its end writes.
     pub logged: Option<Vec<Parameter>>,
 }
 
-/// Whether an error says that the copy and its source parted.
 fn is_divergence(error: &Error) -> bool {
     error.code() == "DIVERGED"
 }
@@ -155,7 +153,7 @@ impl PostgresStore {
         history::check_digest(self.ledger.total(), h)
     }
 
-    /// Hands over the body of a commit. That of a large one comes in parts, which are stored on the way.
+    /// Yields the body of a commit. That of a large one comes in parts, which are stored on the way.
     pub(super) fn each_body(
         &mut self,
         work: &mut WriteTransaction,
@@ -198,7 +196,7 @@ impl PostgresStore {
         Ok(())
     }
 
-    /// Applies what a commit says of neither rows nor schema.
+    /// Applies responses, sequences and settings.
     pub(super) fn apply_metadata(
         &mut self,
         work: &mut WriteTransaction,
@@ -231,7 +229,7 @@ impl PostgresStore {
         Ok(table.clone())
     }
 
-    /// Sends off what one row change means, and adds up its images.
+    /// Sends what one row change means, and adds up its images.
     pub(crate) fn apply_row(
         &mut self,
         work: &mut WriteTransaction,
@@ -335,7 +333,7 @@ impl PostgresStore {
         work.pipeline.send(self.session()?, &table.insert, columns, expect)
     }
 
-    /// Where foreign keys look on, a row must not overtake those of other tables.
+    /// With foreign keys, a row must not overtake those of other tables.
     fn keep_order(&mut self, work: &mut WriteTransaction, name: &str) -> Result<()> {
         if !self.has_foreign_keys {
             return Ok(());
@@ -344,7 +342,7 @@ impl PostgresStore {
         others.iter().try_for_each(|other| self.send_run(work, other))
     }
 
-    /// Sends off all rows that wait for others to join them.
+    /// Sends all buffered inserts.
     pub(crate) fn flush_rows(&mut self, work: &mut WriteTransaction) -> Result<()> {
         let names: Vec<String> = work.runs.keys().cloned().collect();
         names.iter().try_for_each(|name| self.send_run(work, name))
@@ -361,7 +359,6 @@ impl PostgresStore {
         }
     }
 
-    /// Sends off statements of ours.
     pub(crate) fn requests(
         &mut self,
         work: &mut WriteTransaction,
@@ -373,7 +370,6 @@ impl PostgresStore {
 }
 
 impl WriteTransaction {
-    /// Towards a position, on a lineage.
     pub fn towards(becomes: (Position, Tag), lineage: Lineage) -> WriteTransaction {
         WriteTransaction {
             becomes,
@@ -439,7 +435,7 @@ fn size(value: ValueRef<'_>) -> usize {
         }
 }
 
-/// What sets `user_version` or `application_id`.
+/// Sets `user_version` or `application_id`.
 pub(crate) fn write_setting(name: &str, value: i64) -> Result<state::BoundStatement> {
     match name {
         "user_version" | "application_id" => Ok(state::write_setting(name, value)),

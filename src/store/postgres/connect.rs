@@ -1,12 +1,10 @@
-//! Sessions: how they are opened, what is set on them, and when they are given up.
+//! The store's session: settings, server requirements and transactions.
 //!
-//! Callers are synchronous; how they wait is told in [`dial`]. A session that failed to answer in time is never
-//! asked again: nobody knows what its next answer would be the answer to. The store opens another.
+//! Calls block, and a session that timed out is not used again ([`PostgresSession`]). The store opens another.
 //!
-//! Between us and the server there may be a pooler that gives each transaction the session that is free just
-//! then. Nothing set on a session would hold, and a prepared statement could be another process's of the same
-//! name. So a session carries a mark, each transaction begins with a look at it, and statements are prepared
-//! only inside of transactions.
+//! A pooler in transaction mode would lose our settings and mix up prepared statements of the same name. So each
+//! session sets a unique marker, each transaction checks it first, and statements are prepared only inside
+//! transactions.
 //!
 //! Left out: a pool. A store has one session, and opens another for what reads for long.
 
@@ -27,22 +25,21 @@ use crate::dial;
 use crate::dial::postgres::{DriverResult, PostgresPlace, PostgresSession, is_statement_error};
 use crate::error::{Error, Result};
 
-/// What an answer came to that is none, or not the one that was expected.
+/// A failed call, or an unexpected result.
 pub(crate) struct CallError {
     pub error: Error,
-    /// The session is of no more use.
+    /// The session is unusable.
     pub lost: bool,
 }
 
 impl CallError {
-    /// By what the server said, or did not say.
     pub fn of(error: Error) -> CallError {
         let lost = !is_statement_error(&error);
         CallError { error, lost }
     }
 }
 
-/// An answer, if it comes within the limit; for futures that run beside the connections.
+/// Applies the timeout to a call that runs on the connections' thread.
 pub(crate) async fn within<T>(
     limit: Duration,
     future: impl Future<Output = DriverResult<T>>,
@@ -54,8 +51,8 @@ pub(crate) async fn within<T>(
 
 /// Commits. `OUTCOME_UNKNOWN` if the answer is lost.
 ///
-/// A time limit would end the wait for a synchronous standby, and the server would say that all is
-/// well. And where the transaction has failed, COMMIT alone would be a ROLLBACK that nobody notices.
+/// A server timeout would end the wait for a synchronous standby and still report success. The SET also fails in an
+/// aborted transaction, where a bare COMMIT would silently roll back.
 pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), CallError> {
     let sql = "SET LOCAL statement_timeout = 0; COMMIT";
     within(limit, client.batch_execute(sql)).await.map_err(|failed| match failed.lost {
@@ -67,7 +64,6 @@ pub(crate) async fn commit(client: Arc<Client>, limit: Duration) -> Result<(), C
     })
 }
 
-/// What a session is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Transactions that hold locks: the server ends them below the place's limit.
@@ -76,7 +72,6 @@ pub(crate) enum Purpose {
     Read,
 }
 
-/// A connection to the server.
 pub(crate) struct StoreSession {
     inner: PostgresSession,
     limit: Duration,
@@ -87,12 +82,12 @@ pub(crate) struct StoreSession {
 }
 
 impl StoreSession {
-    /// Connects, and refuses a server that does not keep what it is given.
+    /// Connects, and refuses a server that is not durable.
     pub fn open(place: &PostgresPlace, purpose: Purpose) -> Result<StoreSession> {
         StoreSession::open_listening(place, purpose, None)
     }
 
-    /// … and hands on what others NOTIFY.
+    /// Like `open`, and forwards notifications.
     pub fn open_listening(
         place: &PostgresPlace,
         purpose: Purpose,
@@ -145,7 +140,7 @@ impl StoreSession {
         self.version >= 170_000
     }
 
-    /// The open transaction may last: nobody can be waiting to take over from it.
+    /// For the open transaction, when no other writer can be waiting to take over.
     pub fn disable_timeouts(&mut self) -> Result<()> {
         let mut sql = "SET LOCAL statement_timeout = 0; \
                        SET LOCAL idle_in_transaction_session_timeout = 0"
@@ -156,7 +151,6 @@ impl StoreSession {
         self.batch(&sql)
     }
 
-    /// Whether it is of no more use.
     pub fn is_lost(&self) -> bool {
         self.inner.is_lost()
     }
@@ -165,7 +159,7 @@ impl StoreSession {
         self.inner.wait(self.limit, call)
     }
 
-    /// Waits for what goes on beside the connections, and keeps to the limit by itself.
+    /// Waits for a task on the connections' thread, which applies its own timeout.
     pub fn wait_for_task(
         &mut self,
         work: impl Future<Output = Result<(), CallError>>,
@@ -181,17 +175,14 @@ impl StoreSession {
         })
     }
 
-    /// How long it waits for an answer.
     pub fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// The client library's end.
     pub fn client(&self) -> Arc<Client> {
         self.inner.client.clone()
     }
 
-    /// Runs statements that give no rows.
     pub fn batch(&mut self, sql: &str) -> Result<()> {
         self.wait(self.inner.client.batch_execute(sql))
     }
@@ -205,12 +196,11 @@ impl StoreSession {
         Ok((0..row.len()).map(|i| row.get(i).unwrap_or("").to_owned()).collect())
     }
 
-    /// What begins a transaction: it fails in a session that is not this one.
+    /// BEGIN with the check of the marker, which fails in any other session.
     pub fn begin_sql(&self, how: &str) -> String {
         format!("BEGIN {how}; SELECT current_setting('{}')", self.mark)
     }
 
-    /// Begins a transaction.
     pub fn begin(&mut self, how: &str) -> Result<()> {
         let sql = self.begin_sql(how);
         self.batch(&sql).inspect_err(|_| self.rollback())
@@ -230,12 +220,11 @@ impl StoreSession {
         Ok(self.query("SELECT current_schema()::text", &[])?[0].get(0))
     }
 
-    /// Forgets prepared statements: the tables are others.
+    /// Must be called after a schema change.
     pub fn forget_prepared(&mut self) {
         self.prepared.clear();
     }
 
-    /// Runs one statement and gives its rows.
     pub fn query(&mut self, sql: &str, parameters: &[Parameter]) -> Result<Vec<Row>> {
         let parameters: Vec<_> = parameters.iter().map(|p| (p as _, p.own_type())).collect();
         self.wait(self.inner.client.query_typed(sql, &parameters))
@@ -248,7 +237,6 @@ impl StoreSession {
         self.wait(sent)
     }
 
-    /// Sends off what begins a transaction.
     pub fn send_begin(&self) -> impl Future<Output = DriverResult<u64>> + Send + use<> {
         let (client, sql) = (self.client(), self.begin_sql(""));
         async move { client.batch_execute(&sql).await.map(|()| 0) }
@@ -269,7 +257,6 @@ impl StoreSession {
         self.wait_for_task(dial::beside(commit(self.client(), self.limit)))
     }
 
-    /// Ends the transaction, whatever is left of it.
     pub fn rollback(&mut self) {
         if self.batch("ROLLBACK").is_err() {
             self.inner.abandon();
@@ -285,7 +272,7 @@ impl StoreSession {
         })
     }
 
-    /// Reads rows, one at a time. If `each` fails, the session is of no more use.
+    /// Reads rows, one at a time. If `each` fails, the session is unusable.
     pub fn copy_out(
         &mut self,
         sql: &str,

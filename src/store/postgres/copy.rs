@@ -9,7 +9,6 @@
 use super::types::ColumnType;
 use crate::change::{Value, decimal};
 
-/// Adds a row to `out`.
 pub(crate) fn add_row<'a>(
     out: &mut Vec<u8>,
     row: impl IntoIterator<Item = (ColumnType, &'a Value)>,

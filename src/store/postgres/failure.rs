@@ -1,4 +1,4 @@
-//! PostgreSQL's errors as ours, by what the caller does next.
+//! Maps PostgreSQL's errors to the store's error codes.
 
 use std::time::Duration;
 
@@ -16,18 +16,15 @@ pub(super) const ERRORS: SessionErrors = SessionErrors {
     closed: || unavailable("the connection was lost"),
 };
 
-/// The error of a server that is away, or does not answer.
 pub(crate) fn unavailable(what: impl std::fmt::Display) -> Error {
     Error::unavailable("BACKING_UNAVAILABLE", format!("PostgreSQL is not available: {what}"))
         .hint("a node that runs asks again by itself; see the server's log if this lasts")
 }
 
-/// The error of an answer that did not come in time.
 pub(crate) fn timed_out(limit: Duration) -> Error {
     unavailable(format_args!("it did not answer within {limit:?}"))
 }
 
-/// The error for a COMMIT whose answer was lost.
 pub(crate) fn outcome_unknown(cause: &Error) -> Error {
     let message = format!("the answer to a COMMIT was lost: {}", cause.message());
     Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message).hint(
@@ -35,7 +32,6 @@ pub(crate) fn outcome_unknown(cause: &Error) -> Error {
     )
 }
 
-/// What a call of the client library failed by.
 pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
     let text = error_text(&cause);
     let message = format!("PostgreSQL says: {text}");
@@ -65,13 +61,12 @@ pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
     error.source(cause)
 }
 
-/// The error of a server that cannot be written to: a standby, or one set to read only.
 pub(crate) fn read_only() -> Error {
     Error::unavailable("BACKING_READ_ONLY", "PostgreSQL takes no writes: it is a standby, or read only")
         .hint("name the primary in the URL; several hosts may be given with target_session_attrs=read-write")
 }
 
-/// The error of a connection whose transactions come to other sessions of the server each time.
+/// The error behind a pooler in transaction mode.
 fn pooled() -> Error {
     Error::unavailable(
         "BACKING_POOLED",
@@ -90,13 +85,13 @@ fn is_from_other_session(cause: &tokio_postgres::Error) -> bool {
     })
 }
 
-/// The error of a server that does not let us in, or does not do as it must.
+/// The server denies access, or does not meet our requirements.
 pub(crate) fn refused(what: impl std::fmt::Display) -> Error {
     Error::invalid("BACKING_REFUSED", format!("PostgreSQL cannot be used: {what}"))
         .hint("check the URL, the user's rights and the schema in the backing database")
 }
 
-/// An error that the rows are to blame for: what was asked does not fit them.
+/// Whether the statement failed because the stored rows or columns do not match it.
 pub(crate) fn is_row_mismatch(error: &Error) -> bool {
     state(error).is_some_and(|state| {
         let undefined = [SqlState::UNDEFINED_TABLE, SqlState::UNDEFINED_COLUMN];

@@ -1,11 +1,11 @@
-//! Taking over what another copy has, in place of what is here.
+//! Replaces this copy's contents with another copy's.
 //!
-//! Rows are added up as they come. If the sum is not what the source claims, the *source* is damaged, and
-//! everything stays as it was. Its log comes along, so that whoever follows this copy goes on by commits.
+//! Rows are added up as they come. If the sum is not what the source claims, the *source* is damaged, and everything
+//! stays as it was. Its log comes along, so that readers of this copy can continue incrementally.
 //!
-//! Adopted tables are never replaced: what hangs on them, defaults and foreign keys, is not in any copy.
+//! Adopted tables are never replaced: what depends on them, defaults and foreign keys, is not in any copy.
 //!
-//! What clients' writes were answered is taken over, too. Left out: what is held here, which stays.
+//! The stored responses to clients' writes are copied too. Held commits stay as they are.
 
 use super::apply::{WriteTransaction, write_setting};
 use super::{PostgresStore, adopt, log, requests, state};
@@ -15,7 +15,7 @@ use crate::store::history::source_damaged;
 use crate::store::sqlite::Catalogue;
 use crate::store::{SnapshotItem, Source};
 
-/// What goes before something else comes. Where the copy stands is not among it.
+/// Clears the metadata, except for the position.
 const EMPTY: [&str; 5] = [
     "DELETE FROM _syncline_log",
     "UPDATE _syncline_position SET log = 0",

@@ -29,7 +29,6 @@ use super::jsonb;
 /// How many digits of a second are kept; all six, if it is not said.
 type Precision = Option<u32>;
 
-/// The most digits of a second that there can be.
 const MOST_DIGITS: u32 = 6;
 
 /// PostgreSQL's own limit of `char(n)`.
@@ -40,9 +39,7 @@ const WORDS: [&str; 7] = ["UUID", "DATE", "TIME", "TIMESTAMP", "TIMESTAMPTZ", "J
 /// A type whose values are text, each in one form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TextForm {
-    /// `uuid`.
     Uuid,
-    /// `date`.
     Date,
     /// `time without time zone`.
     Time(Precision),
@@ -50,7 +47,6 @@ pub(crate) enum TextForm {
     Timestamp(Precision),
     /// `timestamp with time zone`.
     Timestamptz(Precision),
-    /// `jsonb`.
     Jsonb,
     /// `character(n)`.
     Char(u32),

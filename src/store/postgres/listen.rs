@@ -1,9 +1,9 @@
-//! News: a writer says after each commit where it stands, and whoever waits hears it.
+//! Wakes readers by LISTEN and NOTIFY after each commit.
 //!
-//! PostgreSQL delivers a notification with the transaction that sent it, so whoever is woken finds the
-//! commits. One that was missed (the connection was away) is no loss: the reader looks now and then anyway.
+//! PostgreSQL delivers a notification when its transaction commits, so a woken reader finds the commits. A missed
+//! notification does no harm, because readers also poll.
 //!
-//! Left out: what the news says. A reader reads the position, which is the truth.
+//! Left out: the payload. A reader reads the stored position.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::failure::unavailable;
 use crate::dial::postgres::PostgresPlace;
 use crate::error::Result;
 
-/// The channel of a schema's news: names of channels are short, those of schemas may be longer.
+/// A schema's channel. The name is hashed because channel names are limited in length.
 pub(crate) fn channel(schema: &str) -> String {
     format!("syncline_{:016x}", xxh3_64(schema.as_bytes()))
 }
@@ -36,12 +36,11 @@ impl Listener {
         Ok(Listener { notifications, _session: session })
     }
 
-    /// Waits until something was committed, at most so long; whether there is news. Fails once the
-    /// connection is lost: open another.
+    /// Returns whether a commit happened within the timeout. Fails once the connection is lost: open another listener.
     pub fn wait(&mut self, timeout: Duration) -> Result<bool> {
         match self.notifications.recv_timeout(timeout) {
             Ok(_) => {
-                // One look is enough for all that came so far.
+                // One read covers all notifications so far.
                 while self.notifications.try_recv().is_ok() {}
                 Ok(true)
             }

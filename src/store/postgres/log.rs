@@ -44,7 +44,6 @@ pub(crate) fn part(session: &mut StoreSession, version: Version, index: u32) -> 
     rows.first().map(|row| row.get(0)).ok_or_else(|| frames::damaged(version))
 }
 
-/// The commit at `version`, if the log has it.
 fn commit_at(session: &mut StoreSession, version: Version) -> Result<Option<Commit>> {
     let sql = "SELECT frames FROM _syncline_log WHERE version >= $1 ORDER BY version LIMIT 1";
     let rows = session.query(sql, &[int(version.0)])?;
@@ -76,15 +75,15 @@ pub(crate) fn oldest(session: &mut StoreSession) -> Result<Option<Version>> {
     Ok(rows.first().map(|row| Version(number(row, 0))))
 }
 
-/// What appends commits; the parts of large ones are there already.
+/// The statements that append commits. The parts of large ones are already stored.
 pub(crate) fn append(commits: &[Commit]) -> Vec<BoundStatement> {
     frames::rows(commits).into_iter().map(insert).collect()
 }
 
-/// What stores a row of commits whose bodies are in it …
+/// Stores a row of commits with inline bodies.
 pub(crate) const INSERT: &str = "WITH grown AS (UPDATE _syncline_position SET log = log + $5) \
     INSERT INTO _syncline_log (version, first, chain, at, size, frames) VALUES ($1, $2, $3, $4, $5, $6)";
-/// … and of one whose body lies in parts.
+/// Stores a commit whose body is in parts.
 const INSERT_BESIDE_PARTS: &str = "WITH \
     whole AS (SELECT $5 + sum(length(body)) AS size FROM _syncline_part WHERE version = $1), \
     grown AS (UPDATE _syncline_position SET log = log + (SELECT size FROM whole)) \
@@ -101,7 +100,6 @@ fn insert(row: &[Commit]) -> BoundStatement {
     (sql, parameters)
 }
 
-/// What stores one part of a large commit.
 pub(crate) fn append_part(version: Version, body: &[u8]) -> BoundStatement {
     let sql = "INSERT INTO _syncline_part (version, body) VALUES ($1, $2)";
     (sql, vec![int(version.0), bytes(body)])
@@ -138,7 +136,6 @@ macro_rules! delete {
     };
 }
 
-/// What deletes the rows up to `version`.
 pub(crate) fn delete_to(version: Version) -> [BoundStatement; 2] {
     [
         ("DELETE FROM _syncline_part WHERE version <= $1", vec![int(version.0)]),
@@ -146,7 +143,7 @@ pub(crate) fn delete_to(version: Version) -> [BoundStatement; 2] {
     ]
 }
 
-/// What deletes the commits after `version`; a row that holds both sides of it is written again.
+/// Deletes the commits after `version`, and rewrites a row that spans it.
 pub(crate) fn delete_after(
     session: &mut StoreSession,
     version: Version,

@@ -7,13 +7,12 @@
 //!              catalogue (SQLite's schema, without rows)      source: snapshot, recount, log
 //! ```
 //!
-//! What lies in PostgreSQL can be read by every tool that reads PostgreSQL. SQLite's schema is kept as text
-//! beside it, and comes to life again where a copy is loaded; a SQLite in memory that has the schema and no
-//! rows answers what shapes and keys a schema step makes.
+//! Any PostgreSQL tool can read the tables. SQLite's schema is stored as text and recreated when a copy is loaded. An
+//! empty in-memory SQLite with that schema computes the shapes and keys that a schema step produces.
 //!
-//! A store has one session and opens another when that one is lost. Its own idea of where the copy stands
-//! stays as it was: the fence tells whether it is still true. After `OUTCOME_UNKNOWN` it is the caller's
-//! to take the next epoch, which waits for the transaction in question, and to look.
+//! A store has one session and reconnects when it is lost. It keeps its cached position, which the fence validates.
+//! After `OUTCOME_UNKNOWN` the caller must take the next epoch, which waits for the transaction in doubt, and then read
+//! the position.
 //!
 //! Left out: clients' SQL. A writer runs it on a SQLite copy of its own, and commits here what it captured.
 
@@ -73,9 +72,9 @@ pub struct PostgresStore {
     schema: String,
     catalogue: Catalogue,
     tables: HashMap<String, Arc<StoredTable>>,
-    /// Somebody gave the tables foreign keys: order counts across them.
+    /// The tables have foreign keys, so the order of rows across tables matters.
     has_foreign_keys: bool,
-    /// The catalogue is ahead of the tables: a transaction that changed both was taken back.
+    /// The catalogue is ahead of the tables: a transaction that changed both was rolled back.
     stale: bool,
     /// A transaction is open: a session that is lost now is not replaced.
     open: bool,
@@ -204,7 +203,7 @@ impl PostgresStore {
         work.pipeline.send(session, sql, parameters, Expect::Fence)
     }
 
-    /// Sends what follows from the rows that were sent.
+    /// Sends the digests, lineage, schema and notification.
     fn end(&mut self, work: &mut WriteTransaction) -> Result<()> {
         let changed = self.ledger.changed().into_iter();
         let (there, gone): (Vec<_>, Vec<_>) =
@@ -223,7 +222,7 @@ impl PostgresStore {
         self.requests(work, [end])
     }
 
-    /// Runs `work` in a transaction that asks for no fence: what it does concerns nobody's rows.
+    /// Runs `work`, which must not change user rows, in an unfenced transaction.
     fn without_fence(&mut self, work: impl FnOnce(&mut StoreSession) -> Result<()>) -> Result<()> {
         let session = self.session()?;
         session.begin("")?;

@@ -11,20 +11,17 @@ use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
 use crate::change::{Value, ValueRef, decimal};
 
-/// A value on its way.
 pub(crate) struct BoundValue(pub Value);
 
-/// What a statement is given.
 #[derive(Debug)]
 pub(crate) enum Parameter {
-    /// A value.
     One(BoundValue),
     /// A column of many rows.
     Many(Vec<BoundValue>),
 }
 
 impl fmt::Debug for BoundValue {
-    /// Nobody's data belongs in a log.
+    /// Keeps user data out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("…")
     }
@@ -50,17 +47,15 @@ impl From<ValueRef<'_>> for Parameter {
     }
 }
 
-/// A number that PostgreSQL keeps as its signed twin.
+/// An unsigned number, stored with the same bits as a `bigint`.
 pub(crate) fn int(n: u64) -> Parameter {
     ValueRef::Integer(n as i64).into()
 }
 
-/// Text of ours.
 pub(crate) fn text(text: &str) -> Parameter {
     ValueRef::Text(text).into()
 }
 
-/// Bytes of ours.
 pub(crate) fn bytes(bytes: &[u8]) -> Parameter {
     ValueRef::Blob(bytes).into()
 }

@@ -1,12 +1,10 @@
-//! Statements on their way: sent one behind the other, and answered later.
+//! Pipelines the statements of a transaction.
 //!
-//! Round trips are what a transaction over a network costs, and on one machine it is waking threads. Whatever
-//! needs no answer to decide what comes next is sent at once; the answers are read in the order of sending,
-//! and the first that is wrong counts: after an error PostgreSQL fails whatever follows in the transaction.
-//! They are read beside the connection, and so is the COMMIT that follows when all are right: the caller is
-//! woken once.
+//! A transaction's cost is round trips over a network, and thread wakeups on one machine. So statements are sent
+//! without waiting. Results are read in order, and the first error counts, since PostgreSQL fails everything after it.
+//! The connections' thread reads them and sends the COMMIT, so the caller is woken once.
 //!
-//! Left out: more than so many answers outstanding. Both ends would buffer without bound.
+//! Outstanding results are limited, or both ends would buffer without bound.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,7 +23,6 @@ use crate::dial::postgres::DriverResult;
 use crate::error::{Error, Result};
 use crate::store::history::{diverged, fenced};
 
-/// Answers outstanding at most.
 const MAX_IN_FLIGHT: usize = 1000;
 
 type Awaited = Pin<Box<dyn Future<Output = DriverResult<u64>> + Send>>;
@@ -42,7 +39,7 @@ pub(crate) enum Expect {
     Done,
     /// One row: the fence.
     Fence,
-    /// So many rows of a table, for a commit.
+    /// An exact number of changed rows.
     Rows { count: u64, table: Arc<str>, version: Version },
 }
 
@@ -78,7 +75,7 @@ impl Expect {
     }
 }
 
-/// Takes in answers, in order, each within the limit: what nobody takes in holds up whatever is behind it.
+/// Reads results in order, each within the limit. An unread result would block those after it.
 async fn collect(
     mut sent: UnboundedReceiver<(Expect, InFlight)>,
     limit: Duration,
@@ -103,13 +100,12 @@ async fn collect(
 /// The statements of a transaction that were sent and not yet answered.
 #[derive(Default)]
 pub(crate) struct StatementPipeline {
-    /// To whoever takes in the answers, and what that came to.
+    /// The channel to the [`collect`] task, and that task's outcome.
     collector: Option<(UnboundedSender<(Expect, InFlight)>, Collected)>,
     outstanding: usize,
 }
 
 impl StatementPipeline {
-    /// Sends a statement off.
     pub fn send(
         &mut self,
         session: &mut StoreSession,
@@ -125,7 +121,6 @@ impl StatementPipeline {
         Ok(())
     }
 
-    /// Sends off what begins a transaction.
     pub fn begin(&mut self, session: &StoreSession) {
         self.sent(session.limit(), Expect::Done, session.send_begin());
     }
@@ -137,7 +132,7 @@ impl StatementPipeline {
         answer: impl Future<Output = DriverResult<u64>> + Send + 'static,
     ) {
         let mut awaited: Awaited = Box::pin(answer);
-        // The first look sends it.
+        // The first poll sends the statement.
         let pending = match awaited.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => InFlight::Answered(answer),
             Poll::Pending => InFlight::Awaited(awaited),
@@ -146,12 +141,12 @@ impl StatementPipeline {
             let (sender, sent) = unbounded_channel();
             (sender, Box::pin(beside(collect(sent, limit))))
         });
-        // Nobody hears it if the connection was lost, which the end says.
+        // The collector is gone if the connection was lost; `finish` reports that.
         let _ = collector.send((expect, pending));
         self.outstanding += 1;
     }
 
-    /// … that must not fail, and may change any number of rows.
+    /// Sends a statement that may change any number of rows.
     pub fn request(&mut self, session: &mut StoreSession, request: BoundStatement) -> Result<()> {
         self.send(session, request.0, request.1, Expect::Done)
     }
@@ -177,7 +172,7 @@ impl StatementPipeline {
         }
     }
 
-    /// … and commits, if all are as expected.
+    /// Like `finish`, and commits if all results are as expected.
     pub fn commit(&mut self, session: &mut StoreSession) -> Result<()> {
         let (all, limit, client) = (self.all(), session.limit(), session.client());
         session.wait_for_task(beside(async move {

@@ -1,4 +1,4 @@
-//! What PostgreSQL cannot give back exactly, asked by a writer before its own copy takes it.
+//! The writer's checks for schemas and values that PostgreSQL cannot store exactly.
 
 use super::steps::refuse_virtual;
 use super::types::{ColumnType, TableTypes};

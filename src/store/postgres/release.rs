@@ -9,8 +9,7 @@
 //! All in one transaction, which holds the position row: a writer waits, and then finds nothing to write to.
 //! One that is alive is left alone (`HOLDER_ALIVE`), whatever is asked.
 //!
-//! Left out: views, triggers and indexes that only the nodes had. They are named, so that nobody misses them
-//! unawares.
+//! Left out: views, triggers and indexes that only the nodes had. They are listed for the operator.
 
 use super::connect::{Purpose, StoreSession};
 use super::source::in_snapshot;

@@ -1,6 +1,6 @@
 //! The answers to clients' writes (see [`answers`](crate::store::answers)), sent off with their commit.
 //!
-//! How much they come to stands in `_syncline_setting`.
+//! Their total size is kept in `_syncline_setting`.
 
 use tokio_postgres::types::Type;
 
@@ -13,7 +13,7 @@ use crate::dial::postgres::PostgresPlace;
 use crate::error::Result;
 use crate::store::answers::{Answer, EACH, KEEP, MOST, STEP};
 
-/// Counts the answers, if nobody has: older versions did not.
+/// Computes the total size if it is missing, as in databases of older versions.
 pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
     let sql = "SELECT 1 FROM _syncline_setting WHERE name = '_syncline_request'";
     if !session.query(sql, &[])?.is_empty() {
@@ -26,13 +26,12 @@ pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
     ))
 }
 
-/// What forgets all answers.
 pub(crate) const FORGET_ALL: [&str; 2] = [
     "DELETE FROM _syncline_request",
     "UPDATE _syncline_setting SET value = 0 WHERE name = '_syncline_request'",
 ];
 
-/// Adds to what the answers come to, and takes off what the one with this id did.
+/// Adds to the total size, less the size of any previous response with this id.
 fn grow(id: &RequestId, by: u64) -> BoundStatement {
     let sql = "UPDATE _syncline_setting SET value = value + $3::bigint - coalesce( \
                    (SELECT $4::bigint + length(response) FROM _syncline_request \
@@ -41,7 +40,7 @@ fn grow(id: &RequestId, by: u64) -> BoundStatement {
     (sql, vec![text(&id.client), int(id.sequence), int(by), int(EACH)])
 }
 
-/// What keeps an answer, whatever else is kept.
+/// Stores a response, regardless of the size limit.
 pub(crate) fn keep(answer: Answer<'_>) -> [BoundStatement; 2] {
     let sql = "INSERT INTO _syncline_request (client, sequence, version, at, response) \
                VALUES ($1, $2, $3, $4, $5) ON CONFLICT (client, sequence) \
@@ -51,13 +50,13 @@ pub(crate) fn keep(answer: Answer<'_>) -> [BoundStatement; 2] {
     [grow(id, answer.size()), (sql, row)]
 }
 
-/// What forgets the answer to a write that is undone.
+/// Removes the response to a write that is undone.
 pub(crate) fn forget(id: &RequestId) -> [BoundStatement; 2] {
     let sql = "DELETE FROM _syncline_request WHERE client = $1 AND sequence = $2";
     [grow(id, 0), (sql, vec![text(&id.client), int(id.sequence)])]
 }
 
-/// What the commit of `version`, made at `at`, makes this copy forget.
+/// Evicts responses that are too old or over the size limit, as of this commit.
 pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
     let sql = "WITH oldest AS ( \
                    SELECT client, sequence, at, $2::bigint + length(response) AS size FROM _syncline_request \
@@ -77,7 +76,7 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
     (sql, [version.0, EACH, STEP, before, MOST].map(int).into())
 }
 
-/// Hands over the answers of commits up to `end`, on a connection of their own.
+/// Yields the answers of commits up to `end`, on a connection of their own.
 pub(crate) fn each(
     place: &PostgresPlace,
     end: Version,

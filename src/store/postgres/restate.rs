@@ -1,12 +1,12 @@
-//! Making what others wrote the history: a commit whose rows are there already.
+//! Records external writes as a commit whose rows are already in place.
 //!
 //! ```text
 //! BEGIN │ fence │ LOCK … IN SHARE MODE │ count every row │ log, digests, NOTIFY │ COMMIT
 //! ```
 //!
-//! The commit was made from a snapshot, and others go on writing. So nobody may write while the rows are
-//! counted, and the commit stands only if they give the digest that it claims. No row is sent and no table
-//! made anew: adopted tables keep all that hangs on them.
+//! The commit was made from a snapshot, and others go on writing. So writes are blocked while the rows are counted, and
+//! the commit stands only if they give the digest that it claims. No row is sent and no table recreated: adopted tables
+//! keep all that depends on them.
 //!
 //! Left out: counting only the tables that the commit names. Its digest is that of all tables, and says
 //! nothing of one alone.
@@ -33,7 +33,7 @@ impl PostgresStore {
         let header = *commit.header();
         let becomes = history::under(lineage, commit.position(), self.tag);
         self.in_transaction(becomes, Some(header.at), lineage.clone(), |store, work| {
-            // Whoever was overtaken locks nothing.
+            // A fenced writer must not take locks.
             work.pipeline.finish(store.session()?)?;
             history::check_lineage(&store.lineage, store.position.version, lineage)?;
             history::check_place(&store.position, lineage, &header)?;
@@ -66,7 +66,7 @@ impl PostgresStore {
         }
     }
 
-    /// Counts every row while nobody may write.
+    /// Counts every row under a lock that blocks writers.
     fn count_locked(&mut self) -> Result<DatabaseDigest> {
         let names: Vec<String> = self.tables.values().map(|table| table.name.clone()).collect();
         let session = self.session()?;

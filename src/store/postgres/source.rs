@@ -1,10 +1,10 @@
-//! Reading: what a copy is fed from.
+//! Reads snapshots, digests and the log, for other copies.
 //!
-//! A snapshot, and a recount, run on a connection of their own: they may take long, and whoever stops in
-//! the middle just hangs up. All is read in one REPEATABLE READ transaction, row by row.
+//! A snapshot, and a recount, run on a connection of their own: they may take long, and closing the connection cancels
+//! them. All is read in one REPEATABLE READ transaction, row by row.
 //!
-//! Tables of others in the same schema are not ours to read. A table of ours that somebody altered counts as
-//! if it held something else, whatever it holds.
+//! Other applications' tables in the schema are not read. A table of ours that was altered externally counts as
+//! different, whatever it holds.
 
 use tokio_postgres::binary_copy::BinaryCopyOutRow;
 use tokio_postgres::types::Type;
@@ -23,7 +23,7 @@ use crate::store::answers::Answer;
 use crate::store::sqlite::Catalogue;
 use crate::store::{SnapshotItem, Source, Standing};
 
-/// The settings that a database has, whether anybody set them or not.
+/// Settings that every database has, set or not.
 const SETTINGS: [&str; 2] = ["user_version", "application_id"];
 
 /// A column of a row that was read in the type in which its values travel.
@@ -51,12 +51,11 @@ pub(crate) fn read_value(
     Ok(value.map_err(failure::error)?.unwrap_or(ValueRef::Null))
 }
 
-/// The types in which the columns of a table come.
 pub(crate) fn wire_types(table: &StoredTable) -> Vec<Type> {
     table.columns.iter().map(|(_, kind)| kind.wire_type()).collect()
 }
 
-/// Hands over every row of a table: rowid, if it is the key, and the stored values.
+/// Yields every row of a table: rowid, if it is the key, and the stored values.
 fn each_row(
     session: &mut StoreSession,
     table: &StoredTable,
@@ -137,7 +136,6 @@ pub(crate) fn in_snapshot<T>(
     Ok(done)
 }
 
-/// Recounts every stored row.
 pub(crate) fn recount(place: &PostgresPlace) -> Result<DatabaseDigest> {
     in_snapshot(place, |session| {
         let model = Model::read(session)?;
@@ -146,7 +144,7 @@ pub(crate) fn recount(place: &PostgresPlace) -> Result<DatabaseDigest> {
     })
 }
 
-/// Hands over everything, and what stands beside it.
+/// Streams the schema, rows, sequences and settings.
 pub(crate) fn snapshot(
     place: &PostgresPlace,
     each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,

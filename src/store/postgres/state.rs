@@ -1,4 +1,4 @@
-//! What a copy knows of itself, in tables of its own beside the rows.
+//! The store's metadata tables.
 //!
 //! | table | holds |
 //! | --- | --- |
@@ -83,7 +83,7 @@ pub(crate) fn create(session: &mut StoreSession) -> Result<()> {
     requests::count(session)
 }
 
-/// Makes them in the open transaction, and lets nobody else do so meanwhile.
+/// Creates them in the open transaction, under a lock against concurrent creation.
 pub(crate) fn make(session: &mut StoreSession) -> Result<()> {
     session.batch("SELECT pg_advisory_xact_lock(hashtext('syncline ' || current_schema()))")?;
     session.batch(TABLES)?;
@@ -109,7 +109,6 @@ fn count_log(session: &mut StoreSession) -> Result<()> {
     )
 }
 
-/// How many bytes the log keeps.
 pub(crate) fn log_bytes(session: &mut StoreSession) -> Result<u64> {
     let rows = session.query("SELECT log FROM _syncline_position", &[])?;
     Ok(rows.first().map_or(0, |row| number(row, 0)))
@@ -189,7 +188,6 @@ fn lineage(row: &Row) -> Lineage {
     Lineage(entries.map(entry).collect())
 }
 
-/// The stored digests.
 pub(crate) fn digests(session: &mut StoreSession) -> Result<DatabaseDigest> {
     let rows =
         session.query("SELECT name, rows, digest, fingerprint FROM _syncline_tables", &[])?;
@@ -218,7 +216,6 @@ pub(crate) fn objects(session: &mut StoreSession) -> Result<Vec<Object>> {
     rows.iter().map(object).collect()
 }
 
-/// A statement with its parameters.
 pub(crate) type BoundStatement = (&'static str, Vec<Parameter>);
 
 /// The fence: moves the position row, if it is as this handle last saw it.
@@ -240,12 +237,12 @@ pub(crate) fn compare_and_set(
     (sql, parameters)
 }
 
-/// What notes that all rows were counted and agreed at this version.
+/// Records that a recount matched at this version.
 pub(crate) fn verified(version: Version) -> BoundStatement {
     ("UPDATE _syncline_position SET verified = $1", vec![int(version.0)])
 }
 
-/// What makes the stored epochs those of `new`, from the first that differs.
+/// Rewrites the stored epochs from the first one that differs.
 pub(crate) fn write_lineage(old: &Lineage, new: &Lineage) -> Vec<BoundStatement> {
     let shared = old.0.iter().zip(&new.0).take_while(|(a, b)| a == b).count();
     let gone = old.0[shared..].iter().map(|entry| -> BoundStatement {
@@ -258,7 +255,6 @@ pub(crate) fn write_lineage(old: &Lineage, new: &Lineage) -> Vec<BoundStatement>
     gone.chain(come).collect()
 }
 
-/// What forgets a table's digest.
 pub(crate) fn forget_digest(name: &str) -> BoundStatement {
     ("DELETE FROM _syncline_tables WHERE name = $1", vec![text(name)])
 }
@@ -278,7 +274,6 @@ pub(crate) fn digest_columns<'a>(
     [names, rows, digests, fingerprints].map(Parameter::Many)
 }
 
-/// What stores the digests of tables.
 macro_rules! write_digests {
     () => {
         "INSERT INTO _syncline_tables (name, rows, digest, fingerprint) \
@@ -288,7 +283,6 @@ macro_rules! write_digests {
     };
 }
 
-/// … as a statement.
 pub(crate) const WRITE_DIGESTS: &str = write_digests!();
 const END: &str = concat!("WITH counted AS (", write_digests!(), ") SELECT pg_notify($5, $6)");
 const LOGGED_END: &str = concat!(
@@ -299,8 +293,8 @@ const LOGGED_END: &str = concat!(
      VALUES ($7, $8, $9, $10, $11, $12)) SELECT pg_notify($5, $6)"
 );
 
-/// The last statement of a transaction: digests, news for those who listen, and a row of the log, if one is
-/// left to be written. What a small commit costs is statements, more than rows.
+/// The last statement of a transaction: digests, NOTIFY and any remaining log row. They are combined because a small
+/// commit's cost depends on its number of statements.
 pub(crate) fn end(
     digests: [Parameter; 4],
     news: [Parameter; 2],
@@ -310,7 +304,6 @@ pub(crate) fn end(
     (sql, digests.into_iter().chain(news).chain(logged.into_iter().flatten()).collect())
 }
 
-/// What makes the stored schema this one.
 pub(crate) fn write_objects<'a>(objects: impl Iterator<Item = &'a Object>) -> Vec<BoundStatement> {
     let mut requests: Vec<BoundStatement> = vec![("DELETE FROM _syncline_schema", Vec::new())];
     for (place, object) in objects.enumerate() {
@@ -323,7 +316,7 @@ pub(crate) fn write_objects<'a>(objects: impl Iterator<Item = &'a Object>) -> Ve
     requests
 }
 
-/// What sets an entry of `sqlite_sequence`, or forgets it.
+/// Sets or removes an entry of `sqlite_sequence`.
 pub(crate) fn write_sequence(table: &str, seq: Option<i64>) -> BoundStatement {
     match seq {
         None => ("DELETE FROM _syncline_sequence WHERE name = $1", vec![text(table)]),
@@ -335,7 +328,7 @@ pub(crate) fn write_sequence(table: &str, seq: Option<i64>) -> BoundStatement {
     }
 }
 
-/// What sets `user_version` or `application_id`.
+/// Sets `user_version` or `application_id`.
 pub(crate) fn write_setting(name: &str, value: i64) -> BoundStatement {
     let sql = "INSERT INTO _syncline_setting (name, value) VALUES ($1, $2) \
                ON CONFLICT (name) DO UPDATE SET value = $2";

@@ -29,7 +29,6 @@ use crate::error::{Error, Result};
 use crate::store::history::diverged;
 use crate::store::sqlite::is_virtual_sql;
 
-/// Whether a step is one of a table.
 fn is_table(object: &Object) -> bool {
     object.kind == ObjectKind::Table
 }
@@ -219,8 +218,8 @@ impl PostgresStore {
         Ok(quoted(&format!("_syncline_key_{}", rows[0].get::<_, i64>(0))))
     }
 
-    /// Makes PostgreSQL's unique keys of a table those that the catalogue names; those that somebody else
-    /// made stay, and count. Views and triggers have none.
+    /// Makes PostgreSQL's unique keys of a table those that the catalogue names; those that were created externally
+    /// stay, and count. Views and triggers have none.
     fn follow_keys(&mut self, name: &str, kind: ObjectKind) -> Result<()> {
         if kind != ObjectKind::Index || !self.tables.contains_key(name) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The store's seam, over PostgreSQL.
+//! The `Store` and `Source` traits over PostgreSQL.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,8 +111,8 @@ impl Store for PostgresStore {
         self.rewind_to(to, reason, now)
     }
 
-    /// Waits for whoever holds the position row: a transaction of an old connection, whose outcome is then
-    /// known. One that does not end is ended.
+    /// Waits for any old transaction that locks the position row, so that its outcome is known. Terminates it if it
+    /// does not end.
     fn take_epoch_above(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<Position> {
         match self.take_epoch_once(floor, tag, holder) {
             Err(error) if error.code() == "BACKING_LOCKED" => {
@@ -198,7 +198,7 @@ impl ServerPlace for PostgresPlace {
     }
 }
 
-/// Ends our own kind's sessions that have written the position row and not committed.
+/// Terminates Syncline sessions with an uncommitted write of the position row.
 ///
 /// A process that was stopped between two messages of one statement leaves a session that no time limit
 /// before PostgreSQL 17 ends: the server waits for the rest of what it takes for a command on its way.

@@ -13,7 +13,6 @@ use crate::change::{KeyKind, TableShape, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Catalogue;
 
-/// One table.
 pub(crate) struct StoredTable {
     pub shape: TableShape,
     pub types: TableTypes,
@@ -23,7 +22,7 @@ pub(crate) struct StoredTable {
     pub columns: Vec<(String, ColumnType)>,
     /// Places among `columns`.
     pub key: Vec<usize>,
-    /// Somebody altered it: it has other columns, or another key.
+    /// Its columns or key were altered externally.
     pub altered: bool,
     pub insert: String,
     pub copy: String,
@@ -161,7 +160,6 @@ pub(crate) fn reported(session: &mut StoreSession) -> Result<HashMap<String, Vec
     Ok(tables)
 }
 
-/// Whether any table of the schema has a foreign key.
 pub(crate) fn have_foreign_keys(session: &mut StoreSession) -> Result<bool> {
     let sql = "SELECT 1 FROM pg_constraint c JOIN pg_namespace n ON n.oid = c.connamespace \
                WHERE n.nspname = current_schema() AND c.contype = 'f' LIMIT 1";

@@ -211,7 +211,7 @@ fn a_session_that_was_ended_says_so() {
     assert!(session.is_lost());
     assert_eq!(session.batch("SELECT 1").unwrap_err().code(), "BACKING_UNAVAILABLE");
     let gone = PostgresPlace::read("postgres://u:secret@127.0.0.1:1/x").unwrap();
-    let error = StoreSession::open(&gone, Purpose::Read).err().expect("nobody is there");
+    let error = StoreSession::open(&gone, Purpose::Read).err().expect("no server is there");
     assert_eq!(error.code(), "BACKING_UNAVAILABLE");
     assert!(error.message().contains("127.0.0.1:1/x") && !format!("{error:?}").contains("secret"));
 }

@@ -16,8 +16,9 @@
 //! | TEXT UUID, TEXT TIMESTAMPTZ, TEXT JSONB, … | `uuid`, `timestamptz`, `jsonb`, … | text in PostgreSQL's own form, see the module `form` |
 //! | REAL FLOAT4 | `real` | reals of 32 bits |
 //!
-//! The last two are what columns of an adopted table are declared as. A value that would come back as another one is refused, by the writer before anybody hears of it
-//! ([`TableTypes::check`]); a type that is not in the table, when a table is created.
+//! The last two are what columns of an adopted table are declared as. A value that would come back as another one is
+//! refused, by the writer before it acknowledges the write ([`TableTypes::check`]); a type that is not in the table,
+//! when a table is created.
 //!
 //! Left out: enumerations, arrays and ranges. A declared type would have to carry another one's name.
 
@@ -44,7 +45,6 @@ const SYSTEM_COLUMNS: [&str; 7] = ["tableoid", "xmin", "cmin", "xmax", "cmax", "
 /// The key of a table that has no usable one.
 pub(crate) const ROWID: &str = "_syncline_rowid";
 
-/// The type of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ColumnType {
     /// `bigint`.
@@ -53,7 +53,7 @@ pub(crate) enum ColumnType {
     Int4,
     /// `smallint`.
     Int2,
-    /// `text`, at most so many characters.
+    /// `text`, at most this many characters.
     Text(Option<u64>),
     /// `bytea`.
     Blob,
@@ -61,11 +61,9 @@ pub(crate) enum ColumnType {
     Real,
     /// `real`.
     Float4,
-    /// `boolean`.
     Boolean,
     /// `numeric`, with precision and scale.
     Numeric(Option<(u32, u32)>),
-    /// `json`.
     Json,
     /// A type that gives text back in one form.
     Form(TextForm),
@@ -171,7 +169,7 @@ impl ColumnType {
         kind.is_reported_as(reported).then_some(declared)
     }
 
-    /// How many digits behind the point it keeps, if that is declared.
+    /// How many digits after the decimal point it keeps, if that is declared.
     pub fn scale(self) -> Option<u32> {
         match self {
             ColumnType::Numeric(size) => size.map(|(_, scale)| scale),
@@ -193,7 +191,7 @@ impl ColumnType {
         }
     }
 
-    /// … as the client library names it.
+    /// The wire type as the driver names it.
     pub fn wire_type(self) -> Type {
         match self.wire() {
             "int8" => Type::INT8,
@@ -276,7 +274,6 @@ impl ColumnType {
         }
     }
 
-    /// What to do about a value that it refuses.
     fn hint(self, value: ValueRef<'_>) -> Cow<'static, str> {
         match (self, value) {
             (ColumnType::Form(form), _) => form.example().into(),
@@ -358,7 +355,6 @@ fn refuses_number(value: ValueRef<'_>, size: Option<(u32, u32)>) -> Option<&'sta
     if decimal::read(&text) == value { None } else { Some("cannot tell this real from an integer") }
 }
 
-/// A stored column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TypedColumn {
     pub name: String,

@@ -1,4 +1,4 @@
-//! Undoing commits: their entries in reverse order, each turned round, and everything held.
+//! Undoes commits by applying their inverse entries in reverse order, and holds them.
 
 use super::apply::{WriteTransaction, write_setting};
 use super::{PostgresStore, held, log, requests, state};
@@ -36,7 +36,7 @@ impl PostgresStore {
         reason: &str,
         now: Timestamp,
     ) -> Result<()> {
-        // Nobody may have moved the copy: the log is read behind the fence.
+        // Read the log behind the fence, so that no other writer has moved the position.
         work.pipeline.finish(self.session()?)?;
         if log::oldest(self.session()?)?.is_none_or(|oldest| oldest > to.next()) {
             return Err(unreachable_version(to));

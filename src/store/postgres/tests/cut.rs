@@ -1,7 +1,7 @@
 //! The connection is cut at every message of an apply, in both directions, one after the other.
 //!
-//! A proxy stands before the server and counts messages: whatever is lost, the copy stands where it stood or
-//! where it should, and whoever does not know takes the next epoch and looks.
+//! A proxy stands before the server and counts messages: whatever is lost, the copy stands where it stood or where it
+//! should, and a writer in doubt takes the next epoch and looks.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

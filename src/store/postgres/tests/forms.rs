@@ -76,7 +76,7 @@ fn moments() -> BoxedStrategy<String> {
     .boxed()
 }
 
-/// JSON as somebody wrote it, or what comes close to it.
+/// JSON as a user might write it, and near misses.
 fn documents() -> BoxedStrategy<String> {
     let numbers =
         one_of(&["-?[0-9]{1,4}(\\.[0-9]{0,3})?([eE][-+]?[0-9]{1,2})?", "-?0(\\.0{1,2})?"]);
