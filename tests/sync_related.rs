@@ -184,6 +184,25 @@ fn orphans_are_held_and_not_altered() {
     }
 }
 
+/// A long chain hangs on one missing row. A pass over all rows for each link would take minutes.
+#[test]
+fn a_long_chain_of_orphans_is_held_at_once() {
+    let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
+    let a = file(
+        dir.path(),
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, up INTEGER REFERENCES t (id));
+         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 3000)
+         INSERT INTO t SELECT i, i + 1 FROM n;
+         INSERT INTO t VALUES (5000, NULL);",
+    );
+    for b in &sides {
+        let began = Instant::now();
+        assert_eq!(sync(&a, b).tables[0].held.len(), 3_000, "{}", b.url);
+        assert!(began.elapsed() < Duration::from_secs(40), "{}: {:?}", b.url, began.elapsed());
+        assert_eq!((b.sql)("SELECT id FROM t"), "5000", "{}", b.url);
+    }
+}
+
 /// 12,000 rows were refused for one reason, and each was tried: two minutes passed before anything was said.
 #[test]
 fn rows_that_are_refused_alike_are_not_tried_one_by_one() {

@@ -3,7 +3,7 @@
 //! Left out: references to other unique columns, and columns that are compared as a different type than their parent's.
 //! Only B checks those.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use crate::change::Value;
 use crate::endpoint::table::is_meant;
@@ -85,40 +85,35 @@ pub(super) fn orphans(
     rows: &[(Key, Row)],
 ) -> Result<Vec<bool>> {
     let values = rows.iter().map(|(_, row)| plan.values(row)).collect::<Result<Vec<_>>>()?;
-    let mut orphans = vec![false; rows.len()];
-    for parent in parents.iter().filter(|parent| parent.at != at) {
-        mark(b, parent, &values, &HashSet::new(), &mut orphans)?;
-    }
-    for parent in parents.iter().filter(|parent| parent.at == at) {
-        // A row that refers to an orphan is one, too.
-        loop {
-            let before = orphans.iter().filter(|is| **is).count();
-            let others = rows.iter().zip(&orphans).filter(|(_, is_orphan)| !**is_orphan);
-            let here = others.map(|((key, _), _)| key.clone()).collect();
-            mark(b, parent, &values, &here, &mut orphans)?;
-            if orphans.iter().filter(|is| **is).count() == before {
-                break;
+    let in_batch: HashSet<&Key> = rows.iter().map(|(key, _)| key).collect();
+    let (mut orphans, mut children) = (HashSet::new(), ChildKeys::new());
+    for parent in parents {
+        let keys: Vec<Option<Key>> = values.iter().map(|values| parent.key_in(values)).collect();
+        let mut wanted: Vec<Key> = keys.iter().flatten().cloned().collect();
+        wanted.sort();
+        wanted.dedup();
+        let missing = parent.missing(b, wanted)?;
+        for ((child, _), key) in rows.iter().zip(keys) {
+            let Some(key) = key.filter(|key| missing.contains(key)) else { continue };
+            if parent.at == at && in_batch.contains(&key) {
+                children.entry(key).or_default().push(child.clone());
+            } else {
+                orphans.insert(child.clone());
             }
         }
     }
-    Ok(orphans)
+    add_descendants(&mut orphans, children);
+    Ok(rows.iter().map(|(key, _)| orphans.contains(key)).collect())
 }
 
-fn mark(
-    b: &mut dyn Endpoint,
-    parent: &Parent,
-    values: &[Vec<Value>],
-    here: &HashSet<Key>,
-    orphans: &mut [bool],
-) -> Result<()> {
-    let keys: Vec<Option<Key>> = values.iter().map(|values| parent.key_in(values)).collect();
-    let mut wanted: Vec<Key> =
-        keys.iter().flatten().filter(|key| !here.contains(*key)).cloned().collect();
-    wanted.sort();
-    wanted.dedup();
-    let missing = parent.missing(b, wanted)?;
-    for (is_orphan, key) in orphans.iter_mut().zip(&keys) {
-        *is_orphan |= key.as_ref().is_some_and(|key| missing.contains(key));
+/// For each key, the keys of the rows in the same table that refer to it.
+pub(super) type ChildKeys = HashMap<Key, Vec<Key>>;
+
+/// Adds every row that refers to one of `keys`, directly or not.
+pub(super) fn add_descendants(keys: &mut HashSet<Key>, mut children: ChildKeys) {
+    let mut stack: Vec<Key> = keys.iter().cloned().collect();
+    while let Some(key) = stack.pop() {
+        let found = children.remove(&key).unwrap_or_default();
+        stack.extend(found.into_iter().filter(|child| keys.insert(child.clone())));
     }
-    Ok(())
 }

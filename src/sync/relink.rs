@@ -10,6 +10,10 @@ use super::compare::{LOOKED_UP, rows_of};
 use super::deferred::Deferred;
 use super::held::{Fault, fault};
 use super::job::TableJob;
+use super::parents::{ChildKeys, add_descendants};
+
+/// References kept in memory at a time.
+const MAX_REFERENCES: usize = 200_000;
 
 /// Completes the rows of all tables that waited for this one.
 pub(super) fn complete(
@@ -62,31 +66,19 @@ fn remove_incomplete(
     if lost.is_empty() {
         return Ok(());
     }
-    let (at, parents) = (job.at, job.parents.clone());
+    add_new_descendants(job, deferred, &mut lost)?;
     let why = Error::new(
         Kind::Behind,
         "PARENT_HELD",
         format!("it refers to a held row of {}", job.pair.name()),
     );
     let mut writer = job.writer(b, writing, None);
-    loop {
-        let before = lost.len();
-        deferred.each(&mut |is_new, key, row| {
-            if !is_new || lost.contains(key) {
-                return Ok(());
-            }
-            let values = plan.values(row)?;
-            let refers = |key: Option<Key>| key.is_some_and(|key| lost.contains(&key));
-            if parents.iter().any(|parent| parent.at == at && refers(parent.key_in(&values))) {
-                lost.insert(key.to_vec());
-                writer.hold_back(key, row, &why)?;
-            }
-            Ok(())
-        })?;
-        if lost.len() == before {
-            break;
-        }
-    }
+    deferred.each(
+        &mut |_, key, row| match lost.contains(key) && !writer.held.contains_key(key) {
+            true => writer.hold_back(key, row, &why),
+            false => Ok(()),
+        },
+    )?;
     job.finish_writer(writer, None)?;
     let lost: Vec<Key> = lost.into_iter().collect();
     for keys in lost.chunks(LOOKED_UP) {
@@ -95,6 +87,37 @@ fn remove_incomplete(
     let gone = remove(b, plan, &lost)?;
     job.applied.inserted = job.applied.inserted.saturating_sub(gone);
     Ok(())
+}
+
+/// Adds the new rows that depend on `lost`. A chain that spans several groups of references takes several passes.
+fn add_new_descendants(
+    job: &TableJob<'_>,
+    deferred: &mut Deferred,
+    lost: &mut HashSet<Key>,
+) -> Result<()> {
+    loop {
+        let (before, mut children, mut references) = (lost.len(), ChildKeys::new(), 0);
+        deferred.each(&mut |is_new, key, row| {
+            if !is_new || lost.contains(key) {
+                return Ok(());
+            }
+            let values = job.pair.plan(1).values(row)?;
+            let own = job.parents.iter().filter(|parent| parent.at == job.at);
+            for parent in own.filter_map(|parent| parent.key_in(&values)) {
+                children.entry(parent).or_default().push(key.to_vec());
+                references += 1;
+            }
+            if references >= MAX_REFERENCES {
+                add_descendants(lost, std::mem::take(&mut children));
+                references = 0;
+            }
+            Ok(())
+        })?;
+        add_descendants(lost, children);
+        if lost.len() == before {
+            return Ok(());
+        }
+    }
 }
 
 /// Deletes the rows that B allows to be deleted, and returns their number.
