@@ -146,3 +146,19 @@ fn a_name_that_would_be_cut_stops_it_before_anything_is_made() {
     let tables = "SELECT count(*) FROM pg_class WHERE relnamespace = 'public'::regnamespace";
     assert_eq!(server.sql(name_in(&url), tables).trim(), "0");
 }
+
+/// B lacks partial and expression unique indexes, so it accepts duplicates unless the user is told to add them.
+#[test]
+fn unique_indexes_that_are_not_made_are_listed() {
+    let Some(server) = postgres::Server::get() else { return };
+    let schema = "CREATE TABLE t (id INTEGER PRIMARY KEY, email TEXT, n INTEGER); INSERT INTO t VALUES (1, 'a', 1); \
+        CREATE UNIQUE INDEX folded ON t (lower(email)); CREATE UNIQUE INDEX positive ON t (n) WHERE n > 0; \
+        CREATE UNIQUE INDEX whole ON t (email, n DESC)";
+    let (dir, url) = (tempfile::tempdir().unwrap(), server.database());
+    server.sql(name_in(&url), schema);
+    for a in [file(&dir, schema), url] {
+        let notes = created(&a, &server.database()).unwrap().join("\n");
+        let times = |name| notes.matches(&format!("CREATE UNIQUE INDEX {name} ")).count();
+        assert_eq!(["folded", "positive", "whole"].map(times), [1, 1, 0], "{notes}");
+    }
+}

@@ -4,7 +4,7 @@ use super::super::{Column, Engine, ForeignKey, Table, Type};
 use super::allowlist::{has_lost_its_type, is_harmless};
 use super::condition::translated;
 use super::defaults::{DefaultOutcome, DefaultValue, default_for};
-use super::tokens::{DdlToken, name, table_name, written};
+use super::tokens::{DdlToken, closing, listed, name, table_name, tokenize, written};
 use super::{ColumnDefinition, TableDefinition};
 
 /// The parts of a table's definition that its copy gets.
@@ -60,6 +60,7 @@ impl<'t> Carried<'t> {
         }
         if let Some(definition) = &definition {
             carried.take_checks(definition);
+            carried.lose_indexes(definition.engine);
         }
         let keys = [&table.key].into_iter().chain(&table.unique);
         let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
@@ -158,6 +159,21 @@ impl<'t> Carried<'t> {
         carried
     }
 
+    /// Lists partial and expression unique indexes: without them B accepts rows that A would refuse.
+    fn lose_indexes(&mut self, from: Engine) {
+        let table = self.table;
+        let next = match self.is_same_engine {
+            true => "add it with".to_owned(),
+            false => format!("write it for {}, then run", self.to),
+        };
+        for sql in table.made_by.iter().skip(1) {
+            if !tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
+                let name = &table.name;
+                self.lost.push(format!("{name}: not carried over: a unique index; {next}: {sql}"));
+            }
+        }
+    }
+
     fn lose_type(&mut self, column: &Column) {
         let named = name(&column.name, self.to);
         let declared = column.declared.split(" COLLATE ").next().unwrap_or_default();
@@ -245,4 +261,16 @@ impl<'t> Carried<'t> {
 /// Whether a sequence of PostgreSQL's gives the value, as in a `serial` column.
 fn is_next_number(default: &[DdlToken]) -> bool {
     matches!(default, [word, ..] | [DdlToken::Sign("("), word, ..] if word.is("nextval"))
+}
+
+/// Whether CREATE INDEX covers whole columns of all rows, which makes it one of [`Table::unique`].
+fn is_plain_index(tokens: &[DdlToken]) -> bool {
+    let Some(start) = tokens.iter().position(|token| *token == DdlToken::Sign("(")) else {
+        return false;
+    };
+    let Some(end) = closing(tokens, start) else { return false };
+    let is_modifier =
+        |token: &DdlToken| ["ASC", "DESC", "COLLATE"].iter().any(|word| token.is(word));
+    let is_column = |item: &[DdlToken]| item.get(1).is_none_or(is_modifier);
+    end + 1 == tokens.len() && listed(&tokens[start + 1..end]).into_iter().all(is_column)
 }

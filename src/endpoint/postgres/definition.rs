@@ -16,7 +16,13 @@ pub(super) fn with_definitions(
     if oids.is_empty() {
         return Ok(tables);
     }
-    let rows = session.rows(&parts(&oids.join(",")))?;
+    let oids = oids.join(",");
+    let rows = session.rows(&parts(&oids))?;
+    // The description already has the other unique indexes.
+    let indexes = session.rows(&format!(
+        "SELECT indrelid, pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid IN ({oids}) \
+         AND indisunique AND indisvalid AND (indpred IS NOT NULL OR indexprs IS NOT NULL) ORDER BY 2"
+    ))?;
     for table in &mut tables {
         let Some(relation) = relations.iter().find(|r| r.table.name == table.name) else {
             continue;
@@ -25,6 +31,8 @@ pub(super) fn with_definitions(
         let parts: Vec<&str> = own.map(|row| row.get(1)).collect();
         table.made_by =
             vec![format!("{POSTGRES}CREATE TABLE {} ({})", relation.sql, parts.join(", "))];
+        let own = indexes.iter().filter(|row| row.get::<_, u32>(0) == relation.oid);
+        table.made_by.extend(own.map(|row| row.get::<_, String>(1)));
     }
     Ok(tables)
 }
