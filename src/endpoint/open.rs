@@ -14,9 +14,20 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
     let scheme = address.split_once(':').map_or("", |(scheme, _)| scheme);
     match scheme {
         "sqlite" => file(address["sqlite:".len()..].trim_start_matches("//"), access),
-        "postgres" | "postgresql" => postgres(address, access),
-        "mysql" | "mariadb" => mysql(address, access),
-        "http" | "https" => http(address, access),
+        #[cfg(feature = "postgres")]
+        "postgres" | "postgresql" => {
+            Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?))
+        }
+        #[cfg(not(feature = "postgres"))]
+        "postgres" | "postgresql" => Err(left_out("postgres")),
+        #[cfg(feature = "mysql")]
+        "mysql" | "mariadb" => Ok(Box::new(super::mysql::MysqlEndpoint::open(address, access)?)),
+        #[cfg(not(feature = "mysql"))]
+        "mysql" | "mariadb" => Err(left_out("mysql")),
+        // The token comes from the environment, never from an argument.
+        "http" | "https" => {
+            Ok(Box::new(HttpEndpoint::open(address, access, &Login::from_environment()?)?))
+        }
         other if address.contains("://") => Err(unknown(other)),
         _ => file(address, access),
     }
@@ -50,30 +61,4 @@ fn unknown(scheme: &str) -> Error {
 fn left_out(feature: &str) -> Error {
     Error::invalid("ENDPOINT_UNKNOWN", format!("this program was built without {feature}"))
         .hint(format!("build it with --features {feature}"))
-}
-
-#[cfg(feature = "postgres")]
-fn postgres(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
-    Ok(Box::new(super::postgres::PostgresEndpoint::open(address, access)?))
-}
-
-#[cfg(not(feature = "postgres"))]
-fn postgres(_: &str, _: Access) -> Result<Box<dyn Endpoint>> {
-    Err(left_out("postgres"))
-}
-
-#[cfg(feature = "mysql")]
-fn mysql(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
-    Ok(Box::new(super::mysql::MysqlEndpoint::open(address, access)?))
-}
-
-#[cfg(not(feature = "mysql"))]
-fn mysql(_: &str, _: Access) -> Result<Box<dyn Endpoint>> {
-    Err(left_out("mysql"))
-}
-
-/// The token comes from the environment, never from an argument.
-fn http(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
-    let login = Login::from_environment()?;
-    Ok(Box::new(HttpEndpoint::open(address, access, &login)?))
 }

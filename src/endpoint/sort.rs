@@ -45,14 +45,8 @@ pub fn sorted(
     {
         let mut insert = file.prepare("INSERT INTO rows VALUES (?, ?)").map_err(failed)?;
         read(&mut |key, row| {
-            let hash;
-            let key = match plan.is_multiset() {
-                true => {
-                    hash = plan.hash(row).to_bytes();
-                    &hash[..]
-                }
-                false => key,
-            };
+            let hash = plan.is_multiset().then(|| plan.hash(row).to_bytes());
+            let key = hash.as_ref().map_or(key, |hash| &hash[..]);
             if plan.is_multiset() || lies_in(ranges, key) {
                 insert.execute(params![key, row]).map_err(failed)?;
             }
@@ -175,7 +169,7 @@ fn shown(values: &[Value]) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-fn lies_in(ranges: &[Range], key: &[u8]) -> bool {
+pub(super) fn lies_in(ranges: &[Range], key: &[u8]) -> bool {
     let at = ranges.partition_point(|range| range.ends_before(key));
     ranges.get(at).is_some_and(|range| range.contains(key))
 }

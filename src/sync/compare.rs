@@ -74,17 +74,6 @@ pub fn both<T: Send>(
 
 type Chunked = Vec<Vec<Chunk>>;
 
-fn digests(
-    ends: &mut Ends<'_>,
-    pair: &Pair,
-    ranges: &[Range],
-    bits: u32,
-) -> Result<(Chunked, Chunked)> {
-    both(ends, |end, side| {
-        digest(end, pair.plan(side), ranges, bits).map_err(|error| on_side(error, side))
-    })
-}
-
 fn digest(end: &mut dyn Endpoint, plan: &Plan, ranges: &[Range], bits: u32) -> Result<Chunked> {
     match end.digest(plan, ranges, bits) {
         // The endpoint has learned that it must sort.
@@ -171,7 +160,9 @@ fn narrow(
     while !parts.is_empty() {
         let group: Vec<Range> =
             parts.drain(..parts.len().min(GROUP)).map(|part| part.range).collect();
-        let (a, b) = digests(ends, pair, &group, bits)?;
+        let (a, b) = both(ends, |end, side| {
+            digest(end, pair.plan(side), &group, bits).map_err(|error| on_side(error, side))
+        })?;
         let sides = a.iter().zip(&b);
         if bits == 0 {
             let rows: Vec<_> = sides.flat_map(|(a, b)| chunk::differing_rows(a, b)).collect();

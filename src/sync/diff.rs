@@ -293,7 +293,7 @@ impl TableComparison {
     }
 }
 
-fn difference(a: Option<&Row>, b: Option<&Row>) -> Option<Difference> {
+pub(super) fn difference(a: Option<&Row>, b: Option<&Row>) -> Option<Difference> {
     match (a, b) {
         (Some(_), None) => Some(Difference::OnlyInA),
         (None, Some(_)) => Some(Difference::OnlyInB),

@@ -3,11 +3,12 @@
 use std::collections::HashSet;
 
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Endpoint, Key, Plan, Row, reached_end, stop_reading};
+use crate::endpoint::{Key, Plan, Row, reached_end, stop_reading};
 use crate::error::Result;
 
 use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, rows_of};
+use super::diff::difference;
 use super::event::{Event, Events};
 use super::held::named_key;
 use super::job::TableJob;
@@ -65,8 +66,13 @@ fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u
     let (a, b) = (&mut *ends.0, &mut *ends.1);
     let mut group: Vec<(Key, Row)> = Vec::new();
     let mut add = |group: &mut Vec<(Key, Row)>| {
-        differing(b, job.pair.plan(1), group, &mut |key, how| job.work.add_row(key, how))?;
-        group.clear();
+        let keys: Vec<Key> = group.iter().map(|(key, _)| key.clone()).collect();
+        let of_b = rows_of(b, job.pair.plan(1), &keys)?;
+        for (key, row) in group.drain(..) {
+            if let Some(how) = difference(Some(&row), of_b.get(&key)) {
+                job.work.add_row(&key, how)?;
+            }
+        }
         Ok(())
     };
     a.since(job.pair.plan(0), since, false, &mut |key, row| {
@@ -78,20 +84,6 @@ fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u
     add(&mut group)
 }
 
-fn differing(
-    b: &mut dyn Endpoint,
-    plan: &Plan,
-    rows: &[(Key, Row)],
-    found: &mut dyn FnMut(&[u8], Difference) -> Result<()>,
-) -> Result<()> {
-    let keys: Vec<Key> = rows.iter().map(|(key, _)| key.clone()).collect();
-    let of_b = rows_of(b, plan, &keys)?;
-    for (key, row) in rows {
-        match of_b.get(key) {
-            None => found(key, Difference::OnlyInA)?,
-            Some(other) if other != row => found(key, Difference::Changed)?,
-            Some(_) => {}
-        }
-    }
-    Ok(())
-}
+/// Use [`DRY_RUN_ROWS`].
+#[deprecated(note = "renamed to `DRY_RUN_ROWS`")]
+pub const FORESEEN: usize = DRY_RUN_ROWS;

@@ -54,15 +54,12 @@ pub mod versions;
 pub mod work;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
-pub use dry_run::DRY_RUN_ROWS;
+#[allow(deprecated, reason = "the released name stays available")]
+pub use dry_run::{DRY_RUN_ROWS, FORESEEN};
 pub use event::Event;
 pub use options::{DiffOptions, MaxDelete, SyncOptions};
 pub use pair::{NotCompared, Pair, Selection};
 pub use run::{SyncReport, TableReport, sync_once};
-
-/// Use [`DRY_RUN_ROWS`].
-#[deprecated(note = "renamed to `DRY_RUN_ROWS`")]
-pub const FORESEEN: usize = DRY_RUN_ROWS;
 
 /// Use [`key_collisions`].
 #[deprecated(note = "renamed to `key_collisions`")]

@@ -118,7 +118,7 @@ fn minutes_of(clock: &str) -> Option<u32> {
 }
 
 /// Days since 0000-03-01; none if there is no such day.
-fn days_of(date: &str) -> Option<i64> {
+pub(in crate::endpoint) fn days_of(date: &str) -> Option<i64> {
     let bytes = date.as_bytes();
     if bytes.len() != 10 || bytes[4] != b'-' || bytes[7] != b'-' {
         return None;
@@ -150,18 +150,22 @@ fn days_from(year: i64, month: i64, day: i64) -> i64 {
 }
 
 fn date_of(days: i64) -> Option<String> {
-    let mut year = days * 400 / 146_097;
-    while days_from(year + 1, 3, 1) <= days {
-        year += 1;
-    }
-    while days_from(year, 3, 1) > days {
-        year -= 1;
-    }
-    let in_year = days - days_from(year, 3, 1);
-    let month = (5 * in_year + 2) / 153;
-    let day = in_year - (153 * month + 2) / 5 + 1;
-    let (year, month) = if month < 10 { (year, month + 3) } else { (year + 1, month - 9) };
+    let (year, month, day) = civil(days - days_from(2000, 1, 1));
     (1..=9999).contains(&year).then(|| format!("{year:04}-{month:02}-{day:02}"))
+}
+
+/// Year, month and day of this many days since 2000-01-01. Years begin in March, so that the leap day is the last one
+/// of its year, and eras of 400 years are all of one length.
+#[inline]
+pub(in crate::endpoint) fn civil(days: i64) -> (i64, i64, i64) {
+    let days = days + 730_425;
+    let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
+    let of_year = of_era - (365 * year + year / 4 - year / 100);
+    let month = (5 * of_year + 2) / 153;
+    let day = of_year - (153 * month + 2) / 5 + 1;
+    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+    (year + era * 400 + next, month, day)
 }
 
 #[cfg(test)]

@@ -7,130 +7,23 @@ use super::super::{Column, Engine, Type};
 use super::tokens::{DdlToken, listed, tokenize, written};
 
 /// Types of PostgreSQL's own, by their first word.
-const TYPES: &[&str] = &[
-    "bigint",
-    "bit",
-    "boolean",
-    "box",
-    "bytea",
-    "character",
-    "cidr",
-    "circle",
-    "date",
-    "daterange",
-    "double",
-    "inet",
-    "int4range",
-    "int8range",
-    "integer",
-    "interval",
-    "json",
-    "jsonb",
-    "line",
-    "lseg",
-    "macaddr",
-    "macaddr8",
-    "money",
-    "name",
-    "numeric",
-    "numrange",
-    "path",
-    "point",
-    "polygon",
-    "real",
-    "smallint",
-    "text",
-    "time",
-    "timestamp",
-    "tsquery",
-    "tsrange",
-    "tstzrange",
-    "tsvector",
-    "uuid",
-    "xml",
-    "varchar",
-    "bpchar",
-    "int4multirange",
-    "int8multirange",
-    "nummultirange",
-    "datemultirange",
-    "tsmultirange",
-];
+const TYPES: &str = "\
+    bigint bit boolean box bytea character cidr circle date daterange double inet int4range int8range \
+    integer interval json jsonb line lseg macaddr macaddr8 money name numeric numrange path point \
+    polygon real smallint text time timestamp tsquery tsrange tstzrange tsvector uuid xml varchar bpchar \
+    int4multirange int8multirange nummultirange datemultirange tsmultirange";
 
 /// Functions that only compute, and keywords that stand before brackets.
-const CALLS: &[&str] = &[
-    "abs",
-    "all",
-    "and",
-    "any",
-    "array",
-    "array_length",
-    "between",
-    "btrim",
-    "cardinality",
-    "ceil",
-    "ceiling",
-    "char",
-    "char_length",
-    "character",
-    "character_length",
-    "coalesce",
-    "concat",
-    "concat_ws",
-    "curdate",
-    "current_date",
-    "current_timestamp",
-    "curtime",
-    "date_part",
-    "date_trunc",
-    "decimal",
-    "else",
-    "extract",
-    "floor",
-    "gen_random_uuid",
-    "greatest",
-    "if",
-    "ifnull",
-    "in",
-    "is",
-    "json_extract",
-    "json_unquote",
-    "json_valid",
-    "json_value",
-    "jsonb_typeof",
-    "least",
-    "left",
-    "length",
-    "localtimestamp",
-    "lower",
-    "ltrim",
-    "md5",
-    "mod",
-    "not",
-    "now",
-    "nullif",
-    "numeric",
-    "octet_length",
-    "or",
-    "random",
-    "replace",
-    "right",
-    "round",
-    "rtrim",
-    "substr",
-    "substring",
-    "then",
-    "timestamp",
-    "timezone",
-    "to_tsvector",
-    "trim",
-    "upper",
-    "uuid",
-    "when",
-];
+const CALLS: &str = "\
+    abs all and any array array_length between btrim cardinality ceil ceiling char char_length character \
+    character_length coalesce concat concat_ws curdate current_date current_timestamp curtime date_part \
+    date_trunc decimal else extract floor gen_random_uuid greatest if ifnull in is json_extract \
+    json_unquote json_valid json_value jsonb_typeof least left length localtimestamp lower ltrim md5 mod \
+    not now nullif numeric octet_length or random replace right round rtrim substr substring then \
+    timestamp timezone to_tsvector trim upper uuid when";
 
-fn is_one_of(words: &[&str], word: &str) -> bool {
-    words.iter().any(|known| known.eq_ignore_ascii_case(word))
+fn is_one_of(words: &str, word: &str) -> bool {
+    words.split(' ').any(|known| known.eq_ignore_ascii_case(word))
 }
 
 /// Whether an expression calls nothing but these functions, and names no type but those.
@@ -152,23 +45,8 @@ pub fn is_harmless(tokens: &[DdlToken]) -> bool {
 
 /// A type of this engine's own as another database of it declares it; none if a user made it, or it is no type.
 pub fn own_type(declared: &str, engine: Engine) -> Option<String> {
-    const MORE: &[&str] = &[
-        "varying",
-        "precision",
-        "with",
-        "without",
-        "time",
-        "zone",
-        "unsigned",
-        "zerofill",
-        "year",
-        "month",
-        "day",
-        "hour",
-        "minute",
-        "second",
-        "to",
-    ];
+    const MORE: &str = "\
+        varying precision with without time zone unsigned zerofill year month day hour minute second to";
     let tokens = tokenize(declared, engine)?;
     let is_plain = |token: &DdlToken| match token {
         DdlToken::Word(word) => is_one_of(MORE, word),

@@ -346,25 +346,9 @@ fn compared(left: Typed, comparison: &'static str, right: Typed) -> Option<Typed
         .then(|| (Expression::Pair(Box::new(left.0), comparison, Box::new(right.0)), Class::Truth))
 }
 
-/// Whether it is a date that every engine takes.
+/// Whether it is a date that every engine accepts.
 pub fn is_date(text: &str) -> bool {
-    let number =
-        |range| text.get(range).filter(|part: &&str| part.bytes().all(|b| b.is_ascii_digit()));
-    let parts = (number(0..4), number(5..7), number(8..10));
-    let (Some(year), Some(month), Some(day)) = parts else { return false };
-    let [year, month, day] = [year, month, day].map(|part| part.parse().unwrap_or(0_u32));
-    let days = match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        1..=12 => 31,
-        _ => 0,
-    };
-    text.len() == 10
-        && text.as_bytes()[4] == b'-'
-        && text.as_bytes()[7] == b'-'
-        && year > 0
-        && (1..=days).contains(&day)
+    crate::endpoint::canon::moment::days_of(text).is_some()
 }
 
 impl Expression {

@@ -210,11 +210,7 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
-        match self.ask(&Call::Detailed { tables: tables.clone() }) {
-            // An earlier gateway tells no more.
-            Err(error) if error.code() == "REQUEST_INVALID" => Ok(tables),
-            detailed => detailed,
-        }
+        Ok(self.ask_if_known(&Call::Detailed { tables: tables.clone() })?.unwrap_or(tables))
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {

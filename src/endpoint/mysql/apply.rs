@@ -84,7 +84,9 @@ fn apply_keyed(
     let gone = match strategy {
         MysqlStrategy::InPlace => {
             let updates = updates(session, plan, &changes.different)?;
-            run_all(session, updates)?;
+            for (sql, values) in updates {
+                session.execute(&sql, values)?;
+            }
             insert_rows(session, plan, &changes.missing)?;
             let to_delete = to_delete(session)?;
             delete_raw(session, plan, &to_delete)?;
@@ -113,10 +115,6 @@ fn apply_keyed(
 }
 
 type BoundSql = (Rc<str>, Vec<Sql>);
-
-fn run_all(session: &mut MysqlSession, statements: Vec<BoundSql>) -> Result<()> {
-    statements.into_iter().try_for_each(|(sql, values)| session.execute(&sql, values).map(drop))
-}
 
 /// Retries statements that wait for other rows, as long as any succeeds.
 fn run_in_turns(session: &mut MysqlSession, mut statements: Vec<BoundSql>) -> Result<()> {

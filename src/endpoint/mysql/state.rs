@@ -46,10 +46,6 @@ pub(super) fn entries(session: &mut MysqlSession, prefix: &str) -> Result<Vec<(S
     let sql =
         "SELECT name, value FROM _syncline_sync WHERE LEFT(name, CHAR_LENGTH(?)) = ? ORDER BY name";
     let entries = session.texts(sql, &[prefix, prefix])?.into_iter();
-    Ok(entries
-        .map(|line| match <[_; 2]>::try_from(line) {
-            Ok([name, value]) => (name.unwrap_or_default(), value.unwrap_or_default()),
-            Err(_) => unreachable!("two columns were selected"),
-        })
-        .collect())
+    let text = |field: &Option<String>| field.clone().unwrap_or_default();
+    Ok(entries.map(|row| (text(&row[0]), text(&row[1]))).collect())
 }

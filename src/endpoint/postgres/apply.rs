@@ -24,7 +24,7 @@ use super::guard::{self, at};
 use super::placeholders::set_placeholders;
 use super::read::{RowLocation, TableReader, tid};
 use super::relation::{IncomingKey, Planned, Relation};
-use super::session::{EndpointSession, quote};
+use super::session::{SyncSession, quote};
 use crate::change::{Value, quoted};
 use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row};
 use crate::error::{Error, Kind, Result};
@@ -35,7 +35,7 @@ const STATE: &str =
 const MANY: usize = 200;
 
 pub(super) struct BatchWriter<'a> {
-    pub session: &'a mut EndpointSession,
+    pub session: &'a mut SyncSession,
     pub relation: &'a Relation,
     pub batch: &'a Batch<'a>,
 }
@@ -164,13 +164,9 @@ impl BatchWriter<'_> {
         })
     }
 
-    /// All rows count, also those that the filter would not show.
-    fn unfiltered(&self) -> Plan {
-        Plan { filter: None, ..self.batch.plan.clone() }
-    }
-
     fn keyed_work(&mut self) -> Result<BatchChanges> {
-        let plan = self.unfiltered();
+        // Rows that the filter hides count too.
+        let plan = Plan { filter: None, ..self.batch.plan.clone() };
         let keys = self.batch.puts.iter().map(|(key, _)| key).chain(self.batch.deletes);
         let keys: Vec<Key> = keys.cloned().collect();
         let mut there: HashMap<Key, (RowLocation, Row)> = HashMap::new();
@@ -384,11 +380,8 @@ impl BatchWriter<'_> {
     }
 
     fn state_sql(&mut self) -> Result<String> {
-        if self.batch.state.is_empty() {
-            return Ok(String::new());
-        }
         let mut statements = Vec::new();
-        if !has_state(self.session)? {
+        if !self.batch.state.is_empty() && !has_state(self.session)? {
             statements.push(STATE.to_owned());
         }
         for (name, value) in self.batch.state {
@@ -420,12 +413,12 @@ fn changed(changes: &[RowUpdate]) -> Vec<usize> {
     (0..columns).filter(|place| changes.iter().any(|c| c.old[*place] != c.new[*place])).collect()
 }
 
-fn has_state(session: &mut EndpointSession) -> Result<bool> {
+fn has_state(session: &mut SyncSession) -> Result<bool> {
     let sql = "SELECT 1 WHERE to_regclass(quote_ident(current_schema()) || '._syncline_sync') IS NOT NULL";
     Ok(!session.rows(sql)?.is_empty())
 }
 
-pub(super) fn state(session: &mut EndpointSession, prefix: &str) -> Result<Vec<(String, String)>> {
+pub(super) fn state(session: &mut SyncSession, prefix: &str) -> Result<Vec<(String, String)>> {
     if !has_state(session)? {
         return Ok(Vec::new());
     }

@@ -12,6 +12,7 @@ use super::failure::lost;
 use super::relation::Planned;
 use super::tuples::TupleFields;
 use crate::change::ValueRef;
+use crate::endpoint::canon::moment::civil;
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::{Key, Plan, Row, Type};
 use crate::error::{Error, Result};
@@ -179,19 +180,6 @@ fn push_date(out: &mut String, days: i64) -> &'static str {
     out.push('-');
     push_number(out, day, 2);
     before
-}
-
-/// Year, month and day of this many days since 2000-01-01. Years begin in March, so that the leap day is the last one
-/// of its year, and eras of 400 years are all of one length.
-fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 730_425;
-    let (era, of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (year + era * 400 + next, month, day)
 }
 
 fn clock(out: &mut String, micros: i64) {

@@ -1,14 +1,14 @@
 //! Reconstructs `CREATE TABLE` from the catalogue, since PostgreSQL does not keep the text.
 
 use super::describe;
-use super::session::EndpointSession;
+use super::session::SyncSession;
 use crate::endpoint::Table;
 use crate::endpoint::ddl::POSTGRES;
 use crate::error::Result;
 
 /// Fills in `made_by`.
 pub(super) fn with_definitions(
-    session: &mut EndpointSession,
+    session: &mut SyncSession,
     mut tables: Vec<Table>,
 ) -> Result<Vec<Table>> {
     let relations = describe::relations(session, None)?;

@@ -11,7 +11,7 @@ use tokio_postgres::Row;
 
 use super::base::Base;
 use super::relation::{ColumnStorage, IncomingKey, Relation};
-use super::session::{EndpointSession, quote};
+use super::session::{SyncSession, quote};
 use crate::change::quoted;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 use crate::error::Result;
@@ -25,33 +25,31 @@ const SQL: &str = "format('%I.%I', n.nspname, c.relname)";
 const ROWID: &str = "_syncline_rowid";
 
 /// All tables, by name, or the one of this name.
-pub(super) fn relations(
-    session: &mut EndpointSession,
-    name: Option<&str>,
-) -> Result<Vec<Relation>> {
-    let mut relations = tables(session, name)?;
+pub(super) fn relations(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>> {
+    let relations = tables(session, name)?;
     let oids: Vec<String> = relations.iter().map(|r| r.oid.to_string()).collect();
     if oids.is_empty() {
         return Ok(relations);
     }
     let oids = oids.join(",");
     let places = relations.iter().enumerate().map(|(i, r)| (r.oid, i)).collect();
-    let of = RelationSet { places, oids };
-    columns(session, &of, &mut relations)?;
-    keys(session, &of, &mut relations)?;
-    foreign_keys(session, &of, &mut relations)?;
-    triggers(session, &of, &mut relations)?;
-    Ok(relations)
+    let mut of = RelationSet { relations, places, oids };
+    columns(session, &mut of)?;
+    keys(session, &mut of)?;
+    foreign_keys(session, &mut of)?;
+    triggers(session, &mut of)?;
+    Ok(of.relations)
 }
 
 struct RelationSet {
+    relations: Vec<Relation>,
     places: HashMap<u32, usize>,
     oids: String,
 }
 
 impl RelationSet {
-    fn place(&self, row: &Row) -> usize {
-        self.places[&oid(row, 0)]
+    fn relation(&mut self, row: &Row) -> &mut Relation {
+        &mut self.relations[self.places[&oid(row, 0)]]
     }
 }
 
@@ -59,7 +57,7 @@ fn oid(row: &Row, place: usize) -> u32 {
     row.get::<_, u32>(place)
 }
 
-fn tables(session: &mut EndpointSession, name: Option<&str>) -> Result<Vec<Relation>> {
+fn tables(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>> {
     let named = name.map_or("true".into(), |name| format!("{NAME} = {}", quote(name)));
     let sql = format!(
         "SELECT c.oid, {NAME}, {SQL}, c.relkind = 'p', \
@@ -77,7 +75,7 @@ fn tables(session: &mut EndpointSession, name: Option<&str>) -> Result<Vec<Relat
 }
 
 /// Views, materialized ones, and tables of other servers; but none that belongs to an extension.
-pub(super) fn skipped(session: &mut EndpointSession) -> Result<Vec<Skipped>> {
+pub(super) fn skipped(session: &mut SyncSession) -> Result<Vec<Skipped>> {
     let sql = format!(
         "SELECT {NAME}, c.relkind::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
          WHERE c.relkind IN ('v', 'm', 'f') AND NOT c.relispartition AND n.nspname !~ '^pg_' \
@@ -126,11 +124,7 @@ const DOMAINS: &str = "WITH RECURSIVE d(oid, base, typmod, not_null) AS ( \
         UNION ALL SELECT d.oid, t.typbasetype, CASE WHEN d.typmod >= 0 THEN d.typmod ELSE t.typtypmod END, \
             d.not_null OR t.typnotnull FROM d JOIN pg_type t ON t.oid = d.base AND t.typtype = 'd')";
 
-fn columns(
-    session: &mut EndpointSession,
-    of: &RelationSet,
-    relations: &mut [Relation],
-) -> Result<()> {
+fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     let sql = format!(
         "{DOMAINS} SELECT a.attrelid, a.attname::text, format_type(a.atttypid, a.atttypmod), \
             format_type(a.atttypid, -1), \
@@ -156,7 +150,7 @@ fn columns(
         of.oids
     );
     for row in session.rows(&sql)? {
-        let relation = &mut relations[of.place(&row)];
+        let relation = of.relation(&row);
         let (column, storage) = column(&row);
         relation.table.columns.push(column);
         relation.storage.push(storage);
@@ -209,7 +203,7 @@ fn sizes(base: Base, typmod: i32) -> (Option<u32>, Option<u32>) {
     }
 }
 
-fn keys(session: &mut EndpointSession, of: &RelationSet, relations: &mut [Relation]) -> Result<()> {
+fn keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     let sql = format!(
         "SELECT i.indrelid, i.indisprimary, i.indimmediate, \
             ARRAY(SELECT a.attname::text FROM unnest(i.indkey::int2[]) WITH ORDINALITY k(n, place) \
@@ -221,7 +215,7 @@ fn keys(session: &mut EndpointSession, of: &RelationSet, relations: &mut [Relati
         of.oids
     );
     for row in session.rows(&sql)? {
-        let table = &mut relations[of.place(&row)].table;
+        let table = &mut of.relation(&row).table;
         let (primary, immediate, key): (bool, bool, Vec<String>) =
             (row.get(1), row.get(2), row.get(3));
         if key.iter().any(|name| name == ROWID) {
@@ -238,11 +232,7 @@ fn keys(session: &mut EndpointSession, of: &RelationSet, relations: &mut [Relati
     Ok(())
 }
 
-fn foreign_keys(
-    session: &mut EndpointSession,
-    of: &RelationSet,
-    relations: &mut [Relation],
-) -> Result<()> {
+fn foreign_keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     let names = |table: &str, numbers: &str| {
         format!(
             "ARRAY(SELECT a.attname::text FROM unnest(f.{numbers}) WITH ORDINALITY k(n, place) \
@@ -263,7 +253,7 @@ fn foreign_keys(
         let (child, parent) = (oid(&row, 0), oid(&row, 1));
         let reference = reference(&row);
         if let Some(place) = of.places.get(&child) {
-            relations[*place].table.foreign_keys.push(ForeignKey {
+            of.relations[*place].table.foreign_keys.push(ForeignKey {
                 columns: reference.columns.clone(),
                 parent: row.get(7),
                 parent_columns: reference.parent_columns.clone(),
@@ -271,7 +261,7 @@ fn foreign_keys(
             });
         }
         if let Some(place) = of.places.get(&parent) {
-            relations[*place].referenced.push(reference);
+            of.relations[*place].referenced.push(reference);
         }
     }
     Ok(())
@@ -295,11 +285,7 @@ fn reference(row: &Row) -> IncomingKey {
     }
 }
 
-fn triggers(
-    session: &mut EndpointSession,
-    of: &RelationSet,
-    relations: &mut [Relation],
-) -> Result<()> {
+fn triggers(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     // Of INSERT, DELETE or UPDATE; those that run only in replicas do not run here.
     let sql = format!(
         "SELECT tgrelid, tgname::text FROM pg_trigger WHERE tgrelid IN ({}) AND NOT tgisinternal \
@@ -307,7 +293,7 @@ fn triggers(
         of.oids
     );
     for row in session.rows(&sql)? {
-        relations[of.place(&row)].table.triggers.push(row.get(1));
+        of.relation(&row).table.triggers.push(row.get(1));
     }
     Ok(())
 }

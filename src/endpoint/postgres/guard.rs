@@ -6,7 +6,7 @@
 use super::failure::would_cascade;
 use super::read::{RowLocation, tid};
 use super::relation::{IncomingKey, Relation};
-use super::session::{EndpointSession, quote, quote_array};
+use super::session::{SyncSession, quote, quote_array};
 use crate::change::quoted;
 use crate::error::Result;
 
@@ -26,7 +26,7 @@ pub(super) fn at(alias: &str, places: &[RowLocation]) -> String {
 
 /// Refuses to remove these rows if others refer to them by a foreign key of this kind.
 pub(super) fn check(
-    session: &mut EndpointSession,
+    session: &mut SyncSession,
     relation: &Relation,
     places: &[RowLocation],
     concerns: impl Fn(&IncomingKey) -> bool,

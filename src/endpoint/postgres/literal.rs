@@ -12,8 +12,7 @@ use crate::endpoint::Type;
 use crate::endpoint::canon::form;
 
 /// The expression by which a column's values have the order of their canonical keys; none if there is none.
-pub(super) fn ordered(column: Planned<'_>, quoted: &str) -> Option<String> {
-    let (planned, storage) = column;
+pub(super) fn ordered((planned, storage): Planned<'_>, quoted: &str) -> Option<String> {
     let exact = storage.base.is_exact(storage.digits, planned.agreed);
     match storage.base {
         _ if !exact => None,
@@ -26,15 +25,13 @@ pub(super) fn ordered(column: Planned<'_>, quoted: &str) -> Option<String> {
 }
 
 /// Whether equal canonical values are equal to PostgreSQL, and the other way round but for case.
-pub(super) fn is_comparable(column: Planned<'_>) -> bool {
-    let (planned, storage) = column;
+pub(super) fn is_comparable((planned, storage): Planned<'_>) -> bool {
     storage.base.is_exact(storage.digits, planned.agreed)
 }
 
 /// Whether of two values the lower one is nowhere the higher one under the agreed type: digits of a second that are
 /// cut off make equal what was not, and no more.
-pub(super) fn keeps_order(column: Planned<'_>) -> bool {
-    let (planned, storage) = column;
+pub(super) fn keeps_order((planned, storage): Planned<'_>) -> bool {
     matches!(
         (storage.base, planned.agreed),
         (Base::Timestamp | Base::Timestamptz, Type::Timestamptz { .. })
@@ -54,12 +51,9 @@ pub(super) fn is_indexed(column: &Planned<'_>) -> bool {
 /// Whether the order is that of canonical keys for all values, and an index has it. (Of dates, those before
 /// Christ come out of order.)
 pub(super) fn is_total(column: &Planned<'_>) -> bool {
-    let storage = column.1;
-    match storage.base {
-        Base::Text | Base::Char => storage.bytewise,
-        Base::Date | Base::Time | Base::Timestamp | Base::Timestamptz => false,
-        base => !matches!(base, Base::Numeric | Base::Json | Base::Other),
-    }
+    use Base::{Date, Json, Numeric, Time, Timestamp, Timestamptz};
+    is_indexed(column)
+        && !matches!(column.1.base, Date | Time | Timestamp | Timestamptz | Numeric | Json)
 }
 
 /// The value's text for the type [`Base::literal`]; none if the type does not hold it.

@@ -54,14 +54,14 @@ use crate::error::{Error, Result};
 use apply::BatchWriter;
 use read::TableReader;
 use relation::Relation;
-use session::EndpointSession;
+use session::SyncSession;
 
 /// A database on a PostgreSQL server.
 pub struct PostgresEndpoint {
     address: String,
     place: PostgresPlace,
     access: Access,
-    session: EndpointSession,
+    session: SyncSession,
     /// What was sent over sessions that are gone.
     before: Traffic,
     relations: HashMap<String, Arc<Relation>>,
@@ -74,7 +74,7 @@ impl PostgresEndpoint {
     /// Connects to the database that a URL names, and looks whether it is there.
     pub fn open(url: &str, access: Access) -> Result<PostgresEndpoint> {
         let place = PostgresPlace::read(url)?;
-        let session = EndpointSession::open(&place, access)?;
+        let session = SyncSession::open(&place, access)?;
         let address = format!("postgres://{place}");
         let (before, relations, leaves, unordered) = Default::default();
         Ok(PostgresEndpoint {
@@ -90,13 +90,13 @@ impl PostgresEndpoint {
     }
 
     /// Reconnects if the session is lost, unless a snapshot was lost with it.
-    fn session(&mut self) -> Result<&mut EndpointSession> {
+    fn session(&mut self) -> Result<&mut SyncSession> {
         if self.session.is_lost() {
             if self.session.is_in_transaction() {
                 return Err(failure::lost("its snapshot is gone"));
             }
             let gone = self.traffic();
-            self.session = EndpointSession::open(&self.place, self.access)?;
+            self.session = SyncSession::open(&self.place, self.access)?;
             self.before = gone;
             self.relations.clear();
         }

@@ -15,13 +15,13 @@ use super::base::Base;
 use super::failure::refused;
 use super::read::{RowLocation, tid};
 use super::relation::{Planned, Relation};
-use super::session::EndpointSession;
+use super::session::SyncSession;
 use crate::change::quoted;
 use crate::error::Result;
 
 /// Replaces the changing unique values, and records the rows' new locations.
 pub(super) fn set_placeholders(
-    session: &mut EndpointSession,
+    session: &mut SyncSession,
     relation: &Relation,
     columns: &[Planned<'_>],
     changes: &mut [RowUpdate],

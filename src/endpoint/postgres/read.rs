@@ -15,12 +15,12 @@ use std::collections::HashSet;
 use super::canonical::{PostgresRenderer, is_text};
 use super::literal;
 use super::relation::{Planned, Relation};
-use super::session::{EndpointSession, quote_array};
+use super::session::{SyncSession, quote_array};
 use super::tuples::TupleFields;
 use crate::change::{Value, quoted};
 use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
-use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
+use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, lies_in, sorted, sorted_apart};
 use crate::endpoint::version;
 use crate::endpoint::{Key, Plan, PlannedColumn, Sink, nth_of};
 use crate::error::{Error, Result};
@@ -57,7 +57,7 @@ impl<'a> TableReader<'a> {
 
     fn copy_out(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         select: &str,
         each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
@@ -67,7 +67,7 @@ impl<'a> TableReader<'a> {
         }
     }
 
-    fn each(&self, session: &mut EndpointSession, select: &str, then: &mut Sink<'_>) -> Result<()> {
+    fn each(&self, session: &mut SyncSession, select: &str, then: &mut Sink<'_>) -> Result<()> {
         let mut renderer = PostgresRenderer::new(self.plan, &self.columns()?);
         self.copy_out(session, select, &mut |mut fields| {
             let (key, row) = renderer.render(&mut fields)?;
@@ -91,7 +91,7 @@ impl<'a> TableReader<'a> {
     /// The rows of ranges, in the order of their keys.
     pub fn ranges(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         unordered: &mut HashSet<String>,
         ranges: &[Range],
         sink: &mut Sink<'_>,
@@ -121,7 +121,7 @@ impl<'a> TableReader<'a> {
     /// The key of the n-th row after a key: the server counts, and only that key comes over the network.
     pub fn nth_key(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         unordered: &mut HashSet<String>,
         after: Option<&Key>,
         n: usize,
@@ -163,7 +163,7 @@ impl<'a> TableReader<'a> {
 
     fn in_order(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         order: &[String],
         ranges: &[Range],
         last: &mut Option<Key>,
@@ -179,27 +179,18 @@ impl<'a> TableReader<'a> {
         let select = format!("{select} ORDER BY {}", order.join(", "));
         self.each(session, &select, &mut |key, row| {
             check_ascending(self.plan, last, key)?;
-            let at = ranges.partition_point(|range| range.ends_before(key));
-            match ranges.get(at).is_some_and(|range| range.contains(key)) {
-                true => sink(key, row),
-                false => Ok(()),
-            }
+            if lies_in(ranges, key) { sink(key, row) } else { Ok(()) }
         })
     }
 
-    pub fn keys(
-        &self,
-        session: &mut EndpointSession,
-        keys: &[Key],
-        sink: &mut Sink<'_>,
-    ) -> Result<()> {
+    pub fn keys(&self, session: &mut SyncSession, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
         self.keys_with(session, "", keys, &mut |_, key, row| sink(key, row))
     }
 
     /// Like `keys`, with each row's location.
     pub fn places(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         keys: &[Key],
         sink: &mut LocatedSink<'_>,
     ) -> Result<()> {
@@ -208,7 +199,7 @@ impl<'a> TableReader<'a> {
 
     fn keys_with(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         before: &str,
         keys: &[Key],
         sink: &mut LocatedSink<'_>,
@@ -244,7 +235,7 @@ impl<'a> TableReader<'a> {
 
     /// Whether there may be rows between the first and the last of these keys, both included: where a table is
     /// filled in the order of its keys there are none, and nothing more needs to be asked.
-    pub fn may_hold(&self, session: &mut EndpointSession, keys: &[Key]) -> Result<bool> {
+    pub fn may_hold(&self, session: &mut SyncSession, keys: &[Key]) -> Result<bool> {
         let columns = self.columns()?;
         let key = &columns[..self.plan.key];
         let order = self.order()?.filter(|_| key.iter().all(literal::is_total));
@@ -260,18 +251,14 @@ impl<'a> TableReader<'a> {
     }
 
     /// The rows that the transaction that runs has written.
-    pub fn written_now(&self, session: &mut EndpointSession, then: &mut Sink<'_>) -> Result<()> {
+    pub fn written_now(&self, session: &mut SyncSession, then: &mut Sink<'_>) -> Result<()> {
         // Older servers than 13 know the transaction's number by this name only. Rows keep its lower half.
         let here = "xmin::text::bigint = txid_current() & 4294967295".into();
         let select = self.select("", &[here])?;
         self.each(session, &select, then)
     }
 
-    pub fn all_placed(
-        &self,
-        session: &mut EndpointSession,
-        then: &mut LocatedSink<'_>,
-    ) -> Result<()> {
+    pub fn all_placed(&self, session: &mut SyncSession, then: &mut LocatedSink<'_>) -> Result<()> {
         let before = "tableoid, ctid, ";
         let select = self.select(before, &[])?;
         self.each_placed(session, before, &select, then)
@@ -279,7 +266,7 @@ impl<'a> TableReader<'a> {
 
     fn each_placed(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         before: &str,
         select: &str,
         then: &mut LocatedSink<'_>,
@@ -299,7 +286,7 @@ impl<'a> TableReader<'a> {
     /// The rows from a version on, in the order of versions.
     pub fn since(
         &self,
-        session: &mut EndpointSession,
+        session: &mut SyncSession,
         version: Option<&[u8]>,
         strict: bool,
         sink: &mut Sink<'_>,
@@ -321,7 +308,7 @@ impl<'a> TableReader<'a> {
         })
     }
 
-    pub fn newest(&self, session: &mut EndpointSession) -> Result<Option<Key>> {
+    pub fn newest(&self, session: &mut SyncSession) -> Result<Option<Key>> {
         let (name, _) = self.version()?;
         let plan = self.plan.only_versions();
         let reader = TableReader { plan: &plan, ..*self };

@@ -36,7 +36,7 @@ const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
 /// Bytes that are sent at once.
 const CHUNK: usize = 1 << 16;
 
-pub(super) struct EndpointSession {
+pub(super) struct SyncSession {
     inner: PostgresSession,
     place: PostgresPlace,
     open: Option<TransactionKind>,
@@ -75,12 +75,12 @@ pub(super) fn quote_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> Strin
     quote(&array)
 }
 
-impl EndpointSession {
+impl SyncSession {
     /// Connects. A session that is only to read can do nothing else.
-    pub fn open(place: &PostgresPlace, access: Access) -> Result<EndpointSession> {
+    pub fn open(place: &PostgresPlace, access: Access) -> Result<SyncSession> {
         let inner = PostgresSession::open(place, &ERRORS, None)?;
         let (place, traffic) = (place.clone(), Traffic::default());
-        let mut session = EndpointSession { inner, place, open: None, traffic };
+        let mut session = SyncSession { inner, place, open: None, traffic };
         session.set_up(access)?;
         Ok(session)
     }
@@ -198,10 +198,7 @@ impl EndpointSession {
     /// Runs `work` with sequential scans disabled.
     ///
     /// The statistics of a table that is being filled are stale, so the planner would scan it for every batch.
-    pub fn by_index<T>(
-        &mut self,
-        work: impl FnOnce(&mut EndpointSession) -> Result<T>,
-    ) -> Result<T> {
+    pub fn by_index<T>(&mut self, work: impl FnOnce(&mut SyncSession) -> Result<T>) -> Result<T> {
         self.batch("SET enable_seqscan = off")?;
         let done = work(self);
         // What has failed in a batch is rolled back with it.
@@ -257,7 +254,7 @@ impl EndpointSession {
     fn in_savepoint(
         &mut self,
         end: &str,
-        work: impl FnOnce(&mut EndpointSession) -> Result<()>,
+        work: impl FnOnce(&mut SyncSession) -> Result<()>,
     ) -> Result<()> {
         let read = work(self);
         match &read {

@@ -9,6 +9,7 @@ use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior};
 use rusqlite::{params, params_from_iter};
 
 use super::affinity::Affinity;
+use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
 use super::read::{self, Bound, KeyLookup};
 use crate::change::{Digest, Value, quoted};
@@ -28,7 +29,10 @@ pub(super) fn apply(connection: &mut Connection, batch: &Batch<'_>) -> Result<Ap
         }
         applied => applied,
     };
-    applied.map_err(WriteError::into_error)
+    applied.map_err(|error| match error {
+        WriteError::Sqlite(error) => failed(error),
+        WriteError::Ours(error) => error,
+    })
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -55,15 +59,6 @@ impl From<Error> for WriteError {
     }
 }
 
-impl WriteError {
-    fn into_error(self) -> Error {
-        match self {
-            WriteError::Sqlite(error) => failed(error),
-            WriteError::Ours(error) => error,
-        }
-    }
-}
-
 fn apply_in(
     connection: &mut Connection,
     batch: &Batch<'_>,
@@ -87,7 +82,7 @@ fn put(
     strategy: SqliteStrategy,
     applied: &mut Applied,
 ) -> Result<(), WriteError> {
-    let insert = RowWriter::new(plan, insert_sql(plan));
+    let insert = RowWriter::new(plan, insert_sql(plan, &plan.names()));
     let update = RowWriter::new(plan, update_sql(plan));
     let mut lookup = KeyLookup::new(transaction, plan)?;
     let mut removed = Vec::new();
@@ -134,7 +129,7 @@ struct RowWriter<'a> {
 
 impl<'a> RowWriter<'a> {
     fn new(plan: &'a Plan, plain: String) -> RowWriter<'a> {
-        let checked = format!("{plain} RETURNING {}", read::listed(plan));
+        let checked = format!("{plain} RETURNING {}", list(&plan.names()));
         let affinities = plan.columns.iter().map(|column| Affinity::of(&column.declared)).collect();
         RowWriter { plan, plain, checked, affinities }
     }
@@ -199,7 +194,8 @@ fn take_out(
     values: &[Value],
 ) -> Result<RemovedRow, WriteError> {
     let (table, condition) = (quoted(&plan.table), key_condition(plan));
-    let names = stored_columns(transaction, &plan.table)?;
+    let stored = "SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0";
+    let names = texts(transaction, stored, &[&plan.table])?;
     let sql = format!("SELECT {} FROM {table} WHERE {condition}", list(&names));
     let key = &values[..plan.key];
     let mut select = transaction.prepare_cached(&sql)?;
@@ -224,22 +220,9 @@ impl RemovedRow {
             let place = self.names.iter().position(|name| *name == column.name);
             self.values[place.expect("the table has the plan's columns")] = value;
         }
-        let places = vec!["?"; self.names.len()].join(", ");
-        let sql = format!(
-            "INSERT OR ABORT INTO {} ({}) VALUES ({places})",
-            quoted(&plan.table),
-            list(&self.names)
-        );
+        let sql = insert_sql(plan, &self.names);
         RowWriter::new(plan, sql).write_checked(transaction, &self.values, wanted)
     }
-}
-
-/// The columns that hold values of their own.
-fn stored_columns(transaction: &Transaction<'_>, table: &str) -> Result<Vec<String>, WriteError> {
-    let sql = "SELECT name FROM pragma_table_xinfo(?) WHERE hidden = 0";
-    let mut select = transaction.prepare_cached(sql)?;
-    let names = select.query_map([table], |row| row.get(0))?;
-    Ok(names.collect::<Result<_, _>>()?)
 }
 
 /// The one row whose key is bound first. The column's own collation may take others for it, but has the index.
@@ -251,10 +234,9 @@ fn key_condition(plan: &Plan) -> String {
     of_key.collect::<Vec<_>>().join(" AND ")
 }
 
-fn insert_sql(plan: &Plan) -> String {
-    let names = plan.names();
+fn insert_sql(plan: &Plan, names: &[String]) -> String {
     let places = vec!["?"; names.len()].join(", ");
-    format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
+    format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(names))
 }
 
 fn update_sql(plan: &Plan) -> String {
@@ -266,12 +248,8 @@ fn update_sql(plan: &Plan) -> String {
 
 /// The values of a canonical row as this file's columns keep them.
 fn to_store(plan: &Plan, row: &[u8]) -> Result<Vec<Value>, WriteError> {
-    let values = plan.values(row)?;
-    Ok(values
-        .into_iter()
-        .zip(&plan.columns)
-        .map(|(value, column)| keep_as(value, column))
-        .collect())
+    let values = plan.values(row)?.into_iter().zip(&plan.columns);
+    Ok(values.map(|(value, column)| keep_as(value, column)).collect())
 }
 
 fn keep_as(value: Value, column: &PlannedColumn) -> Value {
@@ -363,8 +341,5 @@ pub(super) fn state(connection: &Connection, prefix: &str) -> Result<Vec<(String
         return Ok(Vec::new());
     }
     let sql = "SELECT name, value FROM _syncline_sync WHERE substr(name, 1, length(?1)) = ?1 ORDER BY name";
-    let mut select = connection.prepare_cached(sql).map_err(failed)?;
-    let entries =
-        select.query_map([prefix], |row| Ok((row.get(0)?, row.get(1)?))).map_err(failed)?;
-    entries.collect::<Result<_, _>>().map_err(failed)
+    rows(connection, sql, &[prefix])
 }

@@ -32,15 +32,22 @@ pub(super) fn skipped(connection: &Connection) -> Result<Vec<Skipped>> {
     Ok(views.chain(of(SkippedKind::VirtualTable, "virtual")?).collect())
 }
 
-fn texts(connection: &Connection, sql: &str, arguments: &[&str]) -> Result<Vec<String>> {
+/// All rows of a query, as tuples.
+pub(super) fn rows<T>(connection: &Connection, sql: &str, arguments: &[&str]) -> Result<Vec<T>>
+where
+    T: for<'r> TryFrom<&'r rusqlite::Row<'r>, Error = rusqlite::Error>,
+{
     let mut select = connection.prepare_cached(sql).map_err(failed)?;
-    let rows = select.query_map(rusqlite::params_from_iter(arguments), |row| row.get(0));
-    rows.map_err(failed)?.collect::<Result<_, _>>().map_err(failed)
+    let rows = select.query_map(rusqlite::params_from_iter(arguments), |row| T::try_from(row));
+    rows.and_then(Iterator::collect).map_err(failed)
+}
+
+pub(super) fn texts(connection: &Connection, sql: &str, arguments: &[&str]) -> Result<Vec<String>> {
+    Ok(rows::<(String,)>(connection, sql, arguments)?.into_iter().map(|row| row.0).collect())
 }
 
 fn table(connection: &Connection, name: &str) -> Result<Table> {
-    let collations = key_collations(connection, name)?;
-    let (mut columns, mut primary) = columns(connection, name, &collations)?;
+    let (mut columns, mut primary) = columns(connection, name)?;
     if may_hold_null(connection, name, &columns, &primary)? {
         primary.clear();
     }
@@ -102,29 +109,12 @@ fn made_by(connection: &Connection, table: &str) -> Result<Vec<String>> {
 }
 
 /// The columns, and the primary key in its own order.
-fn columns(
-    connection: &Connection,
-    table: &str,
-    collations: &[(String, String)],
-) -> Result<(Vec<Column>, Vec<String>)> {
-    let mut select = connection
-        .prepare_cached("SELECT name, type, \"notnull\", pk, hidden FROM pragma_table_xinfo(?)")
-        .map_err(failed)?;
-    let mut rows = select.query([table]).map_err(failed)?;
+fn columns(connection: &Connection, table: &str) -> Result<(Vec<Column>, Vec<String>)> {
+    let sql = "SELECT name, type, \"notnull\", pk, hidden FROM pragma_table_xinfo(?)";
+    let described: Vec<(String, String, bool, i64, i64)> = rows(connection, sql, &[table])?;
+    let collations = key_collations(connection, table)?;
     let (mut columns, mut primary) = (Vec::new(), Vec::new());
-    while let Some(row) = rows.next().map_err(failed)? {
-        let get = || -> rusqlite::Result<_> {
-            let place: i64 = row.get(3)?;
-            Ok((
-                row.get::<_, String>(0)?,
-                row.get::<_, String>(1)?,
-                row.get(2)?,
-                place,
-                row.get::<_, i64>(4)?,
-            ))
-        };
-        let (name, declared, not_null, place, hidden): (_, _, bool, _, _) =
-            get().map_err(failed)?;
+    for (name, declared, not_null, place, hidden) in described {
         if place > 0 {
             primary.push((place, name.clone()));
         }
@@ -149,9 +139,7 @@ fn columns(
 fn key_collations(connection: &Connection, table: &str) -> Result<Vec<(String, String)>> {
     let sql = "SELECT x.name, upper(x.coll) FROM pragma_index_list(?) i, pragma_index_xinfo(i.name) x \
                WHERE i.\"unique\" AND x.key AND x.name IS NOT NULL";
-    let mut select = connection.prepare_cached(sql).map_err(failed)?;
-    let rows = select.query_map([table], |row| Ok((row.get(0)?, row.get(1)?))).map_err(failed)?;
-    rows.collect::<Result<_, _>>().map_err(failed)
+    rows(connection, sql, &[table])
 }
 
 fn unique_keys(connection: &Connection, table: &str) -> Result<Vec<Vec<String>>> {
@@ -173,27 +161,17 @@ fn unique_keys(connection: &Connection, table: &str) -> Result<Vec<Vec<String>>>
 }
 
 fn foreign_keys(connection: &Connection, table: &str) -> Result<Vec<ForeignKey>> {
-    let sql = "SELECT id, \"table\", \"from\", coalesce(\"to\", ''), on_delete \
+    let sql = "SELECT id, \"table\", \"from\", coalesce(\"to\", '') \
                FROM pragma_foreign_key_list(?) ORDER BY id, seq";
-    let mut select = connection.prepare_cached(sql).map_err(failed)?;
-    let mut rows = select.query([table]).map_err(failed)?;
-    let mut keys: Vec<(i64, ForeignKey)> = Vec::new();
-    while let Some(row) = rows.next().map_err(failed)? {
-        let text = |i| row.get::<_, String>(i).map_err(failed);
-        let (id, from, to): (i64, _, _) = (row.get(0).map_err(failed)?, text(2)?, text(3)?);
-        if keys.last().is_none_or(|(last, _)| *last != id) {
-            // On this connection nothing is enforced, hence nothing cascades.
-            let on_delete = OnDelete::Refuse;
-            let (columns, parent_columns) = Default::default();
-            keys.push((id, ForeignKey { columns, parent: text(1)?, parent_columns, on_delete }));
-        }
-        let key = &mut keys.last_mut().expect("one was just there").1;
-        key.columns.push(from);
-        if !to.is_empty() {
-            key.parent_columns.push(to);
-        }
-    }
-    Ok(keys.into_iter().map(|(_, key)| key).collect())
+    let columns: Vec<(i64, String, String, String)> = rows(connection, sql, &[table])?;
+    let keys = columns.chunk_by(|a, b| a.0 == b.0).map(|key| ForeignKey {
+        columns: key.iter().map(|(_, _, from, _)| from.clone()).collect(),
+        parent: key[0].1.clone(),
+        parent_columns: key.iter().map(|(.., to)| to.clone()).filter(|to| !to.is_empty()).collect(),
+        // On this connection nothing is enforced, hence nothing cascades.
+        on_delete: OnDelete::Refuse,
+    });
+    Ok(keys.collect())
 }
 
 /// From the highest rowid: a guess that costs nothing.

@@ -13,6 +13,7 @@ use crate::change::{Digest, Value, ValueRef, quoted};
 use crate::endpoint::canon::{self, form};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
+use crate::endpoint::table::list;
 use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
 use crate::error::Result;
@@ -31,13 +32,8 @@ impl rusqlite::ToSql for Bound<'_> {
     }
 }
 
-/// The columns of a plan, as SELECT lists them.
-pub(super) fn listed(plan: &Plan) -> String {
-    plan.columns.iter().map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ")
-}
-
 fn selection(plan: &Plan, conditions: &[String]) -> String {
-    selected(plan, &listed(plan), conditions)
+    selected(plan, &list(&plan.names()), conditions)
 }
 
 fn selected(plan: &Plan, what: &str, conditions: &[String]) -> String {
@@ -151,7 +147,7 @@ pub(super) fn rowids(
     plan: &Plan,
     wanted: impl Fn(Digest) -> bool,
 ) -> Result<HashMap<Digest, Vec<i64>>> {
-    let sql = selected(plan, &format!("{}, rowid", listed(plan)), &[]);
+    let sql = selected(plan, &format!("{}, rowid", list(&plan.names())), &[]);
     let mut select = connection.prepare(&sql).map_err(failed)?;
     let mut rows = select.query([]).map_err(failed)?;
     let mut renderer = SqliteRenderer::new(plan);

@@ -290,7 +290,7 @@ mod tests {
         let sql = format!(
             "SELECT {} FROM t WHERE (?1 IS NULL OR _rowid_ > ?1) AND (?2 IS NULL OR _rowid_ <= ?2) \
              ORDER BY _rowid_",
-            read::listed(plan)
+            crate::endpoint::table::list(&plan.names())
         );
         let mut select = connection.prepare(&sql).unwrap();
         let mut rows = select.query((rowids.after, rowids.upto)).unwrap();

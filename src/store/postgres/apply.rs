@@ -56,7 +56,7 @@ impl InsertRun {
     }
 }
 
-pub(crate) struct WriteTransaction {
+pub(crate) struct WriteTx {
     /// Where the copy stands once it is committed.
     pub becomes: (Position, Tag),
     pub lineage: Lineage,
@@ -72,10 +72,6 @@ pub(crate) struct WriteTransaction {
     pub logged: Option<Vec<Parameter>>,
 }
 
-fn is_divergence(error: &Error) -> bool {
-    error.code() == "DIVERGED"
-}
-
 impl PostgresStore {
     /// Applies commits in one transaction. If one does not fit, those before it are applied and the error
     /// names it (`DIVERGED`).
@@ -86,22 +82,18 @@ impl PostgresStore {
         parts: Parts<'_>,
     ) -> Result<Position> {
         let error = match self.try_apply(lineage, commits, parts, None) {
-            Err(error) if is_divergence(&error) && !commits.is_empty() => error,
+            Err(error) if error.code() == "DIVERGED" && !commits.is_empty() => error,
             done => return done,
         };
-        let mut fitting = 0;
-        if commits.len() > 1 {
-            match self.try_apply(lineage, commits, parts, Some(&mut fitting)) {
-                Err(exact) if is_divergence(&exact) => {
-                    if fitting > 0 {
-                        self.try_apply(lineage, &commits[..fitting], parts, None)?;
-                    }
-                    return Err(exact);
-                }
-                done => return done,
-            }
+        if commits.len() == 1 {
+            return Err(error);
         }
-        Err(error)
+        let mut fitting = 0;
+        let done = self.try_apply(lineage, commits, parts, Some(&mut fitting));
+        if fitting > 0 && done.as_ref().is_err_and(|error| error.code() == "DIVERGED") {
+            self.try_apply(lineage, &commits[..fitting], parts, None)?;
+        }
+        done
     }
 
     /// `fitting`: counts the commits that fit, one by one.
@@ -136,7 +128,7 @@ impl PostgresStore {
 
     fn apply_one(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         head: &Position,
         lineage: &Lineage,
         commit: &Commit,
@@ -156,10 +148,10 @@ impl PostgresStore {
     /// Yields the body of a commit. That of a large one comes in parts, which are stored on the way.
     pub(super) fn each_body(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         commit: &Commit,
         parts: Parts<'_>,
-        mut each: impl FnMut(&mut PostgresStore, &mut WriteTransaction, &[u8]) -> Result<()>,
+        mut each: impl FnMut(&mut PostgresStore, &mut WriteTx, &[u8]) -> Result<()>,
     ) -> Result<()> {
         if commit.parts() == 0 {
             return each(self, work, commit.body());
@@ -176,7 +168,7 @@ impl PostgresStore {
     /// Applies the entries of one part, in order.
     fn apply_body(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         reader: &mut BodyReader,
         body: &[u8],
         at: Timestamp,
@@ -199,7 +191,7 @@ impl PostgresStore {
     /// Applies responses, sequences and settings.
     pub(super) fn apply_metadata(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         change: Change<'_>,
         at: Timestamp,
     ) -> Result<()> {
@@ -232,7 +224,7 @@ impl PostgresStore {
     /// Sends what one row change means, and adds up its images.
     pub(crate) fn apply_row(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         declared: &DeclaredTable,
         row: &RowChange<'_>,
         before: &[ValueRef<'_>],
@@ -270,7 +262,7 @@ impl PostgresStore {
     /// Adds a row to those that are sent together.
     pub(crate) fn insert_row(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         declared: &DeclaredTable,
         rowid: Option<i64>,
         values: &[ValueRef<'_>],
@@ -282,7 +274,7 @@ impl PostgresStore {
 
     fn send_row(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         table: &StoredTable,
         sql: &str,
         values: Vec<ValueRef<'_>>,
@@ -295,7 +287,7 @@ impl PostgresStore {
 
     fn add_to_run(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         table: &StoredTable,
         rowid: Option<i64>,
         after: &[ValueRef<'_>],
@@ -320,7 +312,7 @@ impl PostgresStore {
         }
     }
 
-    fn send_run(&mut self, work: &mut WriteTransaction, name: &str) -> Result<()> {
+    fn send_run(&mut self, work: &mut WriteTx, name: &str) -> Result<()> {
         let Some(run) = work.runs.remove(name) else { return Ok(()) };
         let table = self.tables[name].clone();
         let (count, version) = (run.rows as u64, run.version);
@@ -334,7 +326,7 @@ impl PostgresStore {
     }
 
     /// With foreign keys, a row must not overtake those of other tables.
-    fn keep_order(&mut self, work: &mut WriteTransaction, name: &str) -> Result<()> {
+    fn keep_order(&mut self, work: &mut WriteTx, name: &str) -> Result<()> {
         if !self.has_foreign_keys {
             return Ok(());
         }
@@ -343,13 +335,13 @@ impl PostgresStore {
     }
 
     /// Sends all buffered inserts.
-    pub(crate) fn flush_rows(&mut self, work: &mut WriteTransaction) -> Result<()> {
+    pub(crate) fn flush_rows(&mut self, work: &mut WriteTx) -> Result<()> {
         let names: Vec<String> = work.runs.keys().cloned().collect();
         names.iter().try_for_each(|name| self.send_run(work, name))
     }
 
     /// Adds to the digests what the rows since the last call come to.
-    pub(crate) fn update_digests(&mut self, work: &mut WriteTransaction) {
+    pub(crate) fn update_digests(&mut self, work: &mut WriteTx) {
         for (name, (rows, digest)) in work.moved.drain() {
             let Some(table) = self.tables.get(&name) else { continue };
             let empty = || TableDigest::empty(table.shape.fingerprint());
@@ -361,7 +353,7 @@ impl PostgresStore {
 
     pub(crate) fn requests(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         requests: impl IntoIterator<Item = state::BoundStatement>,
     ) -> Result<()> {
         let session = self.session()?;
@@ -369,9 +361,9 @@ impl PostgresStore {
     }
 }
 
-impl WriteTransaction {
-    pub fn towards(becomes: (Position, Tag), lineage: Lineage) -> WriteTransaction {
-        WriteTransaction {
+impl WriteTx {
+    pub fn towards(becomes: (Position, Tag), lineage: Lineage) -> WriteTx {
+        WriteTx {
             becomes,
             lineage,
             version: Version(0),

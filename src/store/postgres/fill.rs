@@ -7,9 +7,9 @@
 //!
 //! The stored responses to clients' writes are copied too. Held commits stay as they are.
 
-use super::apply::{WriteTransaction, write_setting};
+use super::apply::{WriteTx, write_setting};
 use super::{PostgresStore, adopt, log, requests, state};
-use crate::change::{Commit, DeclaredTable, Position, SchemaStep, ValueRef, Version};
+use crate::change::{Commit, DeclaredTable, Position, SchemaStep, Version};
 use crate::error::Result;
 use crate::store::history::source_damaged;
 use crate::store::sqlite::Catalogue;
@@ -34,11 +34,7 @@ impl PostgresStore {
         self.in_transaction(stays, None, lineage, |store, work| store.replace_inside(work, source))
     }
 
-    fn replace_inside(
-        &mut self,
-        work: &mut WriteTransaction,
-        source: &mut dyn Source,
-    ) -> Result<()> {
+    fn replace_inside(&mut self, work: &mut WriteTx, source: &mut dyn Source) -> Result<()> {
         work.pipeline.finish(self.session()?)?;
         adopt::refuse_to_remake(self.session()?)?;
         self.session()?.disable_timeouts()?;
@@ -60,7 +56,7 @@ impl PostgresStore {
         Ok(())
     }
 
-    fn clear(&mut self, work: &mut WriteTransaction) -> Result<()> {
+    fn clear(&mut self, work: &mut WriteTx) -> Result<()> {
         work.schema_changed = true;
         for (name, table) in std::mem::take(&mut self.tables) {
             self.session()?.batch(&format!("DROP TABLE IF EXISTS {}", table.name))?;
@@ -72,12 +68,15 @@ impl PostgresStore {
         self.requests(work, all.map(|sql| (sql, Vec::new())))
     }
 
-    fn take_item(&mut self, work: &mut WriteTransaction, item: SnapshotItem<'_>) -> Result<()> {
+    fn take_item(&mut self, work: &mut WriteTx, item: SnapshotItem<'_>) -> Result<()> {
         match item {
             SnapshotItem::Object(object) => {
                 self.apply_step(work, &SchemaStep::Create(object.clone()))
             }
-            SnapshotItem::Row { table, rowid, values } => self.take_row(work, table, rowid, values),
+            SnapshotItem::Row { table, rowid, values } => {
+                let declared = DeclaredTable { name: table.to_owned(), by_rowid: rowid.is_some() };
+                self.insert_row(work, &declared, rowid, values)
+            }
             SnapshotItem::Sequence(table, seq) => {
                 self.requests(work, [state::write_sequence(table, Some(seq))])
             }
@@ -87,21 +86,10 @@ impl PostgresStore {
         }
     }
 
-    fn take_row(
-        &mut self,
-        work: &mut WriteTransaction,
-        name: &str,
-        rowid: Option<i64>,
-        values: &[ValueRef<'_>],
-    ) -> Result<()> {
-        let declared = DeclaredTable { name: name.to_owned(), by_rowid: rowid.is_some() };
-        self.insert_row(work, &declared, rowid, values)
-    }
-
     /// The log up to `end`, as far as the source has it.
     fn take_log(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         source: &mut dyn Source,
         end: Version,
     ) -> Result<()> {

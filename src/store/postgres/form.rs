@@ -71,13 +71,13 @@ impl TextForm {
         let precision = number.filter(|n| *n <= MOST_DIGITS);
         let fits = precision == number;
         match word {
-            "UUID" if number.is_none() => Some(TextForm::Uuid),
-            "DATE" if number.is_none() => Some(TextForm::Date),
-            "JSONB" if number.is_none() => Some(TextForm::Jsonb),
-            "TIME" if fits => Some(TextForm::Time(precision)),
-            "TIMESTAMP" if fits => Some(TextForm::Timestamp(precision)),
-            "TIMESTAMPTZ" if fits => Some(TextForm::Timestamptz(precision)),
-            "CHAR" => number.filter(|n| (1..=LONGEST_CHAR).contains(n)).map(TextForm::Char),
+            "UUID" if number.is_none() => Some(Self::Uuid),
+            "DATE" if number.is_none() => Some(Self::Date),
+            "JSONB" if number.is_none() => Some(Self::Jsonb),
+            "TIME" if fits => Some(Self::Time(precision)),
+            "TIMESTAMP" if fits => Some(Self::Timestamp(precision)),
+            "TIMESTAMPTZ" if fits => Some(Self::Timestamptz(precision)),
+            "CHAR" => number.filter(|n| (1..=LONGEST_CHAR).contains(n)).map(Self::Char),
             _ => None,
         }
     }
@@ -85,10 +85,10 @@ impl TextForm {
     /// As PostgreSQL's CREATE TABLE says it, and `format_type`.
     pub fn sql(self) -> Cow<'static, str> {
         let (precision, zone) = match self {
-            TextForm::Uuid | TextForm::Date | TextForm::Jsonb => return self.name().into(),
-            TextForm::Char(n) => return format!("character({n})").into(),
-            TextForm::Time(p) | TextForm::Timestamp(p) => (p, "without"),
-            TextForm::Timestamptz(p) => (p, "with"),
+            Self::Uuid | Self::Date | Self::Jsonb => return self.name().into(),
+            Self::Char(n) => return format!("character({n})").into(),
+            Self::Time(p) | Self::Timestamp(p) => (p, "without"),
+            Self::Timestamptz(p) => (p, "with"),
         };
         let precision = precision.map_or(String::new(), |p| format!("({p})"));
         let name = self.name().trim_end_matches("tz");
@@ -99,7 +99,7 @@ impl TextForm {
     pub fn declaration(reported: &str) -> Option<String> {
         let arguments = reported.split_once('(').and_then(|(_, rest)| rest.split(')').next());
         let is_it =
-            |word: &&&str| TextForm::of(word, arguments).is_some_and(|form| form.sql() == reported);
+            |word: &&&str| Self::of(word, arguments).is_some_and(|form| form.sql() == reported);
         let word = WORDS.iter().find(is_it)?;
         let arguments = arguments.map_or(String::new(), |arguments| format!("({arguments})"));
         Some(format!("TEXT {word}{arguments}"))
@@ -113,52 +113,48 @@ impl TextForm {
     /// What makes its value of text.
     pub fn cast(self) -> &'static str {
         match self {
-            TextForm::Uuid => "::uuid",
-            TextForm::Date => "::date",
-            TextForm::Time(_) => "::time",
-            TextForm::Timestamp(_) => "::timestamp",
-            TextForm::Timestamptz(_) => "::timestamptz",
-            TextForm::Jsonb => "::jsonb",
-            TextForm::Char(_) => "::bpchar",
+            Self::Uuid => "::uuid",
+            Self::Date => "::date",
+            Self::Time(_) => "::time",
+            Self::Timestamp(_) => "::timestamp",
+            Self::Timestamptz(_) => "::timestamptz",
+            Self::Jsonb => "::jsonb",
+            Self::Char(_) => "::bpchar",
         }
     }
 
     /// What makes text of its value. As text `char(n)` would lose its blanks; it travels just like text.
     pub fn read_cast(self) -> &'static str {
-        if matches!(self, TextForm::Char(_)) { "" } else { "::text" }
+        if matches!(self, Self::Char(_)) { "" } else { "::text" }
     }
 
     /// Whether PostgreSQL gives this text back as it is.
     pub fn holds(self, text: &str) -> bool {
         match self {
-            TextForm::Uuid => is_uuid(text.as_bytes()),
-            TextForm::Date => is_endless(text) || is_date(text.as_bytes()),
-            TextForm::Time(p) => text == "24:00:00" || is_clock(text, p),
-            TextForm::Timestamp(p) => is_endless(text) || is_moment(text, p),
-            TextForm::Timestamptz(p) => {
+            Self::Uuid => is_uuid(text.as_bytes()),
+            Self::Date => is_endless(text) || is_date(text.as_bytes()),
+            Self::Time(p) => text == "24:00:00" || is_clock(text, p),
+            Self::Timestamp(p) => is_endless(text) || is_moment(text, p),
+            Self::Timestamptz(p) => {
                 is_endless(text) || text.strip_suffix("+00").is_some_and(|text| is_moment(text, p))
             }
-            TextForm::Jsonb => jsonb::is_canonical(text),
-            TextForm::Char(n) => {
-                !text.contains('\0') && text.chars().count() as u64 == u64::from(n)
-            }
+            Self::Jsonb => jsonb::is_canonical(text),
+            Self::Char(n) => !text.contains('\0') && text.chars().count() as u64 == u64::from(n),
         }
     }
 
     /// What to say of a text that it does not hold.
     pub fn holds_only(self) -> &'static str {
         match self {
-            TextForm::Uuid => "holds a uuid as PostgreSQL writes it only",
-            TextForm::Date => "holds a date as PostgreSQL writes it only, of the years 1 to 9999",
-            TextForm::Time(_) => {
-                "holds a time as PostgreSQL writes it only, no finer than declared"
-            }
-            TextForm::Timestamp(_) | TextForm::Timestamptz(_) => {
+            Self::Uuid => "holds a uuid as PostgreSQL writes it only",
+            Self::Date => "holds a date as PostgreSQL writes it only, of the years 1 to 9999",
+            Self::Time(_) => "holds a time as PostgreSQL writes it only, no finer than declared",
+            Self::Timestamp(_) | Self::Timestamptz(_) => {
                 "holds a moment as PostgreSQL writes it only, no finer than declared, \
                  of the years 1 to 9999"
             }
-            TextForm::Jsonb => "holds JSON as PostgreSQL writes jsonb only, of at most 500 levels",
-            TextForm::Char(_) => {
+            Self::Jsonb => "holds JSON as PostgreSQL writes jsonb only, of at most 500 levels",
+            Self::Char(_) => {
                 "holds as many characters as it is declared with, no more and no fewer"
             }
         }
@@ -167,24 +163,22 @@ impl TextForm {
     /// How to write it instead.
     pub fn example(self) -> &'static str {
         match self {
-            TextForm::Uuid => "write it like '0e37df36-f698-41e6-8dd4-cb9ced3df976', in lower case",
-            TextForm::Date => "write it like '2024-05-31', or 'infinity'",
-            TextForm::Time(_) => {
-                "write it like '12:30:00' or '12:30:00.25': no zero ends a fraction"
-            }
-            TextForm::Timestamp(_) => {
+            Self::Uuid => "write it like '0e37df36-f698-41e6-8dd4-cb9ced3df976', in lower case",
+            Self::Date => "write it like '2024-05-31', or 'infinity'",
+            Self::Time(_) => "write it like '12:30:00' or '12:30:00.25': no zero ends a fraction",
+            Self::Timestamp(_) => {
                 "write it like '2024-05-31 12:30:00' or '2024-05-31 12:30:00.25': a space, no zone, \
                  and no zero that ends a fraction; or 'infinity'"
             }
-            TextForm::Timestamptz(_) => {
+            Self::Timestamptz(_) => {
                 "write it in UTC, like '2024-05-31 12:30:00+00' or '2024-05-31 12:30:00.25+00': a space, \
                  and no zero that ends a fraction; or 'infinity'"
             }
-            TextForm::Jsonb => {
+            Self::Jsonb => {
                 "write it like '{\"b\": [1, 2.50], \"aa\": null}': one space after a colon or comma and none \
                  elsewhere, short keys first, none twice, numbers without an exponent"
             }
-            TextForm::Char(_) => "fill it up with blanks at the end, as PostgreSQL does",
+            Self::Char(_) => "fill it up with blanks at the end, as PostgreSQL does",
         }
     }
 }

@@ -56,7 +56,7 @@ use crate::change::{Lineage, Position, Tag, Timestamp};
 use crate::error::Result;
 use crate::store::ledger::Ledger;
 use crate::store::sqlite::Catalogue;
-use apply::WriteTransaction;
+use apply::WriteTx;
 use connect::{Purpose, StoreSession};
 use failure::unavailable;
 use parameter::text;
@@ -166,13 +166,13 @@ impl PostgresStore {
         becomes: (Position, Tag),
         at: Option<Timestamp>,
         lineage: Lineage,
-        work: impl FnOnce(&mut PostgresStore, &mut WriteTransaction) -> Result<()>,
+        work: impl FnOnce(&mut PostgresStore, &mut WriteTx) -> Result<()>,
     ) -> Result<Position> {
         if self.stale {
             self.load_model()?;
         }
         let mark = self.ledger.mark();
-        let mut open = WriteTransaction::towards(becomes, lineage);
+        let mut open = WriteTx::towards(becomes, lineage);
         let done = self.inside(|store| {
             let sent = store.begin(&mut open, at).and_then(|()| work(store, &mut open));
             let sent = sent.and_then(|()| store.end(&mut open));
@@ -196,7 +196,7 @@ impl PostgresStore {
         Ok(self.position)
     }
 
-    fn begin(&mut self, work: &mut WriteTransaction, at: Option<Timestamp>) -> Result<()> {
+    fn begin(&mut self, work: &mut WriteTx, at: Option<Timestamp>) -> Result<()> {
         let (sql, parameters) = state::compare_and_set((self.position, self.tag), work.becomes, at);
         let session = self.session()?;
         work.pipeline.begin(session);
@@ -204,7 +204,7 @@ impl PostgresStore {
     }
 
     /// Sends the digests, lineage, schema and notification.
-    fn end(&mut self, work: &mut WriteTransaction) -> Result<()> {
+    fn end(&mut self, work: &mut WriteTx) -> Result<()> {
         let changed = self.ledger.changed().into_iter();
         let (there, gone): (Vec<_>, Vec<_>) =
             changed.map(|name| (name, self.ledger.get(name))).partition(|(_, is)| is.is_some());

@@ -11,13 +11,10 @@
 //! Left out: counting only the tables that the commit names. Its digest is that of all tables, and says
 //! nothing of one alone.
 
-use super::apply::WriteTransaction;
 use super::source::{Model, altered};
 use super::survey::count_exactly;
 use super::{PostgresStore, log, state};
-use crate::change::{
-    BodyReader, Commit, DatabaseDigest, Decoder, Digest, Lineage, Position, Timestamp,
-};
+use crate::change::{BodyReader, Commit, DatabaseDigest, Decoder, Digest, Lineage, Position};
 use crate::error::{Error, Result};
 use crate::store::Parts;
 use crate::store::history::{self, rows_invalid};
@@ -41,7 +38,11 @@ impl PostgresStore {
             work.version = header.version;
             let mut reader = BodyReader::default();
             store.each_body(work, commit, parts, |store, work, body| {
-                store.restate_body(work, &mut reader, body, header.at)
+                let mut decoder = Decoder(body);
+                while let Some(change) = reader.next(&mut decoder)? {
+                    store.apply_metadata(work, change, header.at)?;
+                }
+                Ok(())
             })?;
             // Every row was counted just now: readers that found them wrong look again.
             store.requests(work, [state::verified(header.version)])?;
@@ -85,19 +86,5 @@ impl PostgresStore {
             counted.push((name, digest));
         }
         Ok(counted.into_iter().collect())
-    }
-
-    fn restate_body(
-        &mut self,
-        work: &mut WriteTransaction,
-        reader: &mut BodyReader,
-        body: &[u8],
-        at: Timestamp,
-    ) -> Result<()> {
-        let mut decoder = Decoder(body);
-        while let Some(change) = reader.next(&mut decoder)? {
-            self.apply_metadata(work, change, at)?;
-        }
-        Ok(())
     }
 }

@@ -19,7 +19,7 @@
 use std::sync::Arc;
 
 use super::PostgresStore;
-use super::apply::WriteTransaction;
+use super::apply::WriteTx;
 use super::parameter::{Parameter, text};
 use super::state;
 use super::tables::StoredTable;
@@ -35,11 +35,7 @@ fn is_table(object: &Object) -> bool {
 
 impl PostgresStore {
     /// Carries out a step, and follows it in tables and digests.
-    pub(crate) fn apply_step(
-        &mut self,
-        work: &mut WriteTransaction,
-        step: &SchemaStep,
-    ) -> Result<()> {
+    pub(crate) fn apply_step(&mut self, work: &mut WriteTx, step: &SchemaStep) -> Result<()> {
         refuse_virtual(step)?;
         self.flush_rows(work)?;
         self.update_digests(work);
@@ -79,7 +75,7 @@ impl PostgresStore {
         Ok(table)
     }
 
-    fn create_table(&mut self, work: &mut WriteTransaction, object: &Object) -> Result<()> {
+    fn create_table(&mut self, work: &mut WriteTx, object: &Object) -> Result<()> {
         let table = self.retable(&object.name)?;
         let mut columns = Vec::new();
         for (i, (column, kind)) in table.columns.iter().enumerate() {
@@ -100,7 +96,7 @@ impl PostgresStore {
         self.follow_keys(&object.name, ObjectKind::Index)
     }
 
-    fn drop_table(&mut self, work: &mut WriteTransaction, object: &Object) -> Result<()> {
+    fn drop_table(&mut self, work: &mut WriteTx, object: &Object) -> Result<()> {
         if let Some(table) = self.tables.remove(&object.name) {
             self.session()?.batch(&format!("DROP TABLE IF EXISTS {}", table.name))?;
         }
@@ -110,7 +106,7 @@ impl PostgresStore {
 
     fn alter_table(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         old: &TableShape,
         name: &str,
         dropped: Option<&str>,

@@ -1,6 +1,6 @@
 //! Undoes commits by applying their inverse entries in reverse order, and holds them.
 
-use super::apply::{WriteTransaction, write_setting};
+use super::apply::{WriteTx, write_setting};
 use super::{PostgresStore, held, log, requests, state};
 use crate::change::{Change, Commit, Position, Timestamp, Version};
 use crate::error::Result;
@@ -15,23 +15,22 @@ impl PostgresStore {
         reason: &str,
         now: Timestamp,
     ) -> Result<Position> {
-        let stays = (self.position, self.tag);
-        let lineage = self.lineage.clone();
-        if to == self.position.version {
-            return self.in_transaction(stays, None, lineage, |_, _| Ok(()));
-        }
+        let (stays, lineage) = ((self.position, self.tag), self.lineage.clone());
         if to > self.position.version {
             self.in_transaction(stays, None, lineage, |_, _| Ok(()))?;
             return Err(unreachable_version(to));
         }
         self.in_transaction(stays, None, lineage, |store, work| {
-            store.rewind_inside(work, to, reason, now)
+            match to == store.position.version {
+                true => Ok(()),
+                false => store.rewind_inside(work, to, reason, now),
+            }
         })
     }
 
     fn rewind_inside(
         &mut self,
-        work: &mut WriteTransaction,
+        work: &mut WriteTx,
         to: Version,
         reason: &str,
         now: Timestamp,
@@ -48,10 +47,7 @@ impl PostgresStore {
         }
         // Held in their order, so that a replay can follow it.
         for commit in &commits {
-            let mut bodies = Vec::new();
-            for index in 0..commit.parts() {
-                bodies.push(self.part_here(commit.version(), index)?);
-            }
+            let bodies = self.stored_parts(commit)?;
             let session = self.session()?;
             held::hold(session, commit, reason, now, &mut |_, i| Ok(bodies[i as usize].clone()))?;
         }
@@ -67,29 +63,21 @@ impl PostgresStore {
         Ok(())
     }
 
-    fn part_here(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
-        log::part(self.session()?, version, index)
+    fn stored_parts(&mut self, commit: &Commit) -> Result<Vec<Vec<u8>>> {
+        (0..commit.parts()).map(|i| log::part(self.session()?, commit.version(), i)).collect()
     }
 
-    fn undo_commit(&mut self, work: &mut WriteTransaction, commit: &Commit) -> Result<()> {
-        let version = commit.version();
-        let mut bodies = Vec::new();
-        for index in 0..commit.parts() {
-            bodies.push(self.part_here(version, index)?);
-        }
+    fn undo_commit(&mut self, work: &mut WriteTx, commit: &Commit) -> Result<()> {
+        let bodies = self.stored_parts(commit)?;
         let mut parts = |_: &Commit, index: u32| Ok(bodies[index as usize].clone());
-        work.version = version;
+        work.version = commit.version();
         inverse::backwards(commit, &mut parts, |entry| self.undo_entry(work, entry))?;
         self.flush_rows(work)?;
         self.update_digests(work);
         work.pipeline.finish(self.session()?)
     }
 
-    fn undo_entry(
-        &mut self,
-        work: &mut WriteTransaction,
-        (change, table): Entry<'_>,
-    ) -> Result<()> {
+    fn undo_entry(&mut self, work: &mut WriteTx, (change, table): Entry<'_>) -> Result<()> {
         match change {
             Change::Row(row) => {
                 let (mut before, mut after) = (Vec::new(), Vec::new());
