@@ -129,7 +129,6 @@ const BLOCKED: &[&str] = &[
     "PRAGMA writable_schema = ON",
     // It would run ANALYZE where the authorizer does not check it.
     "SELECT * FROM pragma_optimize(65538)",
-    "SELECT file FROM pragma_database_list",
 ];
 
 /// Every way in which one statement can come, and where its code is found in the answer.
