@@ -22,7 +22,9 @@ use crate::dial::discreet;
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Kind};
-use crate::sync::{Event, FORESEEN, MaxDelete, SyncOptions, SyncReport, TableReport, sync_once};
+use crate::sync::{
+    DRY_RUN_ROWS, Event, MaxDelete, SyncOptions, SyncReport, TableReport, sync_once,
+};
 
 /// Arguments that would have no effect with `--config`.
 const CONFLICTS_WITH_CONFIG: [&str; 18] = [
@@ -410,7 +412,7 @@ fn text(report: &SyncReport, options: &SyncOptions) -> String {
 /// Counts the rows that a dry run found but did not list.
 fn not_shown(table: &TableReport) -> Option<String> {
     let found = table.found.only_in_a + table.found.changed + table.found.only_in_b;
-    let more = found.saturating_sub(FORESEEN as u64);
+    let more = found.saturating_sub(DRY_RUN_ROWS as u64);
     (more > 0).then(|| {
         format!("{}: {} more rows (`diff --rows 0` prints all)\n", table.table, number(more))
     })

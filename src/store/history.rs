@@ -144,8 +144,3 @@ pub(crate) fn rows_invalid(what: &str) -> Error {
     Error::invalid("ROWS_INVALID", message)
         .hint("nothing was done: put those rows right in the backing database first")
 }
-
-#[deprecated(note = "renamed to `next_epoch` (temporary)")]
-pub(crate) fn next_reign(p: &Position, l: &Lineage, floor: Epoch, tag: Tag) -> LineageEntry {
-    next_epoch(p, l, floor, tag)
-}

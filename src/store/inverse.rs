@@ -83,7 +83,3 @@ pub(crate) fn step(step: SchemaStep, version: Version) -> Result<SchemaStep> {
         }
     }
 }
-
-#[cfg(feature = "postgres")]
-#[deprecated(note = "renamed to `TableChange` (temporary)")]
-pub(crate) type Entry<'a> = TableChange<'a>;

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::api::http::params::query;
 use crate::api::http::reply::{self, ApiResult};
-use crate::engine::{Database, Pulse};
+use crate::engine::{Database, MetricsSnapshot};
 use crate::error::Error;
 
 /// How often a sample is taken.
@@ -68,7 +68,7 @@ struct Sample {
 
 impl Sample {
     /// The counters' differences between two snapshots, and the gauges of the later one.
-    fn between(earlier: &Pulse, later: &Pulse) -> Sample {
+    fn between(earlier: &MetricsSnapshot, later: &MetricsSnapshot) -> Sample {
         let times = later.times.since(&earlier.times);
         let percentile = |percent| times.percentile(percent).map(|took| took.as_micros() as u64);
         let healed = |rung: usize| later.healed[rung].saturating_sub(earlier.healed[rung]);
@@ -113,12 +113,12 @@ impl Sample {
 /// The samples of one database.
 #[derive(Default)]
 struct Ring {
-    last: Option<Pulse>,
+    last: Option<MetricsSnapshot>,
     samples: VecDeque<Sample>,
 }
 
 impl Ring {
-    fn take(&mut self, pulse: Pulse) {
+    fn take(&mut self, pulse: MetricsSnapshot) {
         if let Some(last) = &self.last {
             self.samples.push_back(Sample::between(last, &pulse));
         }
@@ -144,7 +144,7 @@ impl Histories {
     pub fn sample(&self, databases: &HashMap<String, Database>) {
         for (name, ring) in &self.0 {
             if let Some(database) = databases.get(name) {
-                ring.lock().unwrap_or_else(|e| e.into_inner()).take(database.pulse());
+                ring.lock().unwrap_or_else(|e| e.into_inner()).take(database.metrics_snapshot());
             }
         }
     }
@@ -175,8 +175,8 @@ mod tests {
     use crate::change::{Timestamp, Version};
     use crate::engine::{State, Times};
 
-    fn pulse(second: u64, healed: [u64; 4]) -> Pulse {
-        Pulse {
+    fn pulse(second: u64, healed: [u64; 4]) -> MetricsSnapshot {
+        MetricsSnapshot {
             at: Timestamp(second * 1_000_000),
             state: State::Ok,
             version: Version(10 * second),

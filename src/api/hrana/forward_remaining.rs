@@ -24,7 +24,7 @@ use crate::api::http::headers::RECEIPT;
 use crate::api::http::reply::{self, Response};
 use crate::api::node::Node;
 use crate::change::Position;
-use crate::engine::{Database, Remembered};
+use crate::engine::{Database, StreamState};
 use crate::error::{Error, Kind, Result};
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
@@ -54,7 +54,7 @@ struct WriterPipeline<'a> {
     #[serde(borrow, default)]
     baton: Option<Text<'a>>,
     /// Set when the writer hands the stream back.
-    remembered: Option<Remembered>,
+    remembered: Option<StreamState>,
     #[serde(borrow)]
     results: Vec<&'a RawValue>,
 }
@@ -138,7 +138,7 @@ impl RemainingRequests<'_> {
         &self,
         url: String,
         baton: Option<Text<'_>>,
-        remembered: Option<Remembered>,
+        remembered: Option<StreamState>,
     ) -> Result<StreamLocation> {
         let Some(remembered) = remembered else {
             let baton = baton.map(|baton| baton.0.into_owned()).unwrap_or_default();

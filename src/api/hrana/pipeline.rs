@@ -17,7 +17,7 @@ use crate::api::http::headers::{self, FORWARDED, POSITION, RECEIPT, set_position
 use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
 use crate::change::Position;
-use crate::engine::{Database, Remembered, RequestOptions, Role, Session};
+use crate::engine::{Database, RequestOptions, Role, Session, StreamState};
 use crate::error::{Error, Kind, Result};
 
 /// Answers `POST …/pipeline`.
@@ -155,7 +155,7 @@ impl PipelineStream {
 
     /// The session state to return to the forwarding node, if no transaction or stored SQL ties the stream to this
     /// one.
-    fn hand_back(&mut self, headers: &HeaderMap) -> Option<Remembered> {
+    fn hand_back(&mut self, headers: &HeaderMap) -> Option<StreamState> {
         let stream = self.stream();
         let StreamLocation::Local(session) = &stream.place else { return None };
         let is_free = session.is_autocommit() && stream.texts.is_empty();
@@ -295,7 +295,7 @@ impl PipelineRun<'_> {
         mut self,
         head: &Parts,
         baton: Option<String>,
-        remembered: Option<Remembered>,
+        remembered: Option<StreamState>,
     ) -> ApiResult {
         self.out.raw(r#"],"baton":"#).optional(baton.as_deref());
         let base = baton.and_then(|_| base_url(self.node, self.database, head));

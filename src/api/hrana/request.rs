@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, Visitor};
 use serde_json::value::RawValue;
 
-use crate::engine::Remembered;
+use crate::engine::StreamState;
 use crate::error::{Error, Result};
 
 /// `{baton, requests}`, and what only nodes say to each other.
@@ -21,7 +21,7 @@ pub(super) struct Pipeline<'a> {
     #[serde(borrow, default)]
     pub baton: Option<Text<'a>>,
     /// Session state from a forwarding node.
-    pub remembered: Option<Remembered>,
+    pub remembered: Option<StreamState>,
     #[serde(borrow)]
     pub requests: Vec<Request<'a>>,
 }

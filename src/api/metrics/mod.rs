@@ -35,7 +35,7 @@ use super::http::handler::blocking;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::Timestamp;
-use crate::engine::{Database, OpenTransactions, Role, State, Status, Vitals};
+use crate::engine::{Database, OpenTransactions, ResourceUsage, Role, State, Status};
 use crate::error::{Error, Kind};
 use crate::heal::RUNGS;
 
@@ -107,7 +107,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
         )
     })?;
     let databases: Vec<_> = node.databases.values().cloned().collect();
-    let look = |database: &Database| (database.status(), database.vitals());
+    let look = |database: &Database| (database.status(), database.resource_usage());
     let seen = blocking(move || Ok(databases.iter().map(look).collect::<Vec<_>>())).await?;
     for (status, vitals) in &seen {
         observe(status);
@@ -158,7 +158,7 @@ fn observe(status: &Status) {
     }
 }
 
-fn observe_vitals(database: &str, vitals: &Vitals) {
+fn observe_vitals(database: &str, vitals: &ResourceUsage) {
     let set = |metric: &'static str, value: f64| {
         gauge!(metric, "database" => database.to_owned()).set(value);
     };

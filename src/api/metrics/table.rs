@@ -129,7 +129,7 @@ pub(super) fn help(name: &str) -> &'static str {
 pub fn metrics_reference() -> String {
     let mut page = String::from(
         "# Metrics\n\n*Generated from the code; a test keeps it current.*\n\n\
-         `GET /metrics` of `admin_listen` answers in Prometheus' text format. [Operating](../operating.md#watch-it) says\n\
+         `GET /metrics` of `admin_listen` answers in Prometheus' text format. [Operating](../operating.md#monitor) says\n\
          which of them to watch, and [`packaging/`](../../packaging) has a dashboard and alert rules. Counters begin at 0\n\
          with the process. No label can grow without end: each has the values below, which makes some 150 series for a node\n\
          with one database, and 20 more for each kind of request that it has answered.\n\n\

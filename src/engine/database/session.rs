@@ -29,7 +29,7 @@ use crate::engine::write::idempotency::IdempotentRequest;
 use crate::engine::write::job::{JobOptions, JobResult, WriteJob};
 use crate::engine::write::writer::transaction_gone;
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::text::{self, Begin, Control};
+use crate::store::sqlite::text::{self, Control};
 use crate::store::sqlite::{Arguments, Description, Statement};
 use crate::store::{Source, Store};
 

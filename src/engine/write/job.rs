@@ -12,7 +12,6 @@ use crate::engine::sql::program::{ClassifiedProgram, Outcome};
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
 use crate::error::Result;
-use crate::store::sqlite::text::{self, Control};
 
 /// What a program runs under.
 #[derive(Debug, Clone)]

@@ -103,7 +103,7 @@ fn answers_beyond_the_size_are_forgotten(place: &Place) {
     assert_eq!(answered(&mut copy), answered(&mut author.store));
     copy.rewind(Version(4), "test", Timestamp(9)).unwrap();
     author.store.rewind(Version(4), "test", Timestamp(9)).unwrap();
-    author.reign(2);
+    author.next_epoch(2);
     author.answer(5, 5, &large);
     assert_eq!(answered(&mut author.store), [(2, 3), (3, 4), (5, 5)], "it counts what is there");
 }

@@ -88,18 +88,18 @@ fn epochs_are_numbered_and_remembered(place: &Place) {
         first: Version(first),
     };
     let (mut author, mut store) = (Author::new(), place.open("writer"));
-    let reign = |author: &mut Author, store: &mut AnyStore, tag| {
+    let next_epoch = |author: &mut Author, store: &mut AnyStore, tag| {
         let position = store.take_epoch(Tag(tag), &holder("author")).unwrap();
-        assert_eq!(position, author.reign(tag));
+        assert_eq!(position, author.next_epoch(tag));
         position
     };
     store.take_epoch(Tag(1), &holder("author")).unwrap();
     assert_eq!(store.standing().unwrap().lineage.0, [entry(1, 1, 1)]);
-    let second = reign(&mut author, &mut store, 22);
+    let second = next_epoch(&mut author, &mut store, 22);
     assert_eq!((second.epoch, second.version), (Epoch(2), Version(0)));
     author.group(&["CREATE TABLE t(a INTEGER)", "INSERT INTO t VALUES (1)"]);
     let before = author.bring(&mut store, 0);
-    let third = reign(&mut author, &mut store, 33);
+    let third = next_epoch(&mut author, &mut store, 33);
     assert_eq!(third, Position { epoch: Epoch(3), ..before }, "only the epoch moves");
     let all = [entry(1, 1, 1), entry(2, 22, 1), entry(3, 33, 3)];
     assert_eq!(store.standing().unwrap().lineage.0, all);

@@ -331,7 +331,7 @@ impl Author {
 
     pub(crate) fn on(store: SqliteStore) -> Author {
         let mut author = Author { store, clock: 100 };
-        author.reign(1);
+        author.next_epoch(1);
         author
     }
 
@@ -349,7 +349,7 @@ impl Author {
         author
     }
 
-    pub(crate) fn reign(&mut self, tag: u64) -> Position {
+    pub(crate) fn next_epoch(&mut self, tag: u64) -> Position {
         let position = self.store.take_epoch(Tag(tag), &holder("author")).unwrap();
         self.store.serve_clients().unwrap();
         position

@@ -102,10 +102,10 @@ fn a_rewind_that_is_impossible_changes_nothing(place: &Place) {
 
 fn rewind_goes_back_across_epochs(place: &Place) {
     let mut author = Author::with_history();
-    author.reign(2);
-    author.reign(3);
+    author.next_epoch(2);
+    author.next_epoch(3);
     author.group(&["INSERT INTO t VALUES (20, 'epoch 3')"]);
-    author.reign(4);
+    author.next_epoch(4);
     author.group(&["UPDATE t SET v = 'epoch 4' WHERE id = 20"]);
     let mut copy = place.open("copy");
     author.bring(&mut copy, 0);
@@ -133,9 +133,9 @@ fn rewind_forgets_epochs_that_began_behind_it(place: &Place) {
     let mut copy = place.open("copy");
     author.bring(&mut copy, 0);
     let mut fork = Author::with_history();
-    fork.reign(2);
+    fork.next_epoch(2);
     let shared: Lineage = author.store.lineage().clone();
-    author.reign(9);
+    author.next_epoch(9);
     author.bring(&mut copy, 6);
     copy.rewind(Version(5), "fork", Timestamp(1)).unwrap();
     assert_eq!(copy.standing().unwrap().lineage, shared);

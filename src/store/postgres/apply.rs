@@ -27,7 +27,7 @@ use crate::change::{
 };
 use crate::error::{Error, Result};
 use crate::store::Parts;
-use crate::store::answers::Answer;
+use crate::store::answers::StoredResponse;
 use crate::store::history::{self, diverged};
 
 /// A run of inserts is sent when it reaches either limit.
@@ -199,7 +199,10 @@ impl PostgresStore {
             Change::Row(_) | Change::Schema(_) => return Ok(()),
             Change::Request { id, response } => {
                 let version = work.version;
-                self.requests(work, requests::keep(Answer { id: &id, version, at, response }))?;
+                self.requests(
+                    work,
+                    requests::keep(StoredResponse { id: &id, version, at, response }),
+                )?;
                 requests::forget_old(version, at)
             }
             Change::Sequence { table, after, .. } => state::write_sequence(&table, after),

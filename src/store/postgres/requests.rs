@@ -11,7 +11,7 @@ use super::state::BoundStatement;
 use crate::change::{RequestId, Timestamp, Version};
 use crate::dial::postgres::PostgresPlace;
 use crate::error::Result;
-use crate::store::answers::{Answer, EACH, KEEP, MOST, STEP};
+use crate::store::answers::{EACH, KEEP, MOST, STEP, StoredResponse};
 
 /// Computes the total size if it is missing, as in databases of older versions.
 pub(crate) fn count(session: &mut StoreSession) -> Result<()> {
@@ -41,11 +41,11 @@ fn grow(id: &RequestId, by: u64) -> BoundStatement {
 }
 
 /// Stores a response, regardless of the size limit.
-pub(crate) fn keep(answer: Answer<'_>) -> [BoundStatement; 2] {
+pub(crate) fn keep(answer: StoredResponse<'_>) -> [BoundStatement; 2] {
     let sql = "INSERT INTO _syncline_request (client, sequence, version, at, response) \
                VALUES ($1, $2, $3, $4, $5) ON CONFLICT (client, sequence) \
                DO UPDATE SET version = $3, at = $4, response = $5";
-    let Answer { id, version, at, response } = answer;
+    let StoredResponse { id, version, at, response } = answer;
     let row = vec![text(&id.client), int(id.sequence), int(version.0), int(at.0), bytes(response)];
     [grow(id, answer.size()), (sql, row)]
 }
@@ -80,7 +80,7 @@ pub(crate) fn forget_old(version: Version, at: Timestamp) -> BoundStatement {
 pub(crate) fn each(
     place: &PostgresPlace,
     end: Version,
-    each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+    each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
 ) -> Result<()> {
     let sql = format!(
         "SELECT client, sequence, version, at, response FROM _syncline_request WHERE version <= {}",
@@ -92,6 +92,11 @@ pub(crate) fn each(
         let number = |place| row.try_get::<i64>(place).map(|n| n as u64).map_err(failure::error);
         let id = RequestId { client: client.to_owned(), sequence: number(1)? };
         let response: &[u8] = row.try_get(4).map_err(failure::error)?;
-        each(Answer { id: &id, version: Version(number(2)?), at: Timestamp(number(3)?), response })
+        each(StoredResponse {
+            id: &id,
+            version: Version(number(2)?),
+            at: Timestamp(number(3)?),
+            response,
+        })
     })
 }

@@ -19,7 +19,7 @@ use crate::change::{
 };
 use crate::dial::postgres::PostgresPlace;
 use crate::error::{Error, Result};
-use crate::store::answers::Answer;
+use crate::store::answers::StoredResponse;
 use crate::store::sqlite::Catalogue;
 use crate::store::{SnapshotItem, Source, Standing};
 
@@ -252,7 +252,7 @@ impl Source for PostgresSource {
     fn answers(
         &mut self,
         end: Version,
-        each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+        each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
         requests::each(&self.place, end, each)
     }

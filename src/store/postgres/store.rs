@@ -16,7 +16,7 @@ use crate::change::{
 };
 use crate::error::Result;
 use crate::store::adoption::{Adoption, Traces};
-use crate::store::answers::Answer;
+use crate::store::answers::StoredResponse;
 use crate::store::history::{self, fenced};
 use crate::store::trim::{Trim, Trimmed};
 use crate::store::{
@@ -58,7 +58,7 @@ impl Source for PostgresStore {
     fn answers(
         &mut self,
         end: Version,
-        each: &mut dyn FnMut(Answer<'_>) -> Result<()>,
+        each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
         requests::each(&self.place, end, each)
     }
@@ -238,15 +238,15 @@ impl PostgresStore {
         let session = self.session()?;
         session.batch("SELECT 1 FROM _syncline_position FOR UPDATE")?;
         let row = state::standing(session)?;
-        let reign = history::next_reign(&row.position, &row.lineage, floor, tag);
+        let entry = history::next_epoch(&row.position, &row.lineage, floor, tag);
         let mut lineage = row.lineage.clone();
-        lineage.begin(reign);
+        lineage.begin(entry);
         for (sql, parameters) in state::write_lineage(&row.lineage, &lineage) {
             session.execute(sql, parameters)?;
         }
         let sql = "UPDATE _syncline_position SET epoch = $1, tag = $2, \
                    node = $3, directory = $4, pid = $5, advertise = $6, lease = $7";
-        let mut parameters = vec![int(reign.epoch.0), int(tag.0), text(&holder.node)];
+        let mut parameters = vec![int(entry.epoch.0), int(tag.0), text(&holder.node)];
         parameters.extend([text(&holder.directory), int(holder.pid.into())]);
         parameters.extend([text(&holder.advertise), int(holder.lease.0)]);
         session.execute(sql, parameters).map(|_| ())

@@ -5,7 +5,7 @@ use super::{PostgresStore, held, log, requests, state};
 use crate::change::{Change, Commit, Position, Timestamp, Version};
 use crate::error::Result;
 use crate::store::history::{self, unreachable_version};
-use crate::store::inverse::{self, Entry};
+use crate::store::inverse::{self, TableChange};
 
 impl PostgresStore {
     /// Undoes the commits after `to`, newest first, and holds them.
@@ -54,12 +54,12 @@ impl PostgresStore {
         let at = log::at(self.session()?, to)?;
         let requests = log::delete_after(self.session()?, to)?;
         self.requests(work, requests)?;
-        let (lineage, reign) = history::cut(&self.lineage, to)?;
+        let (lineage, entry) = history::cut(&self.lineage, to)?;
         let (chain, digest) = (first.header().previous, self.ledger.total());
-        let back = Position { epoch: reign.epoch, version: to, chain, digest };
+        let back = Position { epoch: entry.epoch, version: to, chain, digest };
         let seen = (self.position, self.tag);
-        self.requests(work, [state::compare_and_set(seen, (back, reign.tag), Some(at))])?;
-        (work.becomes, work.lineage) = ((back, reign.tag), lineage);
+        self.requests(work, [state::compare_and_set(seen, (back, entry.tag), Some(at))])?;
+        (work.becomes, work.lineage) = ((back, entry.tag), lineage);
         Ok(())
     }
 
@@ -77,7 +77,7 @@ impl PostgresStore {
         work.pipeline.finish(self.session()?)
     }
 
-    fn undo_entry(&mut self, work: &mut WriteTx, (change, table): Entry<'_>) -> Result<()> {
+    fn undo_entry(&mut self, work: &mut WriteTx, (change, table): TableChange<'_>) -> Result<()> {
         match change {
             Change::Row(row) => {
                 let (mut before, mut after) = (Vec::new(), Vec::new());

@@ -178,15 +178,3 @@ impl SqliteStore {
         connection::set_sync(self.db, sync)
     }
 }
-
-#[deprecated(note = "renamed to `StatementFailure` (temporary)")]
-pub(crate) type Failed = StatementFailure;
-
-#[deprecated(note = "renamed to `ReadConnection` (temporary)")]
-pub(crate) type Reader = ReadConnection;
-
-#[deprecated(note = "renamed to `StatementRunner` (temporary)")]
-pub(crate) type Client = StatementRunner;
-
-#[deprecated(note = "renamed to `ResultQuota` (temporary)")]
-pub(crate) type Room = ResultQuota;

@@ -266,9 +266,3 @@ impl Disk for MemoryDisk {
         Some(format!("after {} failures of power", self.volume.failures))
     }
 }
-
-#[cfg(test)]
-pub(in crate::store) mod chance {
-    #[deprecated(note = "renamed to `Rng` (temporary)")]
-    pub(in crate::store) type Chance = super::Rng;
-}

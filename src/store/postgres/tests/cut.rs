@@ -122,7 +122,7 @@ fn an_apply_is_whole_or_not_there_wherever_the_connection_is_cut() {
         let taken = copy.take_epoch(Tag(9), &holder("again")).unwrap();
         assert!([Version(2), Version(4)].contains(&taken.version), "{messages}: {taken}");
         whole += usize::from(applied.is_err() && taken.version == Version(4));
-        author.reign(9);
+        author.next_epoch(9);
         let at = taken.version.0;
         author.bring(&mut copy, at);
         assert_eq!(look(&mut copy).1, look(&mut author.store).1);

@@ -8,8 +8,8 @@ use super::super::{PostgresPlace, PostgresStore};
 use crate::change::{Timestamp, Version};
 use crate::store::conformance::server::Server;
 use crate::store::conformance::{Author, look};
-use crate::store::sqlite::{Budget, Failed, Statement};
-use crate::store::vfs::chance::Chance;
+use crate::store::sqlite::{Budget, Statement, StatementFailure};
+use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
 
 const TABLES: [&str; 5] = [
@@ -42,7 +42,7 @@ const STATEMENTS: [&str; 18] = [
     "DELETE FROM f WHERE rowid = #",
 ];
 
-fn statement(chance: &mut Chance) -> String {
+fn statement(chance: &mut Rng) -> String {
     let mut sql = String::new();
     for c in STATEMENTS[chance.below(STATEMENTS.len() as u64) as usize].chars() {
         match c {
@@ -55,14 +55,14 @@ fn statement(chance: &mut Chance) -> String {
 }
 
 /// A group of transactions, some of whose statements fail.
-fn group(author: &mut Author, chance: &mut Chance, at: u64) {
+fn group(author: &mut Author, chance: &mut Rng, at: u64) {
     author.store.begin().unwrap();
     for _ in 0..1 + chance.below(6) {
         author.store.begin_unit(true).unwrap();
         for _ in 0..1 + chance.below(3) {
             match author.store.run(&Statement::new(statement(chance), []), Budget::ample()) {
-                Ok(_) | Err(Failed::Statement(_)) => {}
-                Err(Failed::Unit(e) | Failed::Transaction(e)) => panic!("{e}"),
+                Ok(_) | Err(StatementFailure::Statement(_)) => {}
+                Err(StatementFailure::Unit(e) | StatementFailure::Transaction(e)) => panic!("{e}"),
             }
         }
         author.store.commit_unit(Timestamp(at), None).unwrap();
@@ -71,7 +71,7 @@ fn group(author: &mut Author, chance: &mut Chance, at: u64) {
 }
 
 fn life(server: &Server, seed: u64) {
-    let mut chance = Chance::new(seed);
+    let mut chance = Rng::new(seed);
     let mut author = Author::new();
     author.group(&TABLES);
     let place = PostgresPlace::read(&server.database()).unwrap();
