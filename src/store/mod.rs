@@ -41,7 +41,7 @@ use answers::StoredResponse;
 pub use trim::Trimmed;
 
 /// The writer that holds the epoch of a backing database.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Holder {
     /// The node's name.
     pub node: String,
@@ -200,6 +200,13 @@ pub trait Store: Source {
     /// Begins an epoch held by `holder`, above the stored epochs and above `floor`. A restored database may not know
     /// its highest epoch.
     fn take_epoch_above(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<Position>;
+
+    /// Begins an epoch and notes no holder: a copy that no other node writes needs no lease.
+    fn begin_epoch(&mut self, floor: Epoch, tag: Tag) -> Result<Position> {
+        // A holder whose lease is over keeps no writer out, even if the release is never reached.
+        let position = self.take_epoch_above(floor, tag, &Holder::default())?;
+        self.release().map(|()| position)
+    }
 
     /// Begins an epoch above the stored ones.
     fn take_epoch(&mut self, tag: Tag, holder: &Holder) -> Result<Position> {

@@ -112,6 +112,10 @@ fn epochs_are_numbered_and_remembered(place: &Place) {
     assert_eq!(standing.lineage.0, all);
     assert_eq!((standing.tag, standing.position), (Tag(33), commit.position()));
     assert_eq!(standing.holder, Some(holder("author")));
+    let mut store = place.open("writer");
+    assert_eq!(store.begin_epoch(Epoch(40), Tag(44)).unwrap().epoch, Epoch(41));
+    let stored = store.standing().unwrap();
+    assert_eq!((stored.tag, stored.holder), (Tag(44), None), "an epoch needs no holder");
 }
 
 fn the_lease_is_renewed_and_given_up(place: &Place) {

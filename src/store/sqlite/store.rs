@@ -72,15 +72,11 @@ impl Store for SqliteStore {
     }
 
     fn take_epoch_above(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<Position> {
-        self.db.execute_batch("BEGIN IMMEDIATE")?;
-        let taken = self.take_epoch_inside(floor, tag, holder);
-        let taken = taken.and_then(|()| self.db.execute_batch("COMMIT"));
-        if taken.is_err() && !self.db.is_autocommit() {
-            self.db.execute_batch("ROLLBACK")?;
-        }
-        taken?;
-        self.load()?;
-        Ok(self.position)
+        self.commit_epoch(floor, tag, Some(holder))
+    }
+
+    fn begin_epoch(&mut self, floor: Epoch, tag: Tag) -> Result<Position> {
+        self.commit_epoch(floor, tag, None)
     }
 
     fn renew(&mut self, lease: Timestamp) -> Result<()> {
@@ -88,7 +84,7 @@ impl Store for SqliteStore {
     }
 
     fn release(&mut self) -> Result<()> {
-        self.in_group(|store| state::update_position(store.db, "node = NULL, lease = 0", &[]))
+        self.in_group(|store| store.write_holder(None))
     }
 
     fn trim(&mut self, older_than: Timestamp, size: u64, keep_after: Version) -> Result<Trimmed> {
@@ -117,7 +113,24 @@ impl SqliteStore {
         done
     }
 
-    fn take_epoch_inside(&mut self, floor: Epoch, tag: Tag, holder: &Holder) -> Result<()> {
+    fn commit_epoch(
+        &mut self,
+        floor: Epoch,
+        tag: Tag,
+        holder: Option<&Holder>,
+    ) -> Result<Position> {
+        self.db.execute_batch("BEGIN IMMEDIATE")?;
+        let taken = self.write_epoch(floor, tag).and_then(|()| self.write_holder(holder));
+        let taken = taken.and_then(|()| self.db.execute_batch("COMMIT"));
+        if taken.is_err() && !self.db.is_autocommit() {
+            self.db.execute_batch("ROLLBACK")?;
+        }
+        taken?;
+        self.load()?;
+        Ok(self.position)
+    }
+
+    fn write_epoch(&mut self, floor: Epoch, tag: Tag) -> Result<()> {
         let row = state::position(self.db)?;
         let mut lineage = state::lineage(self.db)?;
         let epoch_entry = history::next_epoch(&row.position, &lineage, floor, tag);
@@ -128,7 +141,13 @@ impl SqliteStore {
         lineage.begin(epoch_entry);
         state::write_lineage(self.db, &lineage)?;
         let position = Position { epoch: epoch_entry.epoch, ..row.position };
-        self.write_position(position, tag, row.at)?;
+        self.write_position(position, tag, row.at)
+    }
+
+    fn write_holder(&self, holder: Option<&Holder>) -> Result<()> {
+        let Some(holder) = holder else {
+            return state::update_position(self.db, "node = NULL, lease = 0", &[]);
+        };
         state::update_position(
             self.db,
             "node = ?1, directory = ?2, pid = ?3, advertise = ?4, lease = ?5",
