@@ -43,6 +43,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("clients", "POST", "/{db}?/v2/pipeline", "nnnn f yyy f yy", 200),
     ("clients", "POST", "/{db}?/v3/pipeline", "nnnn f yyy f yy", 200),
     ("clients", "POST", "/{db}?/v3/cursor", "nnnn f yyy f yy", 200),
+    ("clients", "POST", "/{db}?", "nnnn f yyy f yy", 400),
     ("clients", "POST", "/{db}?/v1/execute", "nnnn f yyy f yy", 200),
     ("clients", "POST", "/{db}?/v1/batch", "nnnn f yyy f yy", 200),
     // Without a token it is let in, and then only as far as a `hello` that brings one.

@@ -189,6 +189,7 @@ async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest)
     match matched.route {
         Route::Pipeline => {
             let database = node.database(matched.database, &call.principal)?;
+            database.wait_for_first_copy().await;
             hrana::answer(node, database, call).await
         }
         _ => Box::pin(dispatch_cold(node, matched, call)).await,
@@ -199,6 +200,11 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
     let item = matched.item;
     let gateway = || node.endpoint(matched.database, &call.principal);
     let database = || node.database(matched.database, &call.principal);
+    if matches!(matched.route, Route::Cursor | Route::Stateless | Route::Statements)
+        && let Ok(database) = database()
+    {
+        database.wait_for_first_copy().await;
+    }
     match matched.route {
         Route::Health => health::health(),
         Route::Ready => health::ready(node, &call).await,

@@ -150,7 +150,10 @@ impl Follower {
         shared.observe_source(&standing);
         tracing::info!(database = %shared.options.name, why, "copying everything");
         let state = if self.replica.is_some() { State::Healing } else { State::Loading };
-        shared.set_health(state, format!("copying everything: {why}"));
+        // A retry must not hide a full disk from an operator.
+        if shared.state() != State::DiskFull {
+            shared.set_health(state, format!("copying everything: {why}"));
+        }
         let loaded = Replica::load(shared, &mut self.replica, source);
         match &loaded {
             Ok(()) => self.damaged = None,
