@@ -5,6 +5,7 @@ use std::fmt;
 use hyper::Method;
 use serde::Deserialize;
 
+use crate::dial::http::{NOT_HTTP, TRY_HTTPS};
 use crate::peer::Lost;
 
 /// A node's error response.
@@ -59,11 +60,9 @@ pub enum Failure {
 
 impl Failure {
     pub(super) fn unreachable(method: &Method, url: &str, lost: Lost) -> Failure {
-        let why = match lost.to_string() {
-            why if why.contains("invalid HTTP version") => NO_HTTP.to_owned(),
-            why => why,
-        };
-        let perhaps_done = method != Method::GET && matches!(lost, Lost::Broken(_));
+        let why = lost.to_string();
+        let perhaps_done =
+            method != Method::GET && matches!(lost, Lost::Broken(_)) && why != NOT_HTTP;
         Failure::Unreachable { url: url.into(), why, perhaps_done }
     }
 
@@ -105,16 +104,13 @@ fn transport_hint(why: &str) -> &'static str {
         () if says(&["invalid peer certificate"]) => {
             "if the certificate is of a CA of your own, name that: SSL_CERT_FILE=ca.pem"
         }
-        () if says(&[NO_HTTP]) => "it may speak TLS there: write https://",
+        () if says(&[NOT_HTTP]) => TRY_HTTPS,
         () if says(&["InvalidContentType", "corrupt message"]) => {
             "it may speak no TLS there: try http://"
         }
         () => "is the node running, and is this its address? `syncline serve` prints it",
     }
 }
-
-/// The typical result of sending plain HTTP to a TLS port.
-const NO_HTTP: &str = "the answer is not HTTP";
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -141,7 +137,7 @@ mod tests {
         for (why, word) in [
             ("invalid peer certificate: UnknownIssuer", "SSL_CERT_FILE=ca.pem"),
             ("invalid peer certificate: certificate not valid for name \"a\"", "other names"),
-            (NO_HTTP, "https://"),
+            (NOT_HTTP, "https://"),
             ("received corrupt message of type InvalidContentType", "http://"),
             ("Connection refused (os error 111)", "is the node running"),
         ] {

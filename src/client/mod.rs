@@ -205,7 +205,7 @@ impl Client {
         timeout: Duration,
     ) -> std::result::Result<PeerResponse, Lost> {
         let request = peer::request(method.clone(), &escape(url), self.token(), body.into())?;
-        self.http.send(request, Timeout::Total(timeout)).await
+        self.http.send_following_redirects(request, Timeout::Total(timeout)).await
     }
 }
 

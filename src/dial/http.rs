@@ -287,8 +287,13 @@ pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
     while let Some(inner) = error.source() {
         error = inner;
     }
-    error.to_string()
+    let why = error.to_string();
+    if why.contains("invalid HTTP version") { NOT_HTTP.into() } else { why }
 }
+
+/// The typical result of sending plain HTTP to a TLS port, and what to do about it.
+pub(crate) const NOT_HTTP: &str = "the answer is not HTTP";
+pub(crate) const TRY_HTTPS: &str = "it may speak TLS there: write https://";
 
 struct CountingSocket {
     stream: TcpStream,

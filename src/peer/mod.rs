@@ -16,9 +16,10 @@
 //! Async code awaits the client. A plain thread wraps single calls in [`wait`](crate::dial::wait), or gives a
 //! long-lived stream a [`PeerThread`].
 //!
-//! Left out: redirects, proxies, and retries of a request that was sent. A gateway session needs one connection
+//! Left out: proxies, and retries of a request that was sent. A gateway session needs one connection
 //! whose bytes are counted, so it uses a [`Line`](crate::dial::http::Line), which connects in the same way.
 
+mod redirect;
 mod response;
 mod thread;
 

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::Login;
-use crate::dial::http::{Line, Lost, Target, piece};
+use crate::dial::http::{Line, Lost, NOT_HTTP, TRY_HTTPS, Target, piece};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
     self, Call, Fault, Frame, FrameReader, FrameWriter, Hello, Kind as Piece,
@@ -294,6 +294,9 @@ fn lost_error(address: &str, lost: Lost) -> Error {
             format!("{address} could not prove who it is: {why}"),
         )
         .hint("is it https there? ?ca=FILE behind the URL names the certificates to trust"),
+        Lost::Broken(why) if why == NOT_HTTP => {
+            lost_error(address, Lost::Unreachable(why)).hint(TRY_HTTPS)
+        }
         Lost::Broken(why) => {
             Error::unavailable("GATEWAY_LOST", format!("the line to {address} broke: {why}")).hint(
                 "run the same command again: it compares first, and does what is still to be done",

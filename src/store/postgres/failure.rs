@@ -87,8 +87,9 @@ fn is_from_other_session(cause: &tokio_postgres::Error) -> bool {
 
 /// The server denies access, or does not meet our requirements.
 pub(crate) fn refused(what: impl std::fmt::Display) -> Error {
-    Error::invalid("BACKING_REFUSED", format!("PostgreSQL cannot be used: {what}"))
-        .hint("check the URL, the user's rights and the schema in the backing database")
+    Error::invalid("BACKING_REFUSED", format!("PostgreSQL cannot be used: {what}")).hint(
+        "check the URL and its password, the user's rights and the schema in the backing database",
+    )
 }
 
 /// Whether the statement failed because the stored rows or columns do not match it.
