@@ -336,3 +336,15 @@ fn a_planted_ring_is_seen() {
     assert_eq!(sizes("use super::c; fn f() { c::g() }"), [2]);
     assert_eq!(sizes("// super::A\n#[cfg(test)]\nmod tests { use crate::x::A; }"), [0; 0]);
 }
+
+#[test]
+fn the_walkthrough_names_functions_that_exist() {
+    let page = fs::read_to_string(src().join("../docs/internals/walkthrough.md")).unwrap();
+    let stops: Vec<_> = page.lines().filter(|line| line.starts_with("| `")).collect();
+    assert!(!stops.is_empty());
+    for stop in stops {
+        let quoted: Vec<_> = stop.split('`').collect();
+        let code = fs::read_to_string(src().join(quoted[1])).unwrap_or_default();
+        assert!(code.contains(&format!("fn {}(", quoted[3])), "{stop}");
+    }
+}
