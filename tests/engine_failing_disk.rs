@@ -274,7 +274,7 @@ fn a_reader_without_space_says_so() {
     let reader = open();
     let status = reader.status();
     assert_eq!((status.state, status.is_usable), (State::DiskFull, false), "{}", status.note);
-    assert!(reader.vitals().backing_reachable);
+    assert!(reader.resource_usage().backing_reachable);
     disk.heal();
     eventually("it has a copy", || reader.status().is_usable);
     let copy = disk
@@ -284,7 +284,7 @@ fn a_reader_without_space_says_so() {
     disk.fail(full(copy.expect("a log").to_str().unwrap()));
     insert(&mut writer.session(), 1).unwrap();
     eventually("it says so", || reader.status().state == State::DiskFull);
-    assert!(reader.status().is_usable && reader.vitals().backing_reachable);
+    assert!(reader.status().is_usable && reader.resource_usage().backing_reachable);
     assert_eq!(count(&mut reader.session(), "t"), 0, "reads go on");
     disk.heal();
     eventually("it goes on", || count(&mut reader.session(), "t") == 1);
