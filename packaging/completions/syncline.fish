@@ -29,21 +29,21 @@ complete -c syncline -n "__fish_syncline_needs_command" -s V -l version -d 'Prin
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "demo" -d 'Shows a writer and two readers at work on real data'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "serve" -d 'Runs a node'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "shell" -d 'Runs SQL on a node'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "status" -d 'Shows how a node and its databases are doing'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "health" -d 'Asks whether a node is alive, or may be used'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "status" -d 'Shows the state of a node and its databases'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "config" -d 'Checks or shows a configuration'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "import" -d 'Brings the rows of a CSV file, or all of a SQLite file, into a database'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "verify" -d 'Recounts every row of a copy and compares'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "promote" -d 'Makes a reader the writer'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "resolve" -d 'Decides a restore: which side to keep'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "adopt" -d 'Makes a backing database of a PostgreSQL database that has tables already'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "resolve" -d 'Resolves a restore by choosing which side to keep'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "diff" -d 'Says whether two databases are equal, and which rows are not'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "sync" -d 'Makes one database equal to another'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "token" -d 'Makes, lists or revokes the tokens of a node or gateway'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "gateway" -d 'Stands beside a database, so that `diff` and `sync` elsewhere reach it over a thin line'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The writer\'s port; the readers take the next two, administration ten more' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l for -d 'Ends by itself after this time, such as 30s' -r
@@ -56,9 +56,9 @@ complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'Where other nodes connect (nothing listens there in this version)' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'One JSON object a line'"
-complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes the place of a writer that seems alive. It will be fenced'
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes over from a writer that seems alive, and fences it'
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand shell" -s c -l command -d 'Runs this and ends; without it, statements come from standard input, or from you' -r
+complete -c syncline -n "__fish_syncline_using_subcommand shell" -s c -l command -d 'Runs this SQL and exits; without it, statements are read from standard input' -r
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -l format -d 'How results are written' -r -f -a "table\t'Aligned columns'
 csv\t'With a header line'
 json\t'One JSON object a row and line'
@@ -67,48 +67,48 @@ complete -c syncline -n "__fish_syncline_using_subcommand shell" -s h -l help -d
 complete -c syncline -n "__fish_syncline_using_subcommand status" -l watch -d 'Shows it again every second'
 complete -c syncline -n "__fish_syncline_using_subcommand status" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand status" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l role -d 'Asks whether its databases may be used in this role, too' -r -f -a "writer\t'To write'
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l role -d 'Also checks that its databases are ready in this role' -r -f -a "writer\t'To write'
 reader\t'To read; other nodes write'"
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Asks whether their rows are no older than this, too, such as 5s' -r
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Also checks that their rows are no older than this, such as 5s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand health" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s c -l config -d 'The configuration; without it, what `serve` does without one' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "check" -d 'Says everything that is wrong with it'
-complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "show" -d 'Prints it as meant, with where each value came from; secrets are hidden'
+complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "check" -d 'Reports every problem in the configuration'
+complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from check" -s c -l config -d 'The configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from check" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from show" -s c -l config -d 'The configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from show" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "check" -d 'Says everything that is wrong with it'
-complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "show" -d 'Prints it as meant, with where each value came from; secrets are hidden'
+complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "check" -d 'Reports every problem in the configuration'
+complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l csv -d 'The rows of this CSV file, `-` for standard input; gzip is recognised' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l sqlite -d 'Tables, indexes, views and triggers of this SQLite file, with all rows' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table that gets the rows of the CSV file; made if it is not there' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l delimiter -d 'What stands between two fields: a character, or `tab`; found by itself if not given' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines stand above the names, such as a title' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table for the rows of the CSV file; created if missing' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l delimiter -d 'The field delimiter: a character, or `tab`; detected if not given' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines to skip before the header, such as a title' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l null -d 'This spelling is NULL, too; an empty field without quotes always is. May be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 'What stands before the decimals of numbers: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 'The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l types -d 'Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l columns -d 'The columns\' names in the file\'s order, in place of those on its first line' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l primary-key -d 'The primary key of a table that is made, separated by commas' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l primary-key -d 'The primary key of a created table, separated by commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l exclude -d 'Leaves this table of the SQLite file out; may be given several times, or with commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l batch -d 'How much goes into one request, and so into one transaction; below the node\'s limits.request' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l no-header -d 'The first line holds values, not names'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand verify" -l adopt -d 'Makes a commit of rows that were changed behind Syncline\'s back'
+complete -c syncline -n "__fish_syncline_using_subcommand verify" -l adopt -d 'Commits rows that were changed outside Syncline'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -l repair -d 'Writes the old rows back'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "list" -d 'Lists them'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "show" -d 'Shows one with its changes'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "replay" -d 'Applies one again, as a new commit at the writer'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "discard" -d 'Forgets one'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "list" -d 'Lists the held entries'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "show" -d 'Shows an entry with its changes'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l json -d 'One JSON object a line'
@@ -119,24 +119,24 @@ complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists them'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows one with its changes'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "replay" -d 'Applies one again, as a new commit at the writer'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Forgets one'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists the held entries'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows an entry with its changes'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer; must be the one asked' -r
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Goes on although acknowledged writes may be lost'
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
 backing\t'What lies in the backing database'"
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l exclude -d 'Leaves this table as it is; may be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Goes on. Without it, only the plan is printed'
+complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand release" -l yes -d 'Goes on. Without it, only the plan is printed'
+complete -c syncline -n "__fish_syncline_using_subcommand release" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l tables -d 'Only these tables, separated by commas' -r
@@ -144,8 +144,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand diff" -l exclude -d 'N
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l where -d 'Only rows of a table for which an SQL condition holds, on both sides: --where \'orders:year >= 2024\'' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l columns -d 'Only these columns of a table (and its key), separated by commas: --columns orders.state,orders.total' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l rows -d 'How many differing rows of a table are printed; 0: all' -r
-complete -c syncline -n "__fish_syncline_using_subcommand diff" -l settle -d 'Looks once more after so long, where B follows A with a delay' -r
-complete -c syncline -n "__fish_syncline_using_subcommand diff" -l types -d 'Prints as what each column was compared'
+complete -c syncline -n "__fish_syncline_using_subcommand diff" -l settle -d 'Rechecks differences after this time, for a B that follows A with a delay' -r
+complete -c syncline -n "__fish_syncline_using_subcommand diff" -l types -d 'Prints the type as which each column was compared'
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s c -l config -d 'A file with [[sync]] tables, all of which are followed' -r -F
@@ -154,26 +154,26 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l exclude -d 'N
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l where -d 'Only rows of a table for which an SQL condition holds, on both sides: --where \'orders:year >= 2024\'' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l columns -d 'Only these columns of a table (and its key), separated by commas: --columns orders.state,orders.total' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update, over the whole table: a number from one sequence, or the time of the change. A counter of each row, as optimistic locks have, is none. May be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'For so long a transaction may be open after it has taken a version (PostgreSQL tells by itself)' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update across the whole table: a number from one sequence, or the time of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'How long a transaction may stay open after taking a version (detected automatically on PostgreSQL)' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'Within this time a table with a version column is compared whole, a part in each round' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l state -d 'Keeps the position in this file, and makes no table in B for it' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'Bytes of rows a second, such as 1MiB/s' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Goes on until it is stopped'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Repeats until it is stopped'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l dry-run -d 'Writes nothing; says what would change'
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Makes tables that B lacks'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Creates tables that B lacks'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes however many rows must go'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l force-retry -d 'Tries held rows again although they have not changed'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "create" -d 'Makes a token and prints it: it is shown only now'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "list" -d 'Lists tokens: their names, scopes and ends'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "revoke" -d 'Takes a token out: it comes in nowhere from then on'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "create" -d 'Creates a token and prints it once'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "list" -d 'Lists tokens with their scopes and expiry'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "revoke" -d 'Revokes a token'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l scope -d 'What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin; * stands for all databases. May be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l expires -d 'Until when it is good: a time from now, such as 30d, or a date, such as 2027-01-31' -r
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l expires -d 'When it expires: a time from now, such as 30d, or a date, such as 2027-01-31' -r
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l file -d 'The file of tokens' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -s c -l config -d 'The configuration whose auth.tokens_file it is' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -s h -l help -d 'Print help'
@@ -184,41 +184,41 @@ complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -l file -d 'The file of tokens' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -s c -l config -d 'The configuration whose auth.tokens_file it is' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "create" -d 'Makes a token and prints it: it is shown only now'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists tokens: their names, scopes and ends'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "revoke" -d 'Takes a token out: it comes in nowhere from then on'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "create" -d 'Creates a token and prints it once'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists tokens with their scopes and expiry'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "revoke" -d 'Revokes a token'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l listen -d 'Where diff and sync connect' -r
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s c -l config -d '[tls], [auth], [limits], and node.listen, node.hosts' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'One JSON object a line'"
-complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l read-only -d 'Lets nobody write'
+complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l read-only -d 'Refuses all writes'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "demo" -d 'Shows a writer and two readers at work on real data'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "serve" -d 'Runs a node'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "shell" -d 'Runs SQL on a node'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "status" -d 'Shows how a node and its databases are doing'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "health" -d 'Asks whether a node is alive, or may be used'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "status" -d 'Shows the state of a node and its databases'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "config" -d 'Checks or shows a configuration'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "import" -d 'Brings the rows of a CSV file, or all of a SQLite file, into a database'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "verify" -d 'Recounts every row of a copy and compares'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "promote" -d 'Makes a reader the writer'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "resolve" -d 'Decides a restore: which side to keep'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "adopt" -d 'Makes a backing database of a PostgreSQL database that has tables already'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "resolve" -d 'Resolves a restore by choosing which side to keep'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "diff" -d 'Says whether two databases are equal, and which rows are not'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "sync" -d 'Makes one database equal to another'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "token" -d 'Makes, lists or revokes the tokens of a node or gateway'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "gateway" -d 'Stands beside a database, so that `diff` and `sync` elsewhere reach it over a thin line'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "check" -d 'Says everything that is wrong with it'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "show" -d 'Prints it as meant, with where each value came from; secrets are hidden'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "list" -d 'Lists them'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "show" -d 'Shows one with its changes'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "replay" -d 'Applies one again, as a new commit at the writer'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "discard" -d 'Forgets one'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Makes a token and prints it: it is shown only now'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens: their names, scopes and ends'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Takes a token out: it comes in nowhere from then on'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "check" -d 'Reports every problem in the configuration'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "list" -d 'Lists the held entries'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "show" -d 'Shows an entry with its changes'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "discard" -d 'Deletes an entry'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Creates a token and prints it once'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Revokes a token'
