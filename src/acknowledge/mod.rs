@@ -3,16 +3,24 @@
 //! | answer | the client hears "done" when the commit is |
 //! | --- | --- |
 //! | `memory` | applied in the writer's memory; durable within `flush_every` |
-//! | `disk` | synced in the backing database |
+//! | `disk` | synced in the backing database, or on the leader's disk |
+//! | `followers(N)` | also synced on N listed followers |
+//! | `all` | also synced on every listed follower |
 //!
 //! A policy gives the level of a database; a write may raise or lower its own. What it survives
 //! stands in its receipt. Nothing here waits: the engine asks which level a group needs, and the
 //! answer decides whether its commit is synced before a client hears of it.
 //!
-//! Left out: `followers`, `all` and `quorum` are parsed, so that the configuration can refuse them
-//! with a sentence where no follower can be, but nothing here waits for one yet.
+//! `confirmations` decides what followers have confirmed, `roster` which followers count, and `receipt` what became of
+//! a write.
+//!
+//! Left out: `quorum` is parsed and refused. It needs a cluster manager.
 
+#[doc(hidden)]
+pub mod confirmations;
 pub(crate) mod receipt;
+#[doc(hidden)]
+pub mod roster;
 
 use std::fmt;
 use std::str::FromStr;
@@ -36,18 +44,6 @@ pub enum Level {
 }
 
 impl Level {
-    /// Refuses the levels that need followers.
-    pub(crate) fn check_available(self) -> Result<()> {
-        match self {
-            Level::Memory | Level::Disk => Ok(()),
-            _ => Err(Error::invalid(
-                "ACKNOWLEDGE_UNAVAILABLE",
-                format!("this database has no followers, so nothing can be acknowledged at {self}"),
-            )
-            .hint("write memory or disk")),
-        }
-    }
-
     /// What a commit acknowledged at this level survives, in words for the receipt.
     pub fn survives(self) -> &'static str {
         match self {

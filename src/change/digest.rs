@@ -30,7 +30,7 @@ use super::value::real_bits;
 use super::{Fingerprint, ValueRef};
 
 /// A sum of row hashes, modulo 2^128.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize)]
 pub struct Digest(pub u128);
 
 impl Digest {

@@ -75,6 +75,8 @@ mod commit;
 pub(crate) mod decimal;
 mod digest;
 pub mod hex;
+#[doc(hidden)]
+pub mod member;
 mod position;
 mod schema;
 mod value;

@@ -63,7 +63,7 @@ impl fmt::Display for Version {
 }
 
 /// A hash over all history up to a commit. Equal chains mean equal histories.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Chain(pub u128);
 
 impl Chain {
@@ -94,7 +94,7 @@ impl fmt::Debug for Chain {
 ///
 /// Its text form is `EPOCH.VERSION.CHAIN`; the digest does not travel in it, since histories are
 /// compared by chain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Position {
     /// The epoch of the last commit, or a later one that has no commit yet.
     pub epoch: Epoch,

@@ -4,9 +4,14 @@
 //! | --- | --- |
 //! | [`leader`] | the one writer counts, in an epoch it took in the backing database |
 //!
-//! `fence` decides what a later epoch means for the writer and the commits of an earlier one.
+//! `fence` decides what a later epoch means for the writer and the commits of an earlier one. Among nodes with
+//! disks of their own, `promotion` decides who may lead, and `succession` whose history a node follows.
 //!
 //! Left out for now: a cluster manager, consensus, hybrid clocks, and databases that others write to.
 
 pub(crate) mod fence;
 pub mod leader;
+#[doc(hidden)]
+pub mod promotion;
+#[doc(hidden)]
+pub mod succession;

@@ -1,0 +1,77 @@
+//! Whose history a node follows.
+//!
+//! A follower never undoes a commit because its source lacks it: a shorter log is behind, not different. It undoes
+//! only what conflicts with a later epoch.
+
+use crate::change::member::{NodeView, rank};
+
+/// What a node makes of another node's history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Succession {
+    /// It is at least as far. Own commits that conflict with it are undone and held.
+    Follow,
+    /// It has not got as far yet.
+    Behind,
+    /// This node is sealed for a promotion that the other has not reached.
+    Sealed,
+    /// It lacks commits that its own leader once had on disk.
+    Restored,
+    /// Neither history contains the other's promotion. An operator decides.
+    Split,
+    /// It is another database.
+    Unrelated,
+}
+
+pub fn judge(mine: &NodeView, theirs: &NodeView) -> Succession {
+    if theirs.lineage.0.is_empty() {
+        return Succession::Behind;
+    }
+    if mine.lineage.0.first() != theirs.lineage.0.first() {
+        let may_take = mine.lineage.0.is_empty() || (mine.is_empty() && !theirs.is_empty());
+        return if may_take { Succession::Follow } else { Succession::Unrelated };
+    }
+    let descends = |later: &NodeView, earlier: &NodeView| {
+        later.promotion_of(earlier.term()) == earlier.promotion()
+    };
+    let was_promised = mine.promised().is_some_and(|promised| {
+        promised.term > mine.term() && theirs.promotion_of(promised.term) == Some(promised)
+    });
+    if !descends(theirs, mine) && !descends(mine, theirs) && !was_promised {
+        Succession::Split
+    } else if !mine.promise_allows(theirs) {
+        Succession::Sealed
+    } else if shows_restore(mine, theirs) {
+        Succession::Restored
+    } else if rank(theirs.position) < rank(mine.position) {
+        Succession::Behind
+    } else {
+        Succession::Follow
+    }
+}
+
+/// Whether the `witness` has commits that the leader of `other` has lost from its disk. Within one term all epochs
+/// have the same leader, and a crash takes only what that leader had not synced.
+pub fn shows_restore(witness: &NodeView, other: &NodeView) -> bool {
+    let went_on = other.record.leads || rank(other.position) >= rank(witness.position);
+    let vouched = witness.record.vouched.min(witness.position.version);
+    went_on && witness.promotion() == other.promotion() && witness.fork_with(other) < vouched
+}
+
+/// Why a leader must stop leading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deposed {
+    /// Another node was promoted.
+    Superseded,
+    /// Its copy was restored or wiped.
+    LostCommits,
+}
+
+/// What a leader concludes from another node's view. `leader` must be read after `other` has arrived.
+pub fn deposed_by(leader: &NodeView, other: &NodeView) -> Option<Deposed> {
+    let follows = judge(leader, other) == Succession::Follow;
+    let was_wiped = follows && leader.lineage.0.first() != other.lineage.0.first();
+    if was_wiped || shows_restore(other, leader) {
+        return Some(Deposed::LostCommits);
+    }
+    (follows && other.term() > leader.term()).then_some(Deposed::Superseded)
+}
