@@ -282,7 +282,7 @@ const ENGINE: &[&[&str]] = &[
     &["replica"],
     &["read", "write", "follow"],
     &["database"],
-    &["backing"],
+    &["backing", "peers"],
     &["roles"],
 ];
 

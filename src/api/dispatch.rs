@@ -31,7 +31,7 @@ use super::http::reply::{self, ApiResult, Body, Response};
 use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
 use super::node::Node;
 use super::request_log::RequestLog;
-use super::{admin, console, feed, health, hrana, metrics, wake};
+use super::{admin, console, feed, health, hrana, metrics, replicate, wake};
 use crate::error::{Error, Result};
 
 /// Answers one request, even if its handler panics.
@@ -189,7 +189,8 @@ async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest)
     match matched.route {
         Route::Pipeline => {
             let database = node.database(matched.database, &call.principal)?;
-            database.wait_for_first_copy().await;
+            database.wait_until_serving().await;
+            replicate::ensure_leads(&call.head.headers, database)?;
             hrana::answer(node, database, call).await
         }
         _ => Box::pin(dispatch_cold(node, matched, call)).await,
@@ -203,7 +204,7 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
     if matches!(matched.route, Route::Cursor | Route::Stateless | Route::Statements)
         && let Ok(database) = database()
     {
-        database.wait_for_first_copy().await;
+        database.wait_until_serving().await;
     }
     match matched.route {
         Route::Health => health::health(),
@@ -222,6 +223,7 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Snapshot => feed::snapshot(node, database()?, &call).await,
         Route::Wake => wake::wake(node, database()?, &call.principal),
         Route::Readers => wake::register(node, database()?, call).await,
+        Route::Replicate => replicate::answer(node, database()?, call).await,
         Route::Replay => admin::replay_here(node, database()?, call).await,
         Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
         Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,

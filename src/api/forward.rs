@@ -17,7 +17,7 @@ use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};
 use crate::buffers::{Buffers, Share};
 use crate::dial::Peers;
-use crate::engine::Database;
+use crate::engine::{Database, Role};
 use crate::error::{Error, Kind, Result};
 use crate::peer::{self, Lost, PeerClient, PeerResponse, Timeout};
 
@@ -143,7 +143,9 @@ pub(super) fn was_not_started(response: &Result<WriterResponse>) -> bool {
 
 /// The writer's URL.
 pub(super) fn writer(database: &Database) -> Result<String> {
-    let url = database.writer_url().ok_or_else(|| {
+    // A node that was promoted while it tried to forward a request sends it to itself.
+    let own = || (database.role() == Role::Writer).then(|| database.options().advertise.clone());
+    let url = database.writer_url().or_else(own).ok_or_else(|| {
         Error::unavailable("WRITER_UNAVAILABLE", "this node knows of no live writer")
             .hint("start the writer, or `syncline promote` a reader")
     })?;

@@ -49,6 +49,7 @@ mod names;
 mod node;
 #[cfg(feature = "otlp")]
 mod otlp;
+mod replicate;
 mod request_log;
 mod server;
 mod trace;

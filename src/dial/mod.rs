@@ -28,3 +28,4 @@ pub use peers::Peers;
 pub use trust::nobody;
 pub use url::discreet;
 pub use wait::{beside, block_on, spawn, wait};
+pub(crate) use wait::{complete, timer};

@@ -49,6 +49,18 @@ pub fn wait<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     block_on(tokio::task::unconstrained(tokio::time::timeout(limit, future))).ok()
 }
 
+/// A timer that fires whatever executor polls it.
+pub(crate) fn timer(duration: Duration) -> tokio::time::Sleep {
+    let _entered = runtime().enter();
+    tokio::time::sleep(duration)
+}
+
+/// Waits for a future that has timeouts of its own.
+pub(crate) fn complete<F: Future>(future: F) -> F::Output {
+    let _entered = runtime().enter();
+    block_on(tokio::task::unconstrained(future))
+}
+
 /// Runs a future on the thread of the connections; usually a connection itself.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     runtime().spawn(future)

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!         roles            open, promote, demote: puts a system together from the parts below
-//!        backing           all that belongs to a shared backing database: lease, fence, restores
+//!    backing   peers       the systems: a shared backing database; nodes with disks of their own
 //!        database          the handle: sessions, history, status, held commits, verify
 //! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
 //!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
@@ -15,12 +15,13 @@
 //! A promotion hands the reader's replica to a writer, and a demotion hands it back. A system of replication plugs
 //! in at two traits: `write::Leader` makes commits durable, and `follow::Upstream` gives a source to follow.
 //!
-//! Left out for now: followers that acknowledge, a cluster manager, several writers.
+//! Left out for now: a cluster manager, several writers.
 
 mod backing;
 mod database;
 mod follow;
 mod options;
+mod peers;
 mod read;
 mod replica;
 mod roles;
@@ -34,15 +35,19 @@ pub use crate::ship::registry::ReaderStatus;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
-pub use backing::Keep;
 pub use database::Database;
+pub use database::Keep;
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
+pub use database::replication_status::{FollowerStatus, ReplicationStatus};
 pub use database::session::{RequestOptions, Session};
 pub use database::status::Status;
 pub use database::verify::VerifyMode;
-pub use options::{BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, Role, WorkingCopy};
+pub use options::{
+    BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout, Replication, Role, Ship,
+    WorkingCopy,
+};
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};
 pub use read::row_stream::Sink;

@@ -88,6 +88,45 @@ pub enum FullMode {
     Always,
 }
 
+/// How a follower gets its commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Ship {
+    /// As soon as the source has them.
+    #[default]
+    Stream,
+    /// At this interval.
+    Pull(Duration),
+    /// As a stream, over a connection that the source dials.
+    Push,
+}
+
+/// What happens to a write that too few followers confirm in time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum OnTimeout {
+    /// It fails with `OUTCOME_UNKNOWN`, which names its receipt.
+    #[default]
+    Unknown,
+    /// It succeeds at `disk`, and so do later writes until enough followers have caught up.
+    Degrade,
+}
+
+/// Replication between nodes with disks of their own.
+#[derive(Debug, Clone, Default)]
+pub struct Replication {
+    /// The preset `leader`: [`Role::Writer`] is the leader, [`Role::Reader`] a follower, and no file is shared.
+    pub own_disk: bool,
+    /// The nodes to follow (`http(s)://host:port`): the first that has a way to the leader.
+    pub follow: Vec<String>,
+    /// How this node gets commits while it follows.
+    pub ship: Ship,
+    /// Followers with [`Ship::Push`], which this node dials.
+    pub push_to: Vec<String>,
+    /// What happens to a write that too few followers confirm in time.
+    pub on_timeout: OnTimeout,
+    /// When promoted, keep the former leader's acknowledge level instead of this node's own.
+    pub inherit_acknowledge: bool,
+}
+
 /// Limits on what one client may use.
 #[derive(Debug, Clone)]
 pub struct Limits {
@@ -192,6 +231,8 @@ pub struct DatabaseOptions {
     pub checkpoint_at: u64,
     /// How old the mark outside the database may get; checkpoints are looked for five times as often.
     pub mark_every: Duration,
+    /// Followers and whom to follow.
+    pub replication: Replication,
     /// Limits on clients.
     pub limits: Limits,
     /// This node's token for other nodes, and the certificates that it trusts.
@@ -230,11 +271,30 @@ impl DatabaseOptions {
             readers: 4,
             checkpoint_at: 32 << 20,
             mark_every: Duration::from_secs(1),
+            replication: Replication::default(),
             limits: Limits::default(),
             peers: Peers::default(),
             disk: Arc::new(NativeDisk),
             clock: Arc::new(SystemClock),
         }
+    }
+
+    /// A leader in `data_dir` that waits for one follower. Set `advertise` to where its server listens.
+    pub fn leader(data_dir: impl Into<PathBuf>) -> Self {
+        let replication = Replication { own_disk: true, ..Replication::default() };
+        DatabaseOptions {
+            replication,
+            acknowledge: Level::Followers(1),
+            ..DatabaseOptions::writer(data_dir.into().join("main.db"))
+        }
+    }
+
+    /// A follower in `data_dir` of the node at `url`.
+    pub fn follower(data_dir: impl Into<PathBuf>, url: impl Into<String>) -> Self {
+        let mut options =
+            DatabaseOptions { role: Role::Reader, ..DatabaseOptions::leader(data_dir) };
+        options.replication.follow.push(url.into());
+        options
     }
 
     /// The file `DATA_DIR/NAME.suffix`.

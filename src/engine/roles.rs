@@ -1,10 +1,10 @@
 //! Opens a database in its role, and changes that role while the process runs.
 //!
-//! Only this file knows which system of replication a database runs under. There is one: a shared backing database.
+//! Only this file knows which system of replication a database runs under.
 
 use std::sync::atomic::Ordering;
 
-use super::backing;
+use super::database::Keep;
 use super::database::verify::VerifyMode;
 use super::database::{Database, WriterRole};
 use super::follow::follower::no_copy;
@@ -15,6 +15,7 @@ use super::replica::files::io_failed;
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
+use super::{backing, peers};
 use crate::change::Position;
 use crate::error::Result;
 use crate::heal::recount::VerifyReport;
@@ -32,12 +33,16 @@ impl Database {
             Database::lock(&options)?.ok_or_else(|| backing::data_dir_in_use(&options))?;
         let shared = database.shared();
         let started = match options.role {
-            Role::Writer => backing::open_writer(shared).map(|writer| database.lead(writer)),
+            _ if shared.membership.has_own_disk() => peers::open(&database),
+            Role::Writer => backing::open_writer(shared).and_then(|writer| {
+                database.lead(writer);
+                peers::accept_followers(&database)
+            }),
             Role::Reader => {
                 database.follow(None).and_then(|()| backing::warn_if_last_writer(shared))
             }
         };
-        started.inspect_err(|_| database.close())?;
+        started.and_then(|()| peers::start_threads(&database)).inspect_err(|_| database.close())?;
         Ok(database)
     }
 
@@ -45,9 +50,14 @@ impl Database {
     ///
     /// It catches up first. `accept_loss` takes the epoch from a writer that seems alive, which loses the commits that
     /// this writer has acknowledged from memory only.
+    ///
+    /// A follower takes over from its leader without loss. If the leader does not answer, every listed follower must, or
+    /// the call fails with `LOSS_POSSIBLE` unless `accept_loss` is set.
     pub fn promote(&self, accept_loss: bool) -> Result<Position> {
         let _one_change_at_a_time = lock(&self.0.directory_lock);
-        if self.role() == Role::Reader {
+        if self.role() == Role::Reader && self.shared().membership.has_own_disk() {
+            peers::promote(self, accept_loss)?;
+        } else if self.role() == Role::Reader {
             // Once the epoch is taken, this node's own address is the writer's: it must not report to itself.
             lock(&self.0.follower).as_mut().ok_or_else(no_copy)?.listeners.clear();
             let promoted =
@@ -71,6 +81,10 @@ impl Database {
             return Ok(self.position());
         }
         self.confirm()?.wait()?;
+        if self.shared().membership.has_own_disk() {
+            return peers::step_down(self).map(|()| self.position());
+        }
+        self.stop_confirming();
         let (shared, writer) = (self.shared(), lock(&self.0.writer).take());
         let leader = writer.and_then(WriterRole::close).ok_or_else(closing)?;
         shared.source.fresh_at.store(shared.now().0, Ordering::Relaxed);
@@ -85,14 +99,20 @@ impl Database {
         Ok(self.position())
     }
 
+    /// Decides a restore, or between two histories that were promoted separately. Blocks on storage.
+    pub fn resolve(&self, keep: Keep) -> Result<Position> {
+        let _one_change_at_a_time = lock(&self.0.directory_lock);
+        if self.shared().membership.has_own_disk() {
+            return peers::resolve(self, keep).map(|()| self.position());
+        }
+        let position = backing::resolve(self, keep)?;
+        peers::open_roster(self.shared(), None)?;
+        Ok(position)
+    }
+
     /// Recounts every stored row and compares. Blocks on storage, long.
     pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
         backing::verify(self, mode)
-    }
-
-    fn lead(&self, writer: WriterRole) {
-        *lock(&self.0.writer) = Some(writer);
-        self.shared().set_role(Role::Writer);
     }
 
     fn follow(&self, replica: Option<Replica>) -> Result<()> {

@@ -3,6 +3,9 @@
 //! | answer | way |
 //! | --- | --- |
 //! | `shared` | readers poll the backing database that the writer writes to, and are woken |
+//! | `stream` | a follower asks for everything after its position, and the source holds the request until there is news |
+//! | `pull` | the same request, at an interval |
+//! | `push` | the same requests, through a `tunnel` that the source dials |
 //!
 //! Polling costs latency (half the interval, on average) or load (a short interval), so a reader
 //! keeps a stream open to the writer that says when to poll: see [`wake_stream`]. The stream carries
@@ -13,13 +16,21 @@
 //! Each reader reports its position back. The writer checks the `report_signature`, and keeps its log for the readers
 //! in its `registry`.
 //!
+//! Followers send each `message` over a `link`. A leader answers from its `tail` while it is still syncing, and a
+//! follower that the log no longer reaches gets a `transfer`.
+//!
 //! # What is left out
 //!
-//! `pull`, `stream`, `push` and `queue`: replicas that do not share a backing database.
+//! `queue`: datacenters joined by a message broker.
 
+pub(crate) mod link;
+pub(crate) mod message;
 mod news;
 pub(crate) mod registry;
 pub(crate) mod report_signature;
+pub(crate) mod tail;
+pub(crate) mod transfer;
+pub(crate) mod tunnel;
 mod wake;
 
 pub use news::{NewsStream, news_stream};

@@ -53,6 +53,11 @@ pub trait Disk: fmt::Debug + Send + Sync + 'static {
     /// Which file has this name now, or `None` where there is none.
     fn identity(&self, path: &Path) -> io::Result<Option<FileId>>;
 
+    /// When the file was created, if the disk records that. A file system reuses the identity of a removed file.
+    fn created(&self, _path: &Path) -> Option<std::time::SystemTime> {
+        None
+    }
+
     /// Its length, or `None` where there is no file.
     fn len(&self, path: &Path) -> io::Result<Option<u64>>;
 
@@ -125,6 +130,10 @@ fn id(file: &fs::Metadata) -> FileId {
 pub struct NativeDisk;
 
 impl Disk for NativeDisk {
+    fn created(&self, path: &Path) -> Option<std::time::SystemTime> {
+        fs::metadata(path).ok()?.created().ok()
+    }
+
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Send + Sync>>> {
         let file = fs::File::options().create(true).truncate(false).write(true).open(path)?;
         match file.try_lock() {

@@ -17,7 +17,7 @@ pub mod answers;
 #[cfg(test)]
 mod conformance;
 pub mod disk;
-mod frames;
+pub(crate) mod frames;
 mod history;
 mod inverse;
 mod ledger;

@@ -77,6 +77,7 @@ fn database_json(status: &Status) -> Value {
         "writer": status.writer,
         "tables": tables,
         "held": status.held,
+        "replication": status.replication,
         "healed": healed,
         "healed_at": healed_at,
         "mismatches": status.mismatches,

@@ -21,9 +21,9 @@ use std::time::Instant;
 use super::external_writes::recount_backing;
 use super::leader::{BackedLeader, Backing, Checkpointed};
 use super::mark::{self, Mark};
-use super::resolve::Keep;
 use crate::background::{Background, StopSignal};
 use crate::change::{Epoch, Position, Version};
+use crate::engine::database::Keep;
 use crate::engine::options::OnRestore;
 use crate::engine::replica::files::beside;
 use crate::engine::replica::retention_cutoff;
@@ -33,7 +33,6 @@ use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Kind, Result};
-use crate::ship::registry::ReaderStatus;
 use crate::store::{Store, Trimmed};
 
 /// The thread wakes this often in each `mark_every`.
@@ -258,10 +257,7 @@ impl BackedLeader {
         let Trimmed { oldest, mut more } = self.durable().trim(cutoff, size, keep)?;
         let flushed = self.durable().position().version;
         let oldest = oldest.unwrap_or(flushed.next());
-        for ReaderStatus { node, position, .. } in lock(&shared.readers).log_trimmed_to(oldest) {
-            tracing::warn!(database = %shared.options.name, %node, stood_at = %position, log_begins = oldest.0,
-                "the log outgrew keep_size and no longer reaches back to this reader; it will copy everything");
-        }
+        shared.log_trimmed_to(oldest);
         if !self.backing.is_itself() && flushed == head {
             more |= self.replica.trim()?;
         }

@@ -66,7 +66,12 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
     let (is_copy_right, served) = (report.equal, shared.serving.file()?);
     let is_itself =
         options.backing.file() == Some(&served.path) && served.disk.vfs() == options.disk.vfs();
-    if is_copy_right && !is_itself && shared.role() == Role::Writer && shared.state() == State::Ok {
+    if is_copy_right
+        && !is_itself
+        && !shared.membership.has_own_disk()
+        && shared.role() == Role::Writer
+        && shared.state() == State::Ok
+    {
         let VerifyReport { position, equal, findings } = recount_backing(shared)?;
         if equal && options.backing.file().is_none() {
             let queue = database.write_queue()?;

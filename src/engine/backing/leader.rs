@@ -307,8 +307,7 @@ impl Leader for BackedLeader {
             )),
             State::Fenced => Err(Error::new(Kind::Diverged, "FENCED", health.note)
                 .hint("another node is the writer now: see `syncline status`")),
-            State::Failed => Err(Error::unavailable("STORAGE_FAILED", health.note)
-                .hint("nothing of this was done; restart the node, or send it to another one")),
+            State::Failed => self.shared.ensure_not_failed(),
             _ => Ok(()),
         }
     }

@@ -34,5 +34,5 @@ pub(super) use epoch::data_dir_in_use;
 pub(super) use external_writes::verify;
 pub(super) use file::check_file_system;
 pub(super) use open::{open_writer, promote};
-pub use resolve::Keep;
+pub(super) use resolve::resolve;
 pub(super) use upstream::{listen, new_follower, warn_if_last_writer};

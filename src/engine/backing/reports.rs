@@ -75,7 +75,7 @@ impl Database {
 }
 
 fn is_evidence(shared: &Shared, seen: Position) -> bool {
-    seen.epoch.0 >= shared.intact_since.load(Ordering::Relaxed)
+    !shared.membership.has_own_disk() && seen.epoch.0 >= shared.intact_since.load(Ordering::Relaxed)
 }
 
 impl BackedLeader {

@@ -14,7 +14,7 @@ use super::epoch::{open_backing_server, take_epoch_after_restore};
 use super::file::{detach_wal, put_in_place, set_aside_path};
 use super::leader::{BackedLeader, Backing};
 use crate::change::Position;
-use crate::engine::database::Database;
+use crate::engine::database::{Database, Keep};
 use crate::engine::options::{BackingPlace, DatabaseOptions};
 use crate::engine::replica::files::{beside, current_copy, open_synced, remove_database};
 use crate::engine::replica::{Replica, held_store};
@@ -25,20 +25,8 @@ use crate::error::{Error, Result};
 use crate::store::sqlite::{SqliteSource, SqliteStore};
 use crate::store::{ServerStore, Store};
 
-/// Which side of a restore to keep.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keep {
-    /// This node's copy.
-    Node,
-    /// What lies in the backing database.
-    Backing,
-}
-
-impl Database {
-    /// Decides a restore. Blocks on storage.
-    pub fn resolve(&self, keep: Keep) -> Result<Position> {
-        self.write_queue()?.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait()
-    }
+pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<Position> {
+    database.write_queue()?.task(move |leader| BackedLeader::of(leader).resolve(keep)).wait()
 }
 
 fn not_in_place(error: std::io::Error) -> Error {
@@ -83,6 +71,13 @@ impl BackedLeader {
                 .hint("`syncline status` shows how it is doing"));
         }
         let position = match keep {
+            Keep::Peer => {
+                return Err(Error::invalid(
+                    "REQUEST_INVALID",
+                    "the other side of this restore is the backing database",
+                )
+                .hint("keep node or backing"));
+            }
             Keep::Backing => self.keep_backing()?,
             Keep::Node => self.keep_node()?,
         };

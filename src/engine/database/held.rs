@@ -6,7 +6,6 @@ use crate::change::{
 };
 use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::engine::state::lock;
-use crate::engine::state::task::closing;
 use crate::engine::write::repair::check_sent;
 use crate::error::{Error, Result};
 use crate::store::sqlite::HeldCommit;
@@ -107,15 +106,10 @@ impl Database {
     /// Applies a held commit again as a new one, at the writer, and forgets it; or refuses with what is
     /// in its way (`REPLAY_CONFLICT`), nothing done.
     pub async fn held_replay(&self, id: i64) -> Result<Position> {
-        let database = self.clone();
-        let work = move || {
-            let body = database.held_body(id)?;
-            let position =
-                database.write_queue()?.task(move |leader| leader.replay(&body)).wait()?;
-            database.held_discard(id)?;
-            Ok(position)
-        };
-        tokio::task::spawn_blocking(work).await.map_err(|_| closing())?
+        let body = self.blocking(move |database| database.held_body(id)).await?;
+        let position = self.replay_acknowledged(body).await?;
+        self.blocking(move |database| database.held_discard(id)).await?;
+        Ok(position)
     }
 
     /// Replays the body of a commit that another node held: at the writer.
@@ -124,7 +118,13 @@ impl Database {
     /// than it says.
     pub async fn replay(&self, body: Vec<u8>) -> Result<Position> {
         check_sent(&body)?;
-        self.write_queue()?.task(move |leader| leader.replay(&body)).get().await
+        self.replay_acknowledged(body).await
+    }
+
+    async fn replay_acknowledged(&self, body: Vec<u8>) -> Result<Position> {
+        let position = self.write_queue()?.task(move |leader| leader.replay(&body)).get().await?;
+        self.acknowledge(position, None, self.options().limits.busy_timeout).await?;
+        Ok(position)
     }
 }
 

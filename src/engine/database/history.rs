@@ -82,7 +82,8 @@ impl Database {
 
     /// What became of a write. Blocks on storage.
     pub fn receipt_state(&self, receipt: Position) -> Result<ReceiptState> {
-        let (head, mut nodes) = (self.position().version, self.backed_by());
+        let (head, mut nodes) = (self.position().version, self.backed_by(receipt));
+        nodes.extend(self.confirmed_by(receipt).unwrap_or_default());
         let readers = lock(&self.shared().readers).all();
         for reader in readers {
             let reaches = reader.on_disk && reader.position.version >= receipt.version;
@@ -98,7 +99,7 @@ impl Database {
 
     /// The nodes on which all that this copy shows is durable: the writer, in whose name the backing database
     /// stands, and a reader that keeps its copy on disk.
-    fn backed_by(&self) -> Vec<String> {
+    fn backed_by(&self, receipt: Position) -> Vec<String> {
         let shared = &self.0.shared;
         match shared.role() {
             // What lies in the backing database now is another state than this copy's.
@@ -106,7 +107,11 @@ impl Database {
             Role::Writer => vec![shared.options.node.clone()],
             Role::Reader => {
                 let own = shared.is_on_disk().then(|| shared.options.node.clone());
-                own.into_iter().chain(lock(&shared.source.writer).clone()).collect()
+                // A leader ships a commit before it has synced it.
+                let is_vouched = receipt.version <= shared.own_view().record.vouched;
+                own.into_iter()
+                    .chain(lock(&shared.source.writer).clone().filter(|_| is_vouched))
+                    .collect()
             }
         }
     }
@@ -178,7 +183,7 @@ impl Database {
 
 fn undone(receipt: Position) -> Error {
     Error::diverged("UNDONE", format!("the write {receipt} was undone"))
-        .hint("the database was put back from a backup; `syncline held list` shows what is kept")
+        .hint("the database was put back from a backup, or a follower without it was promoted; `syncline held list` shows what is kept")
 }
 
 fn diverged(end: Position, fork: Option<Position>) -> Error {

@@ -3,15 +3,18 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `session` | a client's stream: sends each program to the read pool or to the writer |
+//! | `acknowledge` | waits for followers |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | what an operator inspects and mends |
-//! | `status`, `metrics_snapshot` | what a node reports |
+//! | `status`, `replication_status`, `metrics_snapshot` | what a node reports |
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
+mod acknowledge;
 mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
 pub(super) mod metrics_snapshot;
+pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
 pub(super) mod verify;
@@ -21,14 +24,16 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::background::Background;
+use crate::change::member::MemberId;
 use crate::change::{Position, Timestamp, Version};
 use crate::engine::follow::follower::{Follower, no_copy};
 use crate::engine::follow::thread::FollowerThread;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::read::handle::ReadHandle;
 use crate::engine::read::pool::ReadPool;
-use crate::engine::replica::files::{directory_id, io_failed};
+use crate::engine::replica::files::{directory_id, io_failed, random};
 use crate::engine::replica::{Replica, held_store};
+use crate::engine::state::membership::Membership;
 use crate::engine::state::task::{TaskResult, closing, no_thread};
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
@@ -40,6 +45,17 @@ use crate::store::sqlite::ReadConnection;
 
 /// A request to a node that has no copy yet waits this long for it.
 const FIRST_COPY: Duration = Duration::from_secs(2);
+
+/// Which side of a restore to keep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Keep {
+    /// This node's copy.
+    Node,
+    /// What lies in the backing database.
+    Backing,
+    /// The history of the other node, among nodes with disks of their own.
+    Peer,
+}
 
 /// The threads of a writer.
 pub(crate) struct WriterRole {
@@ -94,7 +110,8 @@ impl Database {
         let Some(guard) = locked.map_err(io_failed("the data directory cannot be locked"))? else {
             return Ok(None);
         };
-        let shared = Arc::new(Shared::new(options.clone(), directory_id(options)?));
+        let membership = Membership::load(options, MemberId(random()?))?;
+        let shared = Arc::new(Shared::new(options.clone(), directory_id(options)?, membership));
         held_store::load_count(&shared)?;
         Ok(Some(Database(Arc::new(DatabaseInner {
             readers: ReadPool::start(shared.clone()).map_err(no_thread)?,
@@ -174,6 +191,20 @@ impl Database {
         done
     }
 
+    pub(super) fn lead(&self, writer: WriterRole) {
+        *lock(&self.0.writer) = Some(writer);
+        self.shared().set_role(Role::Writer);
+    }
+
+    /// Runs `work` where it may block.
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Database) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let database = self.clone();
+        tokio::task::spawn_blocking(move || work(&database)).await.map_err(|_| closing())?
+    }
+
     /// Runs `work` on the follower's thread. Blocks on storage.
     pub(super) fn with_follower<T: Send + 'static>(
         &self,
@@ -206,8 +237,15 @@ impl Database {
         self.shared().report()
     }
 
-    /// Waits a moment for a reader that has just started and has no copy yet. Needs Tokio's timer.
-    pub(crate) async fn wait_for_first_copy(&self) {
+    /// Waits a moment for a node that is changing its role, or that has no copy yet. Needs Tokio's timer.
+    pub(crate) async fn wait_until_serving(&self) {
+        let changing = &self.0.shared.membership.changing_role;
+        if *changing.borrow() {
+            let within = self.options().limits.busy_timeout;
+            let _ =
+                tokio::time::timeout(within, changing.subscribe().wait_for(|changing| !changing))
+                    .await;
+        }
         if self.0.shared.serving.file().is_err() {
             let mut positions = self.watch();
             let loaded = positions.wait_for(|_| self.0.shared.serving.file().is_ok());
@@ -232,9 +270,14 @@ impl Database {
     /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
     pub fn close(&self) {
         let mut directory = lock(&self.0.directory_lock);
+        lock(&self.0.shared.membership.threads).clear();
         lock(&self.0.follower).take();
         lock(&self.0.writer).take().map(WriterRole::close);
         self.0.readers.close();
+        if directory.is_some() {
+            self.save_membership();
+        }
+        self.stop_confirming();
         directory.take();
     }
 }

@@ -59,6 +59,8 @@ pub struct Session {
     stream: Stream,
     open: Option<SessionTransaction>,
     may_block: bool,
+    /// The level that was asked for when the last write transaction began.
+    began_at: Option<Level>,
 }
 
 impl Drop for Session {
@@ -78,7 +80,13 @@ fn unlocked<T>(mutex: Mutex<T>) -> T {
 impl Database {
     /// A new stream.
     pub fn session(&self) -> Session {
-        Session { database: self.clone(), stream: Stream::default(), open: None, may_block: false }
+        Session {
+            database: self.clone(),
+            stream: Stream::default(),
+            open: None,
+            may_block: false,
+            began_at: None,
+        }
     }
 }
 
@@ -157,12 +165,21 @@ impl Session {
             }
             self.prepare_read(&asked, options).await?;
         }
+        // Rows of a linearizable read must not leave before followers have confirmed them.
+        let unconfirmed = (asked.linearizable && self.database.policy() > Level::Disk)
+            .then(|| self.database.position());
+        let sink = sink.filter(|_| unconfirmed.is_none());
         let transaction = self.take_reading();
         let (program, read) = self.read_somewhere(program, transaction, sink).await?;
         self.open = read.transaction.map(|t| SessionTransaction::Reading(Mutex::new(t)));
         match read.ran {
             Some((outcome, stream)) => {
                 self.stream = stream;
+                if let Some(before) = unconfirmed {
+                    let within =
+                        options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
+                    self.database.confirm_read(before, within).await?;
+                }
                 Ok(outcome)
             }
             None => self.write(program, options, None).await,
@@ -209,7 +226,7 @@ impl Session {
                     .hint("ask for more staleness, another node, or Syncline-ReadResult: writer"));
             }
         }
-        if asked.linearizable {
+        if asked.linearizable && self.database.policy() <= Level::Disk {
             self.database.confirm()?.get().await?;
         }
         Ok(())
@@ -245,9 +262,17 @@ impl Session {
             options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
         let (program, snapshot, passed) = self.take_over_reading(program)?;
         let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-        let level = options.acknowledge.or(self.stream.acknowledge);
-        let level = level.unwrap_or(self.database.options().acknowledge);
-        level.check_available()?;
+        let by_header = options.acknowledge;
+        let asked = by_header.or(self.stream.acknowledge);
+        let level = asked.unwrap_or_else(|| self.database.policy());
+        self.database.check_level(level)?;
+        let linearizable =
+            self.read_options(options).linearizable.then(|| self.database.position());
+        // The writer only syncs: followers are waited for below.
+        let level = level.min(Level::Disk);
+        if transaction.is_none() {
+            self.began_at = asked;
+        }
         let options = JobOptions { level, request, deadline: Instant::now() + deadline };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
@@ -262,6 +287,18 @@ impl Session {
         outcome.steps.drain(..passed);
         self.stream = stream;
         self.open = transaction.map(SessionTransaction::Writing);
+        if let Some(receipt) = outcome.receipt {
+            // A transaction keeps the level that it began with, unless its end asks for more.
+            let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
+            if receipt.version > self.database.shared().durable()
+                && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
+            {
+                self.database.confirm()?.get().await?;
+            }
+            self.database.acknowledge(receipt, asked, deadline).await?;
+        } else if let (Some(before), None) = (linearizable, transaction) {
+            self.database.confirm_read(before, deadline).await?;
+        }
         Ok(outcome)
     }
 

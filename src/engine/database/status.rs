@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Database;
+use super::replication_status::ReplicationStatus;
 use crate::acknowledge::Level;
 use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
 use crate::engine::options::Role;
@@ -56,6 +57,8 @@ pub struct Status {
     pub mismatches: u64,
     /// Registered readers (at a writer).
     pub readers: Vec<ReaderStatus>,
+    /// Leader and followers, among nodes with disks of their own.
+    pub replication: Option<ReplicationStatus>,
 }
 
 impl Database {
@@ -78,7 +81,7 @@ impl Database {
             source_version: if role == Role::Writer { position.version } else { Version(source) },
             is_usable: has_copy && shared.state().is_usable(role),
             stale: has_copy.then(|| self.stale()),
-            acknowledge: shared.options.acknowledge,
+            acknowledge: self.policy(),
             writer: self.writer_url(),
             tables,
             held: self.with_reader(|r| r.held_count()).unwrap_or(0)
@@ -87,6 +90,7 @@ impl Database {
             healed_at: [0, 1, 2, 3].map(|rung| moment(&counters.healed_when[rung])),
             mismatches: counters.mismatches.load(Ordering::Relaxed),
             readers: self.known_readers(),
+            replication: self.replication_status(),
         }
     }
 

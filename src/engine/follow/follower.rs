@@ -25,6 +25,16 @@ pub(crate) trait Upstream: Send {
 
     /// Drops the connection after an error.
     fn disconnect(&mut self);
+
+    /// The pause between two polls, if the upstream sets it. It is zero where `connect` itself waits for news.
+    fn pace(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Called when the replica has been brought into step. Returns how old the source's state may be by now.
+    fn caught_up(&mut self) -> Result<Duration> {
+        Ok(Duration::ZERO)
+    }
 }
 
 pub(crate) struct Follower {
@@ -36,7 +46,9 @@ pub(crate) struct Follower {
     trimmed: Instant,
     /// Set while the source's rows do not give its digest.
     damaged: Option<RebuildBackoff>,
-    pub(super) ended: bool,
+    /// The next poll does not wait.
+    is_due: bool,
+    pub ended: bool,
 }
 
 impl Follower {
@@ -56,31 +68,53 @@ impl Follower {
             full_check,
             trimmed: now,
             damaged: None,
+            is_due: true,
             ended: false,
         })
     }
 
     /// The time until the next poll, unless a wake comes first.
     pub fn poll_timeout(&self) -> Duration {
+        if self.is_due {
+            return Duration::ZERO;
+        }
         let now = Instant::now();
         let retry = self.damaged.as_ref().and_then(RebuildBackoff::early_retry);
         let due = retry.unwrap_or_else(|| match self.shared.state() {
             // A full check that is due has to wait for the source, too.
             State::Stale | State::Loading | State::Healing | State::DiskFull => now + RETRY,
+            State::SourceDamaged if self.upstream.pace().is_some() => now + RETRY,
             _ => self.full_check.due,
         });
+        if let (State::Ok, Some(pace)) = (self.shared.state(), self.upstream.pace()) {
+            return pace;
+        }
         self.shared.options.check_every.min(due.saturating_duration_since(now))
+    }
+
+    /// Whether the last poll ran to its end, and succeeded.
+    pub fn is_in_step(&self) -> bool {
+        !self.is_due && self.shared.state() == State::Ok
     }
 
     /// Brings the copy into step and sets the database's health. Fails if the source is unreadable or the disk full.
     pub fn poll(&mut self) -> Result<()> {
-        let (polled, shared) = (self.bring_into_step(), self.shared.clone());
+        self.is_due = false;
+        let shared = self.shared.clone();
+        let polled = self
+            .bring_into_step()
+            .and_then(|()| self.upstream.caught_up().map_err(HealError::writing));
         let unreachable = matches!(&polled, Err(HealError::Source(error)) if !is_damage(error));
         shared.source.unreachable.store(unreachable, Ordering::Relaxed);
         match polled {
-            Ok(()) if self.damaged.is_some() => {}
-            Ok(()) => {
-                shared.source.fresh_at.store(shared.now().0, Ordering::Relaxed);
+            Ok(_) if self.damaged.is_some() => {}
+            // The poll was interrupted.
+            Err(HealError::Source(error)) if error.code() == "CLOSING" => self.is_due = true,
+            Ok(age) => {
+                shared.source.fresh_at.store(
+                    shared.now().0.saturating_sub(age.as_micros() as u64),
+                    Ordering::Relaxed,
+                );
                 shared.set_health(State::Ok, "");
                 self.trim();
             }

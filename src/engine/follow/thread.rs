@@ -4,8 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 
+use futures_util::FutureExt;
+
 use super::follower::Follower;
 use crate::background::Background;
+use crate::engine::state::Shared;
 use crate::engine::state::task::{Task, TaskResult, new_task, no_thread};
 use crate::error::Result;
 
@@ -22,25 +25,33 @@ pub(crate) struct FollowerThread {
     sender: Sender<FollowerEvent>,
     /// A wake is queued already, so that many at once cause one poll.
     woken: Arc<AtomicBool>,
+    shared: Arc<Shared>,
     _thread: Background,
 }
 
 impl FollowerThread {
-    /// Polls once on the calling thread, then starts its own.
+    /// A reader of a backing database polls once on the calling thread. A follower does not: its first copy may take
+    /// long, and its status shows the progress.
     pub fn start(mut follower: Follower) -> Result<FollowerThread> {
         // A failure shows in the database's health, and the thread retries.
-        let _ = follower.poll();
+        if !follower.shared.membership.has_own_disk() {
+            let _ = follower.poll();
+        }
         let (sender, events) = channel();
         let woken = Arc::new(AtomicBool::new(false));
         let (shared, wakes) = (follower.shared.clone(), woken.clone());
         let name = format!("syncline-follower-{}", shared.options.name);
         let thread = Background::spawn(name, move |_| {
-            shared.stop_on_panic("follower's thread", || run(&mut follower, &events, &wakes));
+            follower
+                .shared
+                .clone()
+                .stop_on_panic("follower's thread", || run(&mut follower, &events, &wakes));
         });
         Ok(FollowerThread {
             listeners: Vec::new(),
             sender,
             woken,
+            shared,
             _thread: thread.map_err(no_thread)?,
         })
     }
@@ -62,6 +73,7 @@ impl FollowerThread {
     ) -> TaskResult<T> {
         let (task, result) = new_task(work);
         let _ = self.sender.send(FollowerEvent::Run(task));
+        self.shared.membership.interrupt.notify_one();
         result
     }
 }
@@ -69,6 +81,7 @@ impl FollowerThread {
 impl Drop for FollowerThread {
     fn drop(&mut self) {
         let _ = self.sender.send(FollowerEvent::Close);
+        self.shared.membership.interrupt.notify_one();
     }
 }
 
@@ -81,7 +94,11 @@ fn run(follower: &mut Follower, events: &Receiver<FollowerEvent>, woken: &Atomic
                 drop(follower.poll());
             }
             Err(RecvTimeoutError::Timeout) => drop(follower.poll()),
-            Ok(FollowerEvent::Run(task)) => task(follower),
+            Ok(FollowerEvent::Run(task)) => {
+                // The interrupt that announced the task must not end the task's own requests.
+                follower.shared.membership.interrupt.notified().now_or_never();
+                task(follower);
+            }
             Ok(FollowerEvent::Close) | Err(RecvTimeoutError::Disconnected) => return,
         }
     }

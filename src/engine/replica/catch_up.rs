@@ -21,7 +21,7 @@ use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Kind, Result};
 use crate::heal::{self, Only, Rung};
 use crate::store::sqlite::SqliteStore;
-use crate::store::{Encoding, Source, Store};
+use crate::store::{Encoding, Source, Standing, Store};
 
 /// Bytes of commits that are applied in one transaction.
 const BATCH: usize = 4 << 20;
@@ -32,6 +32,7 @@ const MOST_STEPS: usize = 64;
 /// Places in [`heal::RUNGS`].
 const INCREMENTAL: usize = 0;
 const REWIND: usize = 1;
+const DIFF: usize = 2;
 const FULL: usize = 3;
 
 /// How far a call of [`Replica::catch_up`] got.
@@ -54,7 +55,7 @@ impl HealError {
         if error.code() == "DISK_FULL" { Self::Copy(error) } else { Self::Source(error) }
     }
 
-    fn writing(error: Error) -> HealError {
+    pub fn writing(error: Error) -> HealError {
         if error.kind() == Kind::Storage { Self::Copy(error) } else { Self::reading(error) }
     }
 
@@ -90,7 +91,15 @@ impl Replica {
     fn apply_batch(&mut self, source: &mut dyn Source) -> Result<CatchUp, HealError> {
         let before = self.store.position().version;
         let commits = source.after(before, BATCH).map_err(HealError::reading)?;
-        let lineage = source.standing().map_err(HealError::reading)?.lineage;
+        let Standing { lineage, position, .. } = source.standing().map_err(HealError::reading)?;
+        if position.version == Version(0)
+            && before == Version(0)
+            && position.digest != self.store.position().digest
+        {
+            return Ok(CatchUp::NeedsRebuild(
+                "the source began with rows that no commit has".into(),
+            ));
+        }
         match self.store.apply(&lineage, &commits, &mut |c, i| source.part(c.version(), i)) {
             Ok(after) => assert_eq!(after.version.0, before.0 + commits.len() as u64, "a gap"),
             Err(error) if matches!(error.kind(), Kind::Diverged | Kind::Corrupt) => {
@@ -183,7 +192,11 @@ impl Replica {
         let fresh = live.insert(self);
         fresh.serve()?;
         if let Some(old) = old {
-            fresh.count_heal(FULL);
+            fresh.count_heal(if fresh.shared.source.sent_diff.load(Ordering::Relaxed) {
+                DIFF
+            } else {
+                FULL
+            });
             old.remove_files();
         }
         // Filling has counted every row.
@@ -193,7 +206,9 @@ impl Replica {
     }
 
     fn remove_files(&self) {
-        if let Location::DataDir(_) = self.location {
+        if matches!(self.location, Location::DataDir(_))
+            && self.store.path().starts_with(&self.shared.options.data_dir)
+        {
             remove_database(self.store.disk().as_ref(), self.store.path());
         }
     }

@@ -53,17 +53,19 @@ pub(crate) fn open_synced(options: &DatabaseOptions, path: &Path) -> Result<Sqli
     SqliteStore::open(options.disk.clone(), path, Sync::Full, options.limits.commit_bytes)
 }
 
-pub(super) fn copy_path(options: &DatabaseOptions, number: u64) -> PathBuf {
-    options.data_file(&format!("copy-{number}.db"))
+/// Copy 0 is the file with which a leader began.
+pub(crate) fn copy_path(options: &DatabaseOptions, number: u64) -> PathBuf {
+    let first = options.backing.file().filter(|_| number == 0).map(Path::to_owned);
+    first.unwrap_or_else(|| options.data_file(&format!("copy-{number}.db")))
 }
 
 /// The number of the current copy; 0 if there never was one.
-pub(super) fn current_number(options: &DatabaseOptions) -> Result<u64> {
+pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
     let bytes = options.disk.read(&options.data_file("copy")).map_err(copy_failed)?;
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).trim().parse().unwrap_or(0))
 }
 
-pub(super) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
+pub(crate) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
     let written =
         options.disk.write_atomic(&options.data_file("copy"), number.to_string().as_bytes());
     written.map_err(|e| {
@@ -78,7 +80,12 @@ pub(crate) fn current_copy(options: &DatabaseOptions) -> Result<Option<(u64, Pat
     }
     let number = current_number(options)?;
     let path = copy_path(options, number);
-    Ok(options.disk.identity(&path).map_err(copy_failed)?.map(|_| (number, path)))
+    Ok(options
+        .disk
+        .identity(&path)
+        .map_err(copy_failed)?
+        .filter(|_| number > 0)
+        .map(|_| (number, path)))
 }
 
 /// The random id of the data directory; made at first use.

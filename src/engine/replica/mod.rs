@@ -66,9 +66,10 @@ impl Replica {
             Some(number) => (options.disk.clone(), copy_path(options, number)),
             None => (Arc::new(MemoryDisk::new()), format!("/{}.db", options.name).into()),
         };
-        // The source has every commit: after a power loss this copy may lack its end, but must be whole.
+        // A backing database has every commit, so a copy beside it may lose its end when the power fails.
+        let sync = if shared.membership.has_own_disk() { Sync::Full } else { Sync::Normal };
         let limit = options.limits.commit_bytes;
-        let store = SqliteStore::open_for(encoding, disk, &path, Sync::Normal, limit)?;
+        let store = SqliteStore::open_for(encoding, disk, &path, sync, limit)?;
         store.follow()?;
         store.checkpoint_by_itself()?;
         Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))
@@ -76,12 +77,18 @@ impl Replica {
 
     /// Opens and serves the copy that an earlier run left on disk.
     pub fn reopen(shared: &Arc<Shared>) -> Result<Option<Replica>> {
-        let Some((number, _)) = current_copy(&shared.options)? else { return Ok(None) };
+        current_copy(&shared.options)?
+            .map(|(number, _)| Replica::serve_copy(shared, number))
+            .transpose()
+    }
+
+    /// Opens or creates the copy with this number, and serves it.
+    pub fn serve_copy(shared: &Arc<Shared>, number: u64) -> Result<Replica> {
         let mut replica = Replica::open(shared, Some(number), Encoding::Utf8)?;
         replica.serve()?;
         // The copy was complete at the time of its last commit.
         shared.source.fresh_at.store(replica.store.standing()?.at.0, Ordering::Relaxed);
-        Ok(Some(replica))
+        Ok(replica)
     }
 
     /// A full copy of `source` in memory. Fails with `SOURCE_DAMAGED` if its rows do not give its digest.
@@ -120,10 +127,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Announces lineage and position. All of it came from a source, and so is durable.
-    fn publish(&self) {
+    /// Announces lineage and position. All of it is durable, here or at the source.
+    pub fn publish(&self) {
         self.shared.note_epochs(self.store.lineage());
-        lock(&self.shared.lineage).clone_from(self.store.lineage());
+        // Held over both, so that a view never pairs one history's position with another's lineage.
+        let mut lineage = lock(&self.shared.lineage);
+        lineage.clone_from(self.store.lineage());
         self.shared.publish(self.store.position(), self.store.position().version);
     }
 

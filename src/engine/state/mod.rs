@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | `health` | the states of a database |
 //! | `serving` | which file serves reads |
+//! | `membership` | this node among nodes with disks of their own |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
 pub(super) mod commit_times;
 pub(super) mod health;
+pub(super) mod membership;
 mod meters;
 pub(super) mod serving;
 pub(super) mod task;
@@ -19,14 +21,16 @@ use std::time::Instant;
 
 use tokio::sync::watch;
 
+use crate::change::member::{Contact, NodeView};
 use crate::change::{Epoch, Lineage, Position, Timestamp, Version};
 use crate::engine::options::{DatabaseOptions, Role, WorkingCopy};
 use crate::error::Error;
-use crate::ship::registry::Registry;
+use crate::ship::registry::{ReaderStatus, Registry};
 use crate::ship::{Report, report_signature};
 use crate::store::Standing;
 use commit_times::CommitTimes;
 use health::{Health, State};
+use membership::{MemberState, Membership};
 use meters::Meters;
 use serving::Serving;
 
@@ -51,6 +55,7 @@ pub(crate) struct Shared {
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
+    pub membership: Membership,
     pub readers: Mutex<Registry>,
     pub counters: Counters,
     pub meters: Meters,
@@ -65,8 +70,10 @@ pub(crate) struct SourceView {
     /// When this copy last had everything; 0 if never.
     pub fresh_at: AtomicU64,
     pub unreachable: AtomicBool,
+    /// The last rebuild transferred only the ranges that differed.
+    pub sent_diff: AtomicBool,
     /// The address that the current writer advertises.
-    writer_url: Mutex<Option<String>>,
+    pub writer_url: Mutex<Option<String>>,
     /// The name of the last known writer.
     pub writer: Mutex<Option<String>>,
 }
@@ -95,7 +102,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub fn new(options: DatabaseOptions, directory: String) -> Shared {
+    pub fn new(options: DatabaseOptions, directory: String, membership: Membership) -> Shared {
         let state = if options.role == Role::Reader { State::Loading } else { State::Ok };
         Shared {
             role: Mutex::new(options.role),
@@ -112,6 +119,7 @@ impl Shared {
             difference: Mutex::default(),
             undone: Mutex::default(),
             source: SourceView::default(),
+            membership,
             readers: Mutex::default(),
             counters: Counters::default(),
             stop: watch::Sender::default(),
@@ -149,6 +157,27 @@ impl Shared {
     pub fn note_epochs(&self, lineage: &Lineage) {
         let highest = lineage.0.iter().map(|entry| entry.epoch.0).max();
         self.highest_epoch.fetch_max(highest.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// What this node says about itself to other nodes.
+    pub fn view(&self, state: &MemberState) -> NodeView {
+        let (options, lineage) = (&self.options, lock(&self.lineage));
+        let contact = Contact {
+            id: state.file.id,
+            name: options.node.clone(),
+            url: options.advertise.clone(),
+        };
+        let (mut record, own_disk) = (state.file.record.clone(), self.membership.has_own_disk());
+        if state.confirmations.is_some() || !own_disk {
+            record.vouched = self.durable();
+        }
+        let is_durable = self.is_on_disk() && (own_disk || state.confirmations.is_some());
+        let position = state.tail.head().unwrap_or_else(|| self.position());
+        NodeView { contact, position, lineage: lineage.clone(), record, is_durable }
+    }
+
+    pub fn own_view(&self) -> NodeView {
+        self.view(&self.membership.state())
     }
 
     pub fn highest_epoch(&self) -> Epoch {
@@ -192,6 +221,20 @@ impl Shared {
             self.count_mismatch();
         }
         *lock(&self.difference) = difference;
+    }
+
+    pub fn ensure_not_failed(&self) -> Result<(), Error> {
+        let Health { state: State::Failed, note } = self.health() else { return Ok(()) };
+        Err(Error::unavailable("STORAGE_FAILED", note)
+            .hint("nothing of this was done; restart the node, or send it to another one"))
+    }
+
+    /// Raises the alarm for each reader that the log has stopped reaching.
+    pub fn log_trimmed_to(&self, oldest: Version) {
+        for ReaderStatus { node, position, .. } in lock(&self.readers).log_trimmed_to(oldest) {
+            tracing::warn!(database = %self.options.name, %node, stood_at = %position, log_begins = oldest.0,
+                "the log outgrew keep_size and no longer reaches back to this reader; it will copy everything");
+        }
     }
 
     pub fn count_mismatch(&self) {

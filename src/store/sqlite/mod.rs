@@ -82,6 +82,7 @@ pub(crate) use raw::Db;
 use raw::RawStatement;
 use schema::Schema;
 use schema::sequences::Sequences;
+pub(crate) use source::in_snapshot;
 
 /// The statements that every group runs.
 struct GroupStatements {

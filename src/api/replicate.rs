@@ -1,0 +1,32 @@
+//! `POST /v1/databases/{db}/replicate`: the messages of [`crate::ship::message`].
+
+use hyper::{HeaderMap, StatusCode};
+
+use super::auth::grants::Scopes;
+use super::http::body::read;
+use super::http::handler::ApiRequest;
+use super::http::headers::FORWARDED;
+use super::http::reply::{self, ApiResult};
+use super::node::Node;
+use crate::engine::{Database, Role};
+use crate::error::{Error, Result};
+use crate::ship::message::LARGEST_REQUEST;
+
+pub(super) async fn answer(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
+    let is_admin = call.principal.on(&database.options().name).has(Scopes::ADMIN);
+    let body = read(&node.limits, &call.head.headers, call.body, LARGEST_REQUEST).await?;
+    let response = database.answer_peer(&body.bytes, is_admin).await?;
+    Ok(reply::full(StatusCode::OK, "application/octet-stream", response))
+}
+
+/// Refuses a forwarded request at a follower before any of it runs, so that its sender retries at the next leader.
+pub(super) fn ensure_leads(headers: &HeaderMap, database: &Database) -> Result<()> {
+    if !headers.contains_key(FORWARDED)
+        || database.role() == Role::Writer
+        || database.replication_status().is_none()
+    {
+        return Ok(());
+    }
+    Err(Error::unavailable("NOT_READY", "the node that the request was forwarded to does not lead")
+        .hint("nothing was written; try again, and `syncline promote` a follower if no node leads"))
+}

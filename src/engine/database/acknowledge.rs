@@ -1,0 +1,164 @@
+//! Waits for followers. The client's task waits, never the writer, so the next group starts at once.
+
+use std::time::Duration;
+
+use super::Database;
+use crate::acknowledge::Level;
+use crate::acknowledge::confirmations::Confirmed;
+use crate::change::Position;
+use crate::dial::timer;
+use crate::engine::options::OnTimeout;
+use crate::error::{Error, Kind, Result};
+use crate::ship::tail::Tail;
+
+impl Database {
+    /// The level of writes that ask for none.
+    pub(crate) fn policy(&self) -> Level {
+        self.shared().membership.policy(self.options())
+    }
+
+    /// Refuses a level that this database can never reach, before anything is written.
+    pub(super) fn check_level(&self, level: Level) -> Result<()> {
+        let membership = &self.shared().membership;
+        let has_followers = || {
+            membership.has_own_disk() || !membership.state().file.record.roster.followers.is_empty()
+        };
+        let (lacks, hint) = match level {
+            Level::Memory | Level::Disk => return Ok(()),
+            _ if !has_followers() => ("followers", "write memory or disk"),
+            Level::Quorum => ("cluster manager", "write followers(N) or all"),
+            _ => return Ok(()),
+        };
+        let message =
+            format!("this database has no {lacks}, so nothing can be acknowledged at {level}");
+        Err(Error::invalid("ACKNOWLEDGE_UNAVAILABLE", message).hint(hint))
+    }
+
+    /// Waits until a commit that is synced here has reached the level that its client `asked` for, or else the
+    /// database's. Only the database's level degrades.
+    pub(super) async fn acknowledge(
+        &self,
+        receipt: Position,
+        asked: Option<Level>,
+        within: Duration,
+    ) -> Result<()> {
+        let level = asked.unwrap_or_else(|| self.policy());
+        let may_degrade =
+            asked.is_none() && self.options().replication.on_timeout == OnTimeout::Degrade;
+        if self.confirmed(receipt, 0, level, may_degrade, within).await
+            || (may_degrade && self.degrade(receipt))
+        {
+            return Ok(());
+        }
+        let message =
+            format!("the write {receipt} is on this node's disk, but was not confirmed at {level}");
+        Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message)
+            .hint("ask with this receipt, or repeat with the same Idempotency-Key; `syncline status` shows the followers"))
+    }
+
+    fn degrade(&self, receipt: Position) -> bool {
+        let membership = &self.shared().membership;
+        let mut state = membership.state();
+        let leads = state.confirmations.is_some() && self.has(receipt);
+        if leads && !std::mem::replace(&mut state.degraded, true) {
+            state.degraded_at = receipt.version;
+            tracing::warn!(database = %self.options().name, "too few followers confirm: acknowledging at disk until they are back");
+            membership.confirmed.send_replace(());
+        }
+        leads
+    }
+
+    /// Makes a read linearizable that began at `before` and has just ended. Followers confirm a new beat, so this node
+    /// was still the leader, and they confirm all that the read can have seen, so no promotion undoes it.
+    pub(super) async fn confirm_read(&self, before: Position, within: Duration) -> Result<()> {
+        let (membership, level) = (&self.shared().membership, self.policy());
+        if level <= Level::Disk {
+            return Ok(());
+        }
+        // A read can see a commit a moment before the writer publishes its position.
+        self.confirm()?.get().await?;
+        let (seen, beat) = {
+            let mut state = membership.state();
+            state.beat += 1;
+            (self.position(), state.beat)
+        };
+        membership.news.send_replace(());
+        if seen.epoch == before.epoch && self.confirmed(seen, beat, level, false, within).await {
+            return Ok(());
+        }
+        Err(Error::unavailable("LEADER_UNCONFIRMED", "too few followers confirm that this node is still the leader")
+            .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers"))
+    }
+
+    /// False after `within`, or as soon as this node stops leading.
+    pub(crate) async fn confirmed(
+        &self,
+        position: Position,
+        beat: u64,
+        level: Level,
+        may_degrade: bool,
+        within: Duration,
+    ) -> bool {
+        if level <= Level::Disk {
+            return true;
+        }
+        let membership = &self.shared().membership;
+        let wanted = Confirmed { version: position.version, beat };
+        let decided = || {
+            let state = membership.state();
+            let Some(confirmations) = &state.confirmations else { return Some(false) };
+            let is_reached = confirmations.satisfy(level, &state.file.record.roster, wanted);
+            (is_reached || (may_degrade && state.degraded)).then(|| self.has(position))
+        };
+        let (mut changes, mut timeout) =
+            (membership.confirmed.subscribe(), Box::pin(timer(within)));
+        loop {
+            if let Some(is_confirmed) = decided() {
+                return is_confirmed;
+            }
+            tokio::select! {
+                biased;
+                () = &mut timeout => return decided() == Some(true),
+                _ = changes.changed() => {}
+            }
+        }
+    }
+
+    /// The followers that have confirmed a write to this leader; none if this node does not lead followers.
+    pub(crate) fn confirmed_by(&self, receipt: Position) -> Option<Vec<String>> {
+        let state = self.shared().membership.state();
+        let confirmations = state.confirmations.as_ref().filter(|_| state.file.anchor.is_some())?;
+        let wanted = Confirmed { version: receipt.version, beat: 0 };
+        Some(confirmations.names(&state.file.record.roster, wanted).map(str::to_owned).collect())
+    }
+
+    /// The level that a write has reached by now, if this node leads followers.
+    pub fn level_reached(&self, receipt: Position) -> Option<Level> {
+        self.confirmed_by(receipt).map(|names| match names.len() {
+            _ if receipt.version > self.shared().durable() => Level::Memory,
+            0 => Level::Disk,
+            count => Level::Followers(count as u32),
+        })
+    }
+
+    /// Ends the waits of writes and reads: this node no longer leads.
+    pub(crate) fn stop_confirming(&self) {
+        let membership = &self.shared().membership;
+        let mut state = membership.state();
+        (state.confirmations, state.degraded, state.tail) = (None, false, Tail::default());
+        membership.confirmed.send_replace(());
+    }
+
+    /// Records how far this copy is vouched for. A copy that is found behind that was restored.
+    pub(crate) fn save_membership(&self) {
+        let (shared, membership) = (self.shared(), &self.shared().membership);
+        let mut state = membership.state();
+        if state.confirmations.is_some() {
+            state.file.record.vouched = shared.durable();
+        }
+        drop(state);
+        if let Err(error) = membership.save(&shared.options) {
+            tracing::warn!(database = %shared.options.name, %error, "could not save the member file");
+        }
+    }
+}

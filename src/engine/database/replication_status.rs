@@ -1,0 +1,99 @@
+//! What a node reports about its leader and its followers.
+
+use serde::{Deserialize, Serialize};
+
+use super::Database;
+use crate::change::member::ListedFollower;
+use crate::engine::options::{Role, Ship};
+use crate::engine::state::lock;
+
+/// A node's place among nodes with disks of their own.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicationStatus {
+    /// `leader` or `follower`.
+    pub role: String,
+    /// The id of its data directory.
+    pub member: String,
+    /// The leader's name, as far as this node knows.
+    pub leader: Option<String>,
+    /// The address that a follower gets its commits from; none while it reaches no source.
+    pub source: Option<String>,
+    /// `stream`, `pull` or `push`.
+    pub ship: String,
+    /// Whether the leader acknowledges at `disk` because too few followers confirm.
+    pub degraded: bool,
+    /// Whether another node has a history that needs `syncline resolve`.
+    pub needs_decision: bool,
+    /// What an operator should know, with the next step; empty if all is well.
+    pub note: String,
+    /// The listed followers.
+    pub followers: Vec<FollowerStatus>,
+}
+
+/// A listed follower. Only the leader knows how far it is.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FollowerStatus {
+    /// Its node's name.
+    pub node: String,
+    /// The id of its data directory.
+    pub member: String,
+    /// Its address.
+    pub url: String,
+    /// False while it is joining.
+    pub counts: bool,
+    /// The last version that it has confirmed in this epoch.
+    pub confirmed: Option<u64>,
+    /// How many commits the leader has beyond that.
+    pub behind: Option<u64>,
+    /// How long ago a node of its name was last heard of.
+    pub silent_ms: Option<u64>,
+}
+
+impl Database {
+    /// None for a database that has neither a disk of its own nor followers.
+    pub fn replication_status(&self) -> Option<ReplicationStatus> {
+        let (shared, head) = (self.shared(), self.position().version.0);
+        let heard = lock(&shared.readers).all();
+        let state = shared.membership.state();
+        state.file.anchor?;
+        let follower = |ListedFollower { contact, counts }: &ListedFollower| {
+            let confirmed = state
+                .confirmations
+                .as_ref()
+                .and_then(|all| all.of(contact.id))
+                .map(|has| has.version.0);
+            let heard = heard.iter().find(|reader| reader.node == contact.name);
+            FollowerStatus {
+                node: contact.name.clone(),
+                member: format!("{:016x}", contact.id.0),
+                url: contact.url.clone(),
+                counts: *counts,
+                confirmed,
+                behind: confirmed.map(|version| head.saturating_sub(version)),
+                silent_ms: heard.map(|reader| shared.now().since(reader.seen).as_millis() as u64),
+            }
+        };
+        let (role, leader) = match self.role() {
+            Role::Writer => ("leader", Some(shared.options.node.clone())),
+            Role::Reader => ("follower", lock(&shared.source.writer).clone()),
+        };
+        let ship = match shared.options.replication.ship {
+            Ship::Stream => "stream",
+            Ship::Pull(_) => "pull",
+            Ship::Push => "push",
+        };
+        Some(ReplicationStatus {
+            role: role.into(),
+            member: format!("{:016x}", state.file.id.0),
+            leader,
+            source: state.source.as_ref().map(|(url, _)| url.clone()),
+            ship: ship.into(),
+            degraded: state.degraded,
+            needs_decision: state.disputed.is_some(),
+            note: state.note.clone(),
+            followers: state.file.record.roster.followers.iter().map(follower).collect(),
+        })
+    }
+}

@@ -1,0 +1,253 @@
+//! The leader's commits. Each group is shipped first and synced second, so both disks work at the same time.
+//!
+//! The price: a follower may have a group that then fails here. Its versions must not be used again in this epoch, so
+//! the next group begins a new one, and the group's clients hear that their outcome is unknown.
+
+use std::sync::Arc;
+
+use crate::acknowledge::confirmations::{Confirmations, needed};
+use crate::acknowledge::{Level, roster};
+use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
+use crate::change::{Epoch, Position, Tag, Version};
+use crate::engine::replica::files::{beside, copy_failed, random};
+use crate::engine::replica::{Replica, retention_cutoff};
+use crate::engine::state::health::State;
+use crate::engine::state::{Shared, lock};
+use crate::engine::write::leader::{Leader, outcome_unknown};
+use crate::error::{Error, Kind, Result};
+use crate::ship::tail::Tail;
+use crate::store::Store;
+use crate::store::disk::FileId;
+use crate::store::sqlite::Sync;
+
+/// The log is trimmed by at most so many steps between two groups.
+const TRIM_STEPS: usize = 16;
+
+pub(super) struct OwnDiskLeader {
+    replica: Replica,
+    sync: Sync,
+    /// The main file and the write-ahead log that are open.
+    files: [Option<FileId>; 2],
+    needs_epoch: bool,
+}
+
+/// Starts to count confirmations in the epoch that this node has just begun.
+pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<()> {
+    if !shared.is_on_disk() || shared.options.backing.file().is_none() {
+        return Ok(());
+    }
+    let level = shared.membership.policy(&shared.options);
+    shared.membership.change(&shared.options, |state| {
+        let (me, record) = (shared.view(state), &mut state.file.record);
+        record.roster = roster::for_epoch(
+            inherited.as_ref().unwrap_or(&record.roster),
+            &me.contact,
+            me.position.epoch,
+            shared.durable(),
+        );
+        record.roster.acknowledge = level.to_string();
+        record.roster.is_synchronous = needed(level, &record.roster) > 0;
+        (record.leads, record.vouched) = (true, shared.durable());
+        state.confirmations = Some(Confirmations::default());
+        (state.source, state.disputed, state.note) = (None, None, String::new());
+        Ok(())
+    })
+}
+
+impl OwnDiskLeader {
+    /// Begins the first epoch of `promotion`, or else the next one of the replica's term.
+    pub fn new(replica: Replica, promotion: Option<(Promotion, Roster)>) -> Result<OwnDiskLeader> {
+        let mut leader = OwnDiskLeader {
+            files: files_of(&replica)?,
+            replica,
+            sync: Sync::Full,
+            needs_epoch: true,
+        };
+        leader.begin_epoch(promotion)?;
+        leader.replica.store.serve_clients()?;
+        Ok(leader)
+    }
+
+    fn begin_epoch(&mut self, promotion: Option<(Promotion, Roster)>) -> Result<()> {
+        self.set_sync(Sync::Full)?;
+        let store = &mut self.replica.store;
+        let last = store.position().epoch;
+        let (floor, tag) = match promotion {
+            Some((Promotion { term, tag }, _)) => (Epoch(term * EPOCHS_PER_TERM - 1), tag),
+            None if term_of(Epoch(last.0 + 1)) == term_of(last) => (last, Tag(random()?)),
+            None => {
+                return Err(Error::diverged(
+                    "EPOCHS_EXHAUSTED",
+                    "this leader has restarted a million times since its promotion",
+                )
+                .hint("promote a follower"));
+            }
+        };
+        let Position { epoch, version, .. } = store.begin_epoch(floor, tag)?;
+        assert_eq!(epoch.0, floor.0 + 1, "the copy knows of a later epoch");
+        self.replica.publish();
+        open_roster(self.shared(), promotion.map(|(_, roster)| roster))?;
+        self.needs_epoch = false;
+        tracing::info!(database = %self.shared().options.name, epoch = epoch.0, version = version.0, "leading");
+        Ok(())
+    }
+
+    fn set_sync(&mut self, sync: Sync) -> Result<()> {
+        if self.sync != sync {
+            self.replica.store.set_sync(sync)?;
+            self.sync = sync;
+        }
+        Ok(())
+    }
+
+    /// SQLite goes on writing to a file that has lost its name, without an error.
+    fn ensure_same_files(&self) -> Result<()> {
+        if files_of(&self.replica)? == self.files {
+            return Ok(());
+        }
+        Err(Error::storage(
+            "COPY_REPLACED",
+            "the leader's database files were removed or replaced while they were open",
+        )
+        .hint("promote a follower, or stop the node before you put a backup in place"))
+    }
+
+    fn ship_and_sync(&mut self) -> Result<Position> {
+        let Replica { store, shared, .. } = &mut self.replica;
+        if store.group_commits().is_empty() {
+            return store.commit();
+        }
+        shared.membership.state().tail.push(store.group_commits());
+        shared.membership.news.send_replace(());
+        self.needs_epoch = true;
+        let position =
+            store.commit().inspect_err(|_| shared.membership.state().tail = Tail::default())?;
+        self.needs_epoch = false;
+        self.ensure_same_files().map(|()| position)
+    }
+
+    fn trim(&mut self) -> Result<()> {
+        let Replica { store, shared, .. } = &mut self.replica;
+        let followers = lock(&shared.readers).all();
+        let needed = followers
+            .iter()
+            .filter(|follower| !follower.lost)
+            .map(|follower| follower.position.version);
+        let keep = needed.fold(store.position().version, Version::min);
+        for _ in 0..TRIM_STEPS {
+            let trimmed =
+                store.trim(retention_cutoff(shared), shared.options.log_keep_size, keep)?;
+            shared.log_trimmed_to(trimmed.oldest.unwrap_or(store.position().version.next()));
+            if !trimmed.more {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn files_of(replica: &Replica) -> Result<[Option<FileId>; 2]> {
+    let identity = |suffix| {
+        replica.store.disk().identity(&beside(replica.store.path(), suffix)).map_err(copy_failed)
+    };
+    Ok([identity("")?, identity("-wal")?])
+}
+
+impl Leader for OwnDiskLeader {
+    fn shared(&self) -> &Arc<Shared> {
+        &self.replica.shared
+    }
+
+    fn replica(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
+    fn into_replica(self: Box<Self>) -> Replica {
+        self.replica
+    }
+
+    fn ensure_leader(&self) -> Result<()> {
+        self.shared().ensure_not_failed()
+    }
+
+    /// Only followers can confirm more, and the caller waits for them.
+    fn confirm(&mut self) -> Result<()> {
+        self.ensure_leader()
+    }
+
+    fn renew(&mut self) -> Result<()> {
+        self.ensure_leader()?;
+        self.ensure_same_files().and_then(|()| self.trim()).map_err(|error| self.failed(error))
+    }
+
+    fn begin(&mut self, level: Level) -> Result<()> {
+        self.ensure_leader()?;
+        if self.needs_epoch {
+            self.begin_epoch(None)?;
+        }
+        self.set_sync(if level == Level::Memory { Sync::Normal } else { Sync::Full })?;
+        self.replica.begin()
+    }
+
+    fn commit(&mut self, level: Level) -> Result<Position> {
+        let before = self.replica.store.position();
+        let position = self.ship_and_sync().map_err(|error| {
+            let error = self.failed(error);
+            if self.needs_epoch { outcome_unknown(&error) } else { error }
+        })?;
+        let shared = self.shared();
+        if position != before {
+            shared.publish(
+                position,
+                if level > Level::Memory { position.version } else { shared.durable() },
+            );
+            shared.set_health(State::Ok, "");
+        }
+        Ok(position)
+    }
+
+    fn is_member_error(&self, _: &Error) -> bool {
+        false
+    }
+
+    fn has_unflushed(&self) -> bool {
+        self.shared().durable() < self.replica.store.position().version
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        if self.has_unflushed() {
+            self.ensure_leader()?;
+            self.set_sync(Sync::Full)?;
+            // A synced write takes all earlier ones along. Nothing reads the lease of this copy.
+            let now = self.shared().now();
+            self.replica.store.renew(now).map_err(|error| self.failed(error))?;
+            self.replica.publish();
+        }
+        Ok(())
+    }
+
+    fn position_at(&mut self, version: Version) -> Result<Option<Position>> {
+        // A retry still has to wait for followers if the log has dropped its commit. The head stands in for it.
+        Ok(self.replica.store.position_at(version)?.or(Some(self.replica.store.position())))
+    }
+
+    fn failed(&mut self, error: Error) -> Error {
+        if error.code() == "DISK_FULL" {
+            self.shared()
+                .set_health(State::DiskFull, "no space is left for the database; reads go on");
+        } else if matches!(error.kind(), Kind::Storage | Kind::Corrupt) {
+            self.shared().storage_failed(&error);
+        }
+        error
+    }
+
+    fn adopt(&mut self) -> Result<()> {
+        <dyn Leader>::adopt_stored_rows(self)
+    }
+
+    fn close(&mut self) -> Result<()> {
+        self.ensure_leader()?;
+        self.flush()?;
+        self.replica.store.checkpoint_rest(true).map(drop)
+    }
+}

@@ -1,0 +1,249 @@
+//! Becoming the leader: at start, by promotion, or by an operator's decision between two histories.
+
+use std::time::Duration;
+
+use super::transitions::{
+    HELLO_TIMEOUT, ask, check_before_leading, follow, lead, seal, step_down, while_clients_wait,
+};
+use super::upstream::known_urls;
+use crate::change::member::{MemberId, NodeRecord, NodeView, Promise, Promotion, rank, term_of};
+use crate::change::{Position, Tag};
+use crate::engine::database::{Database, Keep};
+use crate::engine::follow::follower::{Follower, no_copy};
+use crate::engine::options::Role;
+use crate::engine::replica::Replica;
+use crate::engine::replica::files::{copy_failed, copy_path, current_number, make_current, random};
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::order::promotion::{Doubt, contacts, plan};
+use crate::ship::message::PeerRequest;
+
+/// How long a node may take to be sealed. A leader finishes its open transactions first.
+const SEAL_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// A promotion asks no more nodes than this.
+const MOST_ASKED: usize = 256;
+
+/// Polls without progress after which catching up is given up. An interrupt can end a poll early.
+const IDLE_POLLS: usize = 3;
+
+/// Opens a database in its recorded role. The configured role counts at the first start, and when it is changed to
+/// `leader`, which acts as a promotion.
+pub(crate) fn open(database: &Database) -> Result<()> {
+    let (shared, options) = (database.shared(), database.options());
+    let (file, wants_to_lead) =
+        (shared.membership.state().file.clone(), options.role == Role::Writer);
+    let leads = if file.own_disk { file.record.leads } else { wants_to_lead };
+    if options.backing.file().is_none() || (leads && !shared.is_on_disk()) {
+        return Err(not_on_disk());
+    }
+    let exists = |number| {
+        options
+            .disk
+            .identity(&copy_path(options, number))
+            .map(|id| id.is_some())
+            .map_err(copy_failed)
+    };
+    if !file.own_disk && leads && exists(0)? {
+        make_current(options, 0)?;
+    }
+    let number = current_number(options)?;
+    let has_copy = leads || (shared.is_on_disk() && exists(number)?);
+    let replica = has_copy.then(|| Replica::serve_copy(shared, number)).transpose()?;
+    let (head, new_id) = (shared.position(), MemberId(random()?));
+    shared.membership.change(options, |state| {
+        let now = &mut state.file;
+        if head.version < now.record.vouched || (!has_copy && now.record.roster.lists(now.id)) {
+            // The copy was restored or removed, so this is no longer the member that confirmed its commits.
+            (now.id, now.record.vouched) = (new_id, Default::default());
+        }
+        now.configured_to_lead = wants_to_lead && (leads || now.configured_to_lead);
+        (now.own_disk, now.record.leads) = (true, leads);
+        Ok(())
+    })?;
+    if leads {
+        check_before_leading(database)?;
+    }
+    match replica {
+        Some(replica) if shared.own_view().record.leads => return lead(database, replica, None),
+        replica => follow(database, replica)?,
+    }
+    if wants_to_lead && !leads && !file.configured_to_lead {
+        promote(database, options.take_over)?;
+        shared.membership.change(options, |state| {
+            state.file.configured_to_lead = true;
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn not_on_disk() -> Error {
+    Error::invalid("LEADER_NEEDS_DISK", "a leader keeps its copy in a SQLite file on its own disk")
+        .hint("set working_copy = \"disk\" and leave backing out, or promote another follower")
+}
+
+pub(crate) fn promote(database: &Database, accept_loss: bool) -> Result<()> {
+    take_lead(database, accept_loss, false)
+}
+
+/// With `keep_own`, this copy's history wins even if another node is further.
+fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<()> {
+    let shared = database.shared();
+    shared.serving.file().map_err(|_| no_copy())?;
+    if !shared.is_on_disk() {
+        return Err(not_on_disk());
+    }
+    let check = |doubt: &Option<Doubt>| {
+        doubt.as_ref().filter(|_| !accept_loss).map_or(Ok(()), |doubt| Err(loss_possible(doubt)))
+    };
+    let asked = ask_everyone(shared);
+    let first = plan(&asked);
+    check(&first.doubt)?;
+    let promotion = Promotion { term: first.term, tag: Tag(random()?) };
+    let promise = Promise { promotion, candidate: asked[0].contact.clone() };
+    while_clients_wait(shared, || {
+        let sealed = seal_everyone(database, &asked[1..], &promise)?;
+        let mut plan = plan(&sealed);
+        check(&plan.doubt)?;
+        if let Some(doubt) = &plan.doubt {
+            tracing::warn!(database = %shared.options.name, "promoting with --accept-loss: {}", loss_possible(doubt).message());
+        }
+        if keep_own {
+            plan.furthest = &sealed[0];
+        }
+        let mut roster = plan.roster.clone();
+        if plan.doubt.is_some() {
+            // The operator has given up on the missing followers. They join again if they come back.
+            let is_sealed = |id| sealed.iter().any(|node| node.contact.id == id);
+            let missing = roster.followers.extract_if(.., |listed| !is_sealed(listed.contact.id));
+            shared.membership.state().file.given_up =
+                missing.map(|listed| listed.contact.url).collect();
+        }
+        let furthest = (plan.furthest != &sealed[0])
+            .then(|| (plan.furthest.contact.url.clone(), plan.furthest.position));
+        let replica = database.with_follower(move |follower| {
+            furthest.map_or(Ok(()), |furthest| catch_up(follower, furthest))?;
+            let known = lock(&follower.shared.lineage).last().map(|entry| term_of(entry.epoch));
+            if known >= Some(promotion.term) {
+                return Err(broke_off("another node was promoted meanwhile"));
+            }
+            follower.ended = true;
+            follower.replica.take().ok_or_else(no_copy)
+        })?;
+        lock(&database.0.follower).take();
+        lead(database, replica, Some((promotion, roster)))
+            .inspect_err(|error| shared.storage_failed(error))
+    })
+}
+
+/// This node's view, and those of all durable copies of its database that it or they know of.
+fn ask_everyone(shared: &Shared) -> Vec<NodeView> {
+    let disputed = shared.membership.state().disputed.clone().map(|(url, _)| url);
+    let (mut views, mut urls) = (vec![shared.own_view()], known_urls(shared, disputed));
+    let mut asked = 0;
+    while asked < urls.len().min(MOST_ASKED) {
+        let answers = ask(shared, &urls[asked..], &PeerRequest::Hello, HELLO_TIMEOUT);
+        asked = urls.len();
+        for view in answers {
+            let is_new = views.iter().all(|known| known.contact.id != view.contact.id);
+            if !is_new || view.lineage.0.first() != views[0].lineage.0.first() {
+                continue;
+            }
+            for contact in contacts(&view) {
+                if contact.url != shared.options.advertise && !urls.contains(&contact.url) {
+                    urls.push(contact.url.clone());
+                }
+            }
+            views.extend(view.is_durable.then_some(view));
+        }
+    }
+    views
+}
+
+/// The leader is sealed first, so that the followers can still confirm its last writes.
+fn seal_everyone(
+    database: &Database,
+    others: &[NodeView],
+    promise: &Promise,
+) -> Result<Vec<NodeView>> {
+    let seal_those = |leads: bool| {
+        let chosen = others.iter().filter(|node| node.record.leads == leads);
+        let urls: Vec<_> = chosen.map(|node| node.contact.url.clone()).collect();
+        let mut sealed =
+            ask(database.shared(), &urls, &PeerRequest::Seal(promise.clone()), SEAL_TIMEOUT);
+        sealed.retain(|node| others.iter().any(|asked| asked.contact.id == node.contact.id));
+        sealed
+    };
+    let leaders = seal_those(true);
+    Ok([vec![seal(database, promise)?], leaders, seal_those(false)].concat())
+}
+
+/// Brings the replica to at least the position that the node at `url` has stated, whatever the replica has itself.
+fn catch_up(follower: &mut Follower, (url, position): (String, Position)) -> Result<()> {
+    let shared = follower.shared.clone();
+    shared.membership.state().forced = Some((url, position));
+    let mut idle = 0;
+    let caught_up = loop {
+        let before = shared.position();
+        let is_in_step = follower.poll().is_ok() && follower.is_in_step();
+        if is_in_step && rank(shared.position()) >= rank(position) {
+            break Ok(());
+        }
+        idle += usize::from(shared.position() == before);
+        if idle >= IDLE_POLLS {
+            break Err(broke_off(&shared.health().note));
+        }
+    };
+    shared.membership.state().forced = None;
+    caught_up
+}
+
+fn broke_off(why: &str) -> Error {
+    Error::unavailable("PROMOTION_BROKE_OFF", format!("this node could not catch up: {why}"))
+        .hint("no write is lost; repeat the command, here or at another follower")
+}
+
+fn loss_possible(doubt: &Doubt) -> Error {
+    let why = match doubt {
+        Doubt::Missing(nodes) => {
+            let names: Vec<_> = nodes.iter().map(|node| format!("{} ({})", node.name, node.url)).collect();
+            format!("a listed follower is unreachable or has lost its disk, and may be the only one that confirmed a write: {}", names.join(", "))
+        }
+        Doubt::NoFollowers => "the leader does not hand over, and this node knows of no listed follower".into(),
+        Doubt::Asynchronous => "the leader does not hand over, and it acknowledged writes without waiting for a follower".into(),
+        Doubt::Split(node) => format!("{} has the history of a separate promotion, whose writes would be undone and held", node.name),
+    };
+    Error::diverged("LOSS_POSSIBLE", format!("acknowledged writes may be lost: {why}"))
+        .hint("start the missing nodes and repeat, or repeat with --accept-loss: a node that comes back holds the writes that only it has")
+}
+
+/// Decides between this node's history and one that it has refused. The losing side is held.
+pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
+    let shared = database.shared();
+    let disputed = shared.membership.state().disputed.clone();
+    let Some(peer) = disputed.filter(|_| keep != Keep::Backing) else {
+        return Err(Error::invalid(
+            "NOTHING_TO_RESOLVE",
+            "this node has no such conflict with another node",
+        )
+        .hint("`syncline status` shows how it is doing; the sides are node and peer"));
+    };
+    if database.role() == Role::Writer {
+        step_down(database)?;
+    }
+    if keep == Keep::Node {
+        return take_lead(database, true, true);
+    }
+    let new_id = MemberId(random()?);
+    database.with_follower(move |follower| {
+        let shared = follower.shared.clone();
+        // It breaks its promises and drops what it has confirmed, so it goes on as a new member.
+        shared.membership.change(&shared.options, |state| {
+            (state.file.id, state.file.record) = (new_id, NodeRecord::default());
+            (state.source, state.redirect) = (None, Some(peer.0.clone()));
+            Ok(())
+        })?;
+        catch_up(follower, peer)
+    })
+}

@@ -1,0 +1,197 @@
+//! Another node as a [`Source`], as it stood when it answered one fetch. A follower that keeps up needs no other request.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+
+use crate::change::member::rank;
+use crate::change::{Chain, Commit, DatabaseDigest, Timestamp, Version};
+use crate::dial::complete;
+use crate::engine::replica::files::random;
+use crate::engine::state::Shared;
+use crate::engine::state::task::closing;
+use crate::error::Result;
+use crate::ship::link::refused;
+use crate::ship::message::{LogRequest, PeerRequest, Stand};
+use crate::ship::transfer::{Download, download};
+use crate::ship::tunnel::PUSHING_SOURCE;
+use crate::store::answers::StoredResponse;
+use crate::store::sqlite::ReadConnection;
+use crate::store::{Encoding, Holder, SnapshotItem, Source, Standing, frames};
+
+/// A source that sends nothing for this long is given up. Reading the log or a snapshot may take it longer.
+const FETCH_SILENCE: Duration = Duration::from_secs(3);
+const READ_SILENCE: Duration = Duration::from_secs(60);
+
+const PROGRESS_EVERY: Duration = Duration::from_secs(2);
+
+/// Sends a request from the follower's thread. Fails with `CLOSING` if that thread is needed for something else.
+pub(super) fn call<T: DeserializeOwned>(
+    shared: &Shared,
+    url: &str,
+    request: &PeerRequest,
+) -> Result<T> {
+    let membership = &shared.membership;
+    let silence =
+        if matches!(request, PeerRequest::Fetch { .. }) { FETCH_SILENCE } else { READ_SILENCE };
+    let response = async {
+        match url {
+            PUSHING_SOURCE => membership.tunnel.call(random()?, request, READ_SILENCE).await,
+            _ => membership.link.call(url, request, silence).await,
+        }
+    };
+    complete(async {
+        tokio::select! {
+            biased;
+            () = membership.interrupt.notified() => Err(closing()),
+            response = response => response,
+        }
+    })
+}
+
+/// The copy that serves reads, in one read transaction.
+pub(super) fn local_snapshot(shared: &Shared) -> Result<Box<dyn Source>> {
+    let (_, connection) = shared.serving.open(ReadConnection::open)?;
+    connection.db.execute_batch("BEGIN")?;
+    Ok(Box::new(connection))
+}
+
+pub(super) struct RemoteSource {
+    shared: Arc<Shared>,
+    pub url: String,
+    pub stand: Stand,
+    pub received: Instant,
+    /// The follower's version when it asked.
+    asked: Version,
+    /// The chains of the commits that were read last.
+    chains: Vec<(Version, Chain)>,
+    download: Option<Download>,
+}
+
+impl RemoteSource {
+    pub fn new(shared: &Arc<Shared>, url: &str, stand: Stand, asked: Version) -> RemoteSource {
+        let (shared, url, received) = (shared.clone(), url.to_owned(), Instant::now());
+        RemoteSource { shared, url, stand, received, asked, chains: Vec::new(), download: None }
+    }
+
+    fn log<T: DeserializeOwned>(&self, request: LogRequest) -> Result<T> {
+        call(&self.shared, &self.url, &PeerRequest::Log(self.stand.view.position.epoch, request))
+    }
+
+    fn downloaded(&mut self) -> Result<&mut Download> {
+        let snapshot = self.download.take().map_or_else(|| self.fetch_snapshot(), Ok)?;
+        Ok(self.download.insert(snapshot))
+    }
+
+    fn fetch_snapshot(&self) -> Result<Download> {
+        let (shared, url) = (&self.shared, &self.url);
+        let mut send = |request: Vec<u8>| {
+            call::<Bytes>(shared, url, &PeerRequest::Transfer(request.into())).map(Vec::from)
+        };
+        let mut logged = Instant::now();
+        let mut progress = |done: u64, total: u64| {
+            let of = if total > 0 { format!(" of {}", total >> 20) } else { String::new() };
+            let note = format!("loading a copy from {url}: {}{of} MiB", done >> 20);
+            if logged.elapsed() >= PROGRESS_EVERY {
+                logged = Instant::now();
+                tracing::info!(database = %shared.options.name, "{note}");
+            }
+            shared.set_health(shared.state(), note);
+        };
+        let (mut local, spool) =
+            (local_snapshot(shared).ok(), shared.options.data_file("download"));
+        let snapshot = download(
+            &mut send,
+            local.as_mut().map(|local| local.as_mut() as _),
+            &spool,
+            &mut progress,
+        )?;
+        // It must be of the history that was judged, and must not take back what this copy has confirmed.
+        let (got, judged) = (&snapshot.standing, &self.stand.view);
+        let floor = rank(shared.position()).min(rank(judged.position));
+        if got.lineage != judged.lineage || rank(got.position) < floor {
+            return Err(refused(url, "its history changed while the copy was loading"));
+        }
+        shared.source.sent_diff.store(snapshot.reused_local, Ordering::Relaxed);
+        Ok(snapshot)
+    }
+}
+
+impl Drop for RemoteSource {
+    fn drop(&mut self) {
+        self.download.take().into_iter().for_each(Download::discard);
+    }
+}
+
+impl Source for RemoteSource {
+    fn encoding(&mut self) -> Result<Encoding> {
+        Ok(self.downloaded()?.encoding())
+    }
+
+    fn standing(&mut self) -> Result<Standing> {
+        let Stand { view, verified, leader, .. } = &self.stand;
+        Ok(Standing {
+            position: view.position,
+            tag: view.lineage.last().map(|entry| entry.tag).unwrap_or_default(),
+            at: Timestamp(0),
+            verified: *verified,
+            holder: leader.clone().map(|leader| Holder {
+                node: leader.name,
+                advertise: leader.url,
+                ..Holder::default()
+            }),
+            lineage: view.lineage.clone(),
+        })
+    }
+
+    fn digests(&mut self) -> Result<DatabaseDigest> {
+        Ok(self.downloaded()?.digests())
+    }
+
+    fn after(&mut self, version: Version, _bytes: usize) -> Result<Vec<Commit>> {
+        let head = self.stand.view.position.version;
+        let bytes = match std::mem::take(&mut self.stand.frames) {
+            _ if version >= head => Bytes::new(),
+            fetched if version == self.asked && !fetched.is_empty() => fetched,
+            _ => self.log(LogRequest::After(version))?,
+        };
+        let mut commits = frames::read(&bytes)?;
+        commits.retain(|commit| commit.version() <= head);
+        self.chains = commits.iter().map(|commit| (commit.version(), commit.chain())).collect();
+        Ok(commits)
+    }
+
+    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
+        self.log::<Bytes>(LogRequest::Part(version, index)).map(Vec::from)
+    }
+
+    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
+        match self.chains.iter().rfind(|(known, _)| *known == version) {
+            Some((_, chain)) => Ok(Some(*chain)),
+            None if version == self.asked => Ok(self.stand.chain),
+            None => self.log(LogRequest::ChainAt(version)),
+        }
+    }
+
+    fn oldest(&mut self) -> Result<Option<Version>> {
+        Ok(self.stand.oldest)
+    }
+
+    fn snapshot(
+        &mut self,
+        each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
+    ) -> Result<Standing> {
+        self.downloaded()?.snapshot(each)
+    }
+
+    fn answers(
+        &mut self,
+        _end: Version,
+        each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
+    ) -> Result<()> {
+        self.downloaded()?.answers(each)
+    }
+}

@@ -1,0 +1,199 @@
+//! Answers the requests of other nodes, in any role.
+
+use bytes::Bytes;
+
+use super::confirm::{hear, register};
+use super::transitions::{seal, try_lock_role};
+use crate::acknowledge::roster;
+use crate::change::Epoch;
+use crate::change::member::{Contact, NodeView};
+use crate::engine::database::Database;
+use crate::engine::options::Role;
+use crate::engine::state::health::State;
+use crate::engine::state::lock;
+use crate::engine::state::membership::MemberState;
+use crate::error::{Error, Kind, Result};
+use crate::order::succession::{Succession, judge};
+use crate::ship::message::{
+    Beat, HEARTBEAT, LARGEST_REQUEST, LogRequest, PeerRequest, Stand, decode, encode,
+};
+use crate::store::sqlite::ReadConnection;
+use crate::store::{Source, frames};
+
+/// Bytes of commits in one response.
+const BATCH: usize = 4 << 20;
+
+impl Database {
+    /// Answers a message from a caller with the scope `replicate`. Under the preset `readers` that scope only reads,
+    /// so there the caller must be an admin to be listed or to take over.
+    pub(crate) async fn answer_peer(&self, message: &[u8], is_admin: bool) -> Result<Bytes> {
+        let shared = self.shared();
+        shared.ensure_not_failed()?;
+        let is_member = is_admin || shared.membership.has_own_disk();
+        let request = decode(message, LARGEST_REQUEST)?;
+        if let PeerRequest::Fetch { view, beat, .. } | PeerRequest::Confirm { view, beat } =
+            &request
+        {
+            register(shared, view);
+            if is_member {
+                hear(self, view, *beat).await?;
+            }
+        }
+        match request {
+            PeerRequest::Hello => Ok(encode(&shared.own_view())),
+            PeerRequest::Seal(_) if !is_member => Err(Error::new(
+                Kind::Forbidden,
+                "AUTH_SCOPE",
+                "taking over from a writer of the preset readers needs the scope admin",
+            )
+            .hint("set preset = \"leader\" at the writer")),
+            PeerRequest::Seal(promise) => self
+                .blocking(move |node| try_lock_role(node).and_then(|_role| seal(node, &promise)))
+                .await
+                .map(|view| encode(&view)),
+            PeerRequest::Fetch { view, beat, wait } => {
+                if wait {
+                    self.wait_for_news(&view, beat).await;
+                }
+                match self.stand_from_memory(&view) {
+                    Some(stand) => Ok(encode(&stand)),
+                    None => {
+                        self.blocking(move |node| Ok(encode(&node.stand_from_log(&view)?))).await
+                    }
+                }
+            }
+            PeerRequest::Confirm { .. } => Ok(encode(&self.stand(&shared.membership.state()).beat)),
+            PeerRequest::Log(epoch, request) => {
+                self.blocking(move |node| node.read_log(epoch, &request)).await
+            }
+            PeerRequest::Transfer(request) => {
+                self.blocking(move |node| node.transfer(&request)).await
+            }
+            PeerRequest::Push(response) => {
+                Ok(encode(&shared.membership.tunnel.exchange(response).await))
+            }
+        }
+    }
+
+    async fn wait_for_news(&self, follower: &NodeView, beat: Beat) {
+        let shared = self.shared();
+        let (mut news, mut positions) = (shared.membership.news.subscribe(), self.watch());
+        let led = shared.membership.state().confirmations.is_some();
+        let has_news = || {
+            let state = shared.membership.state();
+            let me = shared.view(&state);
+            let differs = me.position != follower.position
+                || (me.position.epoch, state.beat) != beat
+                || roster::is_due(follower, &me.record.roster);
+            (differs && judge(follower, &me) == Succession::Follow)
+                || (led && state.confirmations.is_none())
+        };
+        let wait = async {
+            while !has_news() {
+                tokio::select! {
+                    _ = news.changed() => {}
+                    _ = positions.changed() => {}
+                }
+            }
+        };
+        let _ = tokio::time::timeout(HEARTBEAT, wait).await;
+    }
+
+    fn stand(&self, state: &MemberState) -> Stand {
+        let (shared, view) = (self.shared(), self.shared().view(state));
+        let is_leader = self.role() == Role::Writer || state.confirmations.is_some();
+        let is_root =
+            is_leader || (!shared.membership.has_own_disk() && shared.state() == State::Ok);
+        let upstream = if is_root {
+            Some(&[][..])
+        } else {
+            state.source.as_ref().map(|(_, route)| &route[..])
+        };
+        let route = upstream.map(|route| [route, &[view.contact.id]].concat()).unwrap_or_default();
+        let named = |url| Contact {
+            name: lock(&shared.source.writer).clone().unwrap_or_default(),
+            url,
+            ..Contact::default()
+        };
+        let leader =
+            if is_leader { Some(view.contact.clone()) } else { self.writer_url().map(named) };
+        let beat = (view.position.epoch, state.beat);
+        Stand {
+            view,
+            beat,
+            leader,
+            route,
+            stale: self.stale(),
+            verified: self.verified(),
+            ..Stand::default()
+        }
+    }
+
+    /// The answer to a follower that is in step or on the tail. It needs no storage.
+    fn stand_from_memory(&self, follower: &NodeView) -> Option<Stand> {
+        let (state, at) = (self.shared().membership.state(), follower.position);
+        let stand = self.stand(&state);
+        let frames =
+            if stand.view.position == at { Vec::new() } else { state.tail.frames_after(at)? };
+        Some(Stand {
+            chain: Some(at.chain),
+            oldest: Some(at.version.next()),
+            frames: frames.into(),
+            ..stand
+        })
+    }
+
+    fn stand_from_log(&self, follower: &NodeView) -> Result<Stand> {
+        let mut stand = self.stand(&self.shared().membership.state());
+        self.in_snapshot(|log| {
+            let (stored, at) = (log.standing()?, follower.position);
+            if stored.position.epoch != stand.view.position.epoch {
+                return Err(epoch_changed());
+            }
+            (stand.view.position, stand.view.lineage) = (stored.position, stored.lineage);
+            if at.version <= stored.position.version {
+                stand.chain = log.chain_at(at.version)?;
+            }
+            stand.oldest = log.oldest()?;
+            if stand.chain == Some(at.chain) && !follower.lineage.0.is_empty() {
+                stand.frames = frames::write(&log.after(at.version, BATCH)?).into();
+            }
+            Ok(stand)
+        })
+    }
+
+    fn read_log(&self, epoch: Epoch, request: &LogRequest) -> Result<Bytes> {
+        self.in_snapshot(|log| {
+            let head = log.position()?;
+            Ok(match *request {
+                _ if head.epoch != epoch => return Err(epoch_changed()),
+                LogRequest::After(version) => {
+                    encode(&Bytes::from(frames::write(&log.after(version, BATCH)?)))
+                }
+                LogRequest::Part(version, index) => encode(&Bytes::from(log.part(version, index)?)),
+                LogRequest::ChainAt(version) => {
+                    encode(&log.chain_at(version.min(head.version.next()))?)
+                }
+            })
+        })
+    }
+
+    fn in_snapshot<T>(&self, work: impl FnOnce(&mut ReadConnection) -> Result<T>) -> Result<T> {
+        self.with_reader(|reader| crate::store::sqlite::in_snapshot(reader.db, || work(reader)))
+    }
+
+    fn transfer(&self, request: &[u8]) -> Result<Bytes> {
+        let shared = self.shared();
+        let open = || super::remote_source::local_snapshot(shared);
+        Ok(encode(&Bytes::from(shared.membership.transfers.answer(
+            request,
+            &shared.options.data_dir,
+            &open,
+        )?)))
+    }
+}
+
+fn epoch_changed() -> Error {
+    Error::retry("EPOCH_CHANGED", "the source entered another epoch during the request")
+        .hint("the follower asks again by itself")
+}

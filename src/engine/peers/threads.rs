@@ -1,0 +1,165 @@
+//! Background work that dials other nodes. None of it is joined at close, for a call may wait for its timeout.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::transitions::{HELLO_TIMEOUT, ask, depose, try_lock_role};
+use super::upstream::{dispute, known_urls};
+use crate::background::{Background, StopSignal};
+use crate::change::member::NodeView;
+use crate::dial::{complete, wait};
+use crate::engine::database::{Database, DatabaseInner};
+use crate::engine::options::Ship;
+use crate::engine::state::lock;
+use crate::engine::state::task::no_thread;
+use crate::error::Result;
+use crate::order::succession::{Succession, deposed_by, judge};
+use crate::ship::message::{Beat, HEARTBEAT, PeerRequest};
+
+const SAVE_EVERY: Duration = Duration::from_secs(1);
+
+/// How often a follower in a chain asks the leader for its beat.
+const BEAT_EVERY: Duration = Duration::from_millis(100);
+
+const PUSH_SILENCE: Duration = Duration::from_secs(60);
+
+pub(crate) fn start_threads(database: &Database) -> Result<()> {
+    let membership = &database.shared().membership;
+    if membership.has_own_disk() || membership.state().confirmations.is_some() {
+        let mut liaison = Liaison { saved: Instant::now(), confirmed: None, beat: Beat::default() };
+        repeat(database, "syncline-liaison", move |database| liaison.turn(database))?;
+    }
+    for url in database.options().replication.push_to.clone() {
+        let (mut response, mut is_failing) = (None, false);
+        repeat(database, "syncline-push", move |database| {
+            let pushed = push(database, &url, &mut response);
+            if let (Err(error), false) = (&pushed, is_failing) {
+                tracing::warn!(database = %database.options().name, %error, "cannot push; trying again");
+            }
+            is_failing = pushed.is_err();
+            if is_failing { HEARTBEAT } else { Duration::ZERO }
+        })?;
+    }
+    Ok(())
+}
+
+/// Calls `turn` until the database closes, each time after the pause that it returned.
+fn repeat(
+    database: &Database,
+    name: &str,
+    mut turn: impl FnMut(&Database) -> Duration + Send + 'static,
+) -> Result<()> {
+    let weak: Weak<DatabaseInner> = Arc::downgrade(&database.0);
+    let work = move |stop: StopSignal| {
+        let mut pause = BEAT_EVERY;
+        while stop.sleep(pause)
+            && let Some(inner) = weak.upgrade()
+        {
+            pause = turn(&Database(inner));
+        }
+    };
+    lock(&database.shared().membership.threads)
+        .push(Background::spawn(name, work).map_err(no_thread)?.detach());
+    Ok(())
+}
+
+/// Delivers the last response to the follower at `url`, and answers its next request.
+fn push(
+    database: &Database,
+    url: &str,
+    response: &mut Option<(u64, Result<Bytes, String>)>,
+) -> Result<()> {
+    complete(async {
+        let (link, delivery) =
+            (&database.shared().membership.link, PeerRequest::Push(response.take()));
+        if let Some((id, request)) =
+            link.call::<Option<(u64, Bytes)>>(url, &delivery, PUSH_SILENCE).await?
+        {
+            *response = Some((
+                id,
+                database.answer_peer(&request, true).await.map_err(|error| error.to_string()),
+            ));
+        }
+        Ok(())
+    })
+}
+
+/// Keeps in touch with the nodes that this one exchanges no commits with.
+struct Liaison {
+    saved: Instant,
+    /// What the leader was told last.
+    confirmed: Option<NodeView>,
+    beat: Beat,
+}
+
+impl Liaison {
+    fn turn(&mut self, database: &Database) -> Duration {
+        let (is_member, leads, hops) = {
+            let state = database.shared().membership.state();
+            (
+                state.file.anchor.is_some(),
+                state.confirmations.is_some(),
+                state.source.as_ref().map_or(0, |(_, route)| route.len()),
+            )
+        };
+        if is_member && self.saved.elapsed() >= SAVE_EVERY {
+            self.saved = Instant::now();
+            database.save_membership();
+        }
+        let is_pulling = matches!(database.options().replication.ship, Ship::Pull(_));
+        if leads && is_member {
+            look_for_successor(database);
+        } else if (hops > 1 || (hops == 1 && is_pulling)) && self.confirm(database, is_pulling) {
+            return Duration::ZERO;
+        }
+        HEARTBEAT
+    }
+
+    /// Confirms straight to the leader, then waits a moment for more to confirm. False if there is no leader to tell.
+    fn confirm(&mut self, database: &Database, only_news: bool) -> bool {
+        let (shared, mut positions) = (database.shared(), database.watch());
+        let Some(url) = lock(&shared.source.writer_url).clone() else { return false };
+        let view = shared.own_view();
+        if !only_news || self.confirmed.as_ref() != Some(&view) {
+            let request = PeerRequest::Confirm { view: view.clone(), beat: self.beat };
+            let Ok(beat) = complete(shared.membership.link.call(&url, &request, HELLO_TIMEOUT))
+            else {
+                return false;
+            };
+            self.confirmed = Some(view);
+            if std::mem::replace(&mut self.beat, beat) != beat {
+                return true;
+            }
+        }
+        wait(BEAT_EVERY, positions.changed());
+        true
+    }
+}
+
+/// A promoted follower no longer calls its old leader, so the leader asks.
+fn look_for_successor(database: &Database) {
+    let shared = database.shared();
+    for other in ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT) {
+        let (me, url) = (shared.own_view(), &other.contact.url);
+        if deposed_by(&me, &other).is_some() {
+            // If the lock is busy, the next turn tries again.
+            let _ = try_lock_role(database).and_then(|_role| depose(database, &other));
+            return;
+        }
+        let mut state = shared.membership.state();
+        match judge(&me, &other) {
+            Succession::Split if other.record.leads => {
+                state.note = dispute(Succession::Split, url)
+                    .map(|error| error.to_string())
+                    .unwrap_or_default();
+                state.disputed = Some((url.clone(), other.position));
+            }
+            _ if state.disputed.take_if(|(disputed, _)| disputed == url).is_some() => {
+                state.note.clear()
+            }
+            _ => {}
+        }
+    }
+}

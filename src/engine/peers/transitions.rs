@@ -1,0 +1,226 @@
+//! How a node starts to lead or to follow, steps down, and is sealed. Callers hold the database's role lock.
+
+use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::leader::{OwnDiskLeader, open_roster};
+use super::upstream::{PeerUpstream, known_urls};
+use crate::change::member::{Contact, MemberId, NodeView, Promise, Promotion, Roster};
+use crate::dial::complete;
+use crate::engine::database::{Database, WriterRole};
+use crate::engine::follow::follower::Follower;
+use crate::engine::follow::thread::FollowerThread;
+use crate::engine::options::Role;
+use crate::engine::replica::Replica;
+use crate::engine::replica::files::{make_current, random};
+use crate::engine::state::health::State;
+use crate::engine::state::task::closing;
+use crate::engine::state::{Shared, lock};
+use crate::engine::write::recounter::Recounter;
+use crate::error::{Error, Result};
+use crate::order::promotion;
+use crate::order::succession::{Deposed, deposed_by};
+use crate::ship::message::PeerRequest;
+use crate::ship::registry::Registry;
+use crate::store::sqlite::Sync;
+
+/// How long a node may take to say where it stands.
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a leader that steps down waits for its last writes to be confirmed.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// The role lock, for work that another node causes. Waiting for it could deadlock two candidates.
+pub(super) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl Sized>> {
+    let busy = |_| {
+        Error::retry("ROLE_CHANGING", "this node is changing its role")
+            .hint("try again in a moment")
+    };
+    Some(database.0.directory_lock.try_lock().map_err(busy)?)
+        .filter(|directory| directory.is_some())
+        .ok_or_else(closing)
+}
+
+/// Runs `work` while clients' requests wait.
+pub(super) fn while_clients_wait<T>(shared: &Shared, work: impl FnOnce() -> T) -> T {
+    let was_changing = shared.membership.changing_role.send_replace(true);
+    let result = work();
+    shared.membership.changing_role.send_replace(was_changing);
+    result
+}
+
+/// Asks the nodes at `urls` at the same time, and returns the views of those that answer.
+pub(super) fn ask(
+    shared: &Shared,
+    urls: &[String],
+    request: &PeerRequest,
+    within: Duration,
+) -> Vec<NodeView> {
+    let ask_one = async |url: &String| {
+        let answer = shared.membership.link.call::<NodeView>(url, request, within).await;
+        let mut view =
+            answer.inspect_err(|error| tracing::debug!(%error, "a node did not answer")).ok()?;
+        // This address is known to work from here.
+        view.contact.url.clone_from(url);
+        Some(view)
+    };
+    complete(join_all(urls.iter().map(ask_one))).into_iter().flatten().collect()
+}
+
+pub(super) fn lead(
+    database: &Database,
+    replica: Replica,
+    promotion: Option<(Promotion, Roster)>,
+) -> Result<()> {
+    let shared = database.shared().clone();
+    let mut writer = WriterRole::start(Box::new(OwnDiskLeader::new(replica, promotion)?))?;
+    shared.set_health(State::Ok, "");
+    shared.source.unreachable.store(false, Ordering::Relaxed);
+    writer
+        .maintenance
+        .push(Recounter { shared, queue: writer.queue.clone(), mirror: None }.start()?);
+    database.lead(writer);
+    Ok(())
+}
+
+pub(super) fn follow(database: &Database, replica: Option<Replica>) -> Result<()> {
+    let shared = database.shared();
+    shared.set_role(Role::Reader);
+    if replica.is_some() {
+        shared.set_health(State::Stale, "looking for the leader");
+    }
+    let upstream = Box::new(PeerUpstream { shared: shared.clone(), source: None });
+    *lock(&database.0.follower) =
+        Some(FollowerThread::start(Follower::new(shared.clone(), upstream, replica)?)?);
+    Ok(())
+}
+
+/// Lets a writer of the preset `readers` list followers, unless one of them was promoted while it was down.
+pub(crate) fn accept_followers(database: &Database) -> Result<()> {
+    if database.shared().state() == State::Restored {
+        return Ok(());
+    }
+    check_before_leading(database)?;
+    if database.role() == Role::Writer { open_roster(database.shared(), None) } else { Ok(()) }
+}
+
+/// Deposes a starting leader that was restored or replaced. If it reaches no other node it leads on, and then gets no
+/// confirmation from a follower that was sealed.
+pub(super) fn check_before_leading(database: &Database) -> Result<()> {
+    let (shared, me) = (database.shared(), database.shared().own_view());
+    let roster = &me.record.roster;
+    if roster.leader.id != me.contact.id && !roster.followers.is_empty() {
+        return step_aside(database, Deposed::LostCommits, None);
+    }
+    let others = ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT);
+    others.iter().try_for_each(|other| depose(database, other))
+}
+
+/// Makes a leader follow, if the view of `witness` shows that it must.
+pub(super) fn depose(database: &Database, witness: &NodeView) -> Result<()> {
+    let me = database.shared().own_view();
+    let why = deposed_by(&me, witness).filter(|_| me.record.leads);
+    why.map_or(Ok(()), |why| step_aside(database, why, Some(witness)))
+}
+
+fn step_aside(database: &Database, why: Deposed, witness: Option<&NodeView>) -> Result<()> {
+    let shared = database.shared();
+    let note = match why {
+        Deposed::Superseded => {
+            "another node was promoted; this node follows it, and holds the writes that only it had"
+        }
+        Deposed::LostCommits => {
+            "this node was the leader, but its data was restored, copied or wiped, so it does not lead. `syncline promote` here or at a follower goes on with the newest commits that any follower has"
+        }
+    };
+    tracing::warn!(database = %shared.options.name, "{note}");
+    database.stop_confirming();
+    let new_id = MemberId(random()?);
+    shared.membership.change(&shared.options, |state| {
+        if why == Deposed::LostCommits {
+            // It can no longer vouch for what it once had, and what it wrote since must not outrank that.
+            (state.file.id, state.file.record.vouched) = (new_id, Default::default());
+        }
+        state.note = note.into();
+        Ok(())
+    })?;
+    if let Some(witness) = witness {
+        let leader = Some(&witness.record.roster.leader)
+            .filter(|leader| leader.url != shared.options.advertise && !leader.url.is_empty());
+        redirect(shared, leader.unwrap_or(&witness.contact));
+    }
+    step_down(database)
+}
+
+/// Sends the follower, and clients' writes, to the node that leads next.
+fn redirect(shared: &Shared, leader: &Contact) {
+    *lock(&shared.source.writer_url) = Some(leader.url.clone());
+    shared.membership.state().redirect = Some(leader.url.clone());
+}
+
+/// Records that this node no longer leads, and turns its writer into a follower if it has one.
+pub(crate) fn step_down(database: &Database) -> Result<()> {
+    let shared = database.shared();
+    let stepped = while_clients_wait(shared, || {
+        let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
+        let writer = lock(&database.0.writer).take();
+        let leader = writer.map(|writer| writer.close().ok_or_else(closing)).transpose()?;
+        shared.ensure_not_failed()?;
+        complete(database.confirmed(shared.position(), 0, database.policy(), true, DRAIN));
+        if was_backed {
+            make_current(options, 0)?;
+        }
+        shared.membership.change(options, |state| {
+            (state.file.record.leads, state.file.own_disk) = (false, true);
+            state.file.configured_to_lead |= was_backed;
+            Ok(())
+        })?;
+        shared.set_role(Role::Reader);
+        database.stop_confirming();
+        shared.membership.news.send_replace(());
+        let Some(leader) = leader else { return Ok(()) };
+        *lock(&shared.readers) = Registry::default();
+        let replica = leader
+            .into_replica()
+            .into_following()?
+            .map_or_else(|| Replica::serve_copy(shared, 0), Ok)?;
+        replica.store.set_sync(Sync::Full)?;
+        tracing::info!(database = %options.name, position = %shared.position(), "stepped down");
+        follow(database, Some(replica))
+    });
+    // Half a change of role serves no purpose, and a restart completes it.
+    stepped.inspect_err(|error| shared.storage_failed(error))
+}
+
+/// Promises a candidate to confirm nothing older than its promotion, and then states this node's position.
+pub(super) fn seal(database: &Database, promise: &Promise) -> Result<NodeView> {
+    let shared = database.shared();
+    let sealed = |me: &NodeView| {
+        promotion::seal(me, promise).filter(|_| me.is_durable).ok_or_else(|| {
+            Error::retry("PROMOTION_OVERTAKEN", "another promotion is under way or has completed")
+                .hint("look at `syncline status`, and repeat if no node leads")
+        })
+    };
+    let me = shared.own_view();
+    if sealed(&me)? == me.record {
+        return Ok(me);
+    }
+    // A follower in a chain keeps its source.
+    if shared.membership.state().source.as_ref().is_none_or(|(_, route)| route.len() == 1) {
+        redirect(shared, &promise.candidate);
+    }
+    if database.role() == Role::Writer {
+        step_down(database)?;
+    }
+    shared.membership.change(&shared.options, |state| {
+        state.file.record = sealed(&shared.view(state))?;
+        Ok(())
+    })?;
+    tracing::info!(database = %shared.options.name, candidate = promise.candidate.name, term = promise.promotion.term, "sealed for a promotion");
+    shared.membership.interrupt.notify_one();
+    database.wake();
+    Ok(shared.own_view())
+}

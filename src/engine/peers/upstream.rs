@@ -1,0 +1,200 @@
+//! Chooses the node that a follower follows, and fetches from it.
+//!
+//! A follower stays with a source for as long as that has a route to the leader. Otherwise it tries the configured
+//! nodes in their order, and then every node that it knows of. A node without a route still gives what it has.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::remote_source::{RemoteSource, call};
+use crate::acknowledge::roster;
+use crate::change::member::{NodeView, rank};
+use crate::engine::follow::follower::Upstream;
+use crate::engine::options::Ship;
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::order::promotion::contacts;
+use crate::order::succession::{Succession, judge};
+use crate::ship::message::{PeerRequest, Stand};
+use crate::ship::tunnel::PUSHING_SOURCE;
+use crate::store::Source;
+
+pub(super) struct PeerUpstream {
+    pub shared: Arc<Shared>,
+    pub source: Option<RemoteSource>,
+}
+
+/// The addresses of the other nodes that this one knows of, each once: `first`, the configured ones, the rest.
+pub(super) fn known_urls(shared: &Shared, first: impl IntoIterator<Item = String>) -> Vec<String> {
+    let (me, leader) = (shared.own_view(), lock(&shared.source.writer_url).clone());
+    let learned = leader.into_iter().chain(contacts(&me).map(|contact| contact.url.clone()));
+    let given_up = shared.membership.state().file.given_up.clone();
+    let mut urls = Vec::new();
+    for url in first
+        .into_iter()
+        .chain(shared.options.replication.follow.clone())
+        .chain(learned)
+        .chain(given_up)
+    {
+        if url != me.contact.url && !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    urls
+}
+
+impl PeerUpstream {
+    fn fetch(&self, url: &str, wait: bool) -> Result<(NodeView, RemoteSource)> {
+        let me = self.shared.own_view();
+        let last = self.source.as_ref().filter(|last| last.url == url);
+        let beat = last.map(|last| last.stand.beat).unwrap_or_default();
+        let stand: Stand =
+            call(&self.shared, url, &PeerRequest::Fetch { view: me.clone(), beat, wait })?;
+        let source = RemoteSource::new(&self.shared, url, stand, me.position.version);
+        // Read again, for this node may have been sealed meanwhile.
+        Ok((self.shared.own_view(), source))
+    }
+
+    /// Fetches from `url`, if its history may be followed and it has a route to the leader or something new.
+    fn try_source(&self, url: &str, wait: bool) -> Result<RemoteSource> {
+        let (me, source) = self.fetch(url, wait)?;
+        let Stand { view, route, .. } = &source.stand;
+        let mut state = self.shared.membership.state();
+        let verdict = judge(&me, view);
+        if let Some(error) = dispute(verdict, url) {
+            state.disputed = Some((url.to_owned(), view.position));
+            return Err(error);
+        }
+        let has_route = !route.is_empty() && !route.contains(&me.contact.id);
+        let was_leader = self
+            .source
+            .as_ref()
+            .is_some_and(|last| last.url == url && last.stand.view.record.leads);
+        if was_leader && !view.record.leads {
+            state.redirect = source.stand.leader.as_ref().map(|leader| leader.url.clone());
+        }
+        if verdict != Succession::Follow || (!has_route && view.position == me.position) {
+            return Err(no_leader(match verdict {
+                Succession::Sealed => {
+                    "this node is sealed for a promotion that has not completed".into()
+                }
+                _ => format!("{url} has nothing newer than this copy"),
+            }));
+        }
+        state.source = has_route.then(|| (url.to_owned(), route.clone()));
+        if has_route {
+            (state.disputed, state.note) = (None, String::new());
+        }
+        Ok(source)
+    }
+
+    fn choose(&self) -> Result<RemoteSource> {
+        let (membership, ship) = (&self.shared.membership, self.shared.options.replication.ship);
+        let (forced, current) = {
+            let mut state = membership.state();
+            let redirect =
+                state.redirect.take().filter(|url| *url != self.shared.options.advertise);
+            (
+                state.forced.clone(),
+                redirect.or_else(|| state.source.as_ref().map(|(url, _)| url.clone())),
+            )
+        };
+        if let Some((url, at_least)) = forced {
+            let (_, source) = self.fetch(&url, false)?;
+            let is_intact = rank(source.stand.view.position) >= rank(at_least);
+            return is_intact
+                .then_some(source)
+                .ok_or_else(|| no_leader(format!("{url} has lost commits")));
+        }
+        let mut failure: Option<Error> = None;
+        let pushing = (ship == Ship::Push).then(|| PUSHING_SOURCE.to_owned());
+        let others = std::iter::once_with(|| known_urls(&self.shared, pushing)).flatten();
+        for url in
+            current.clone().into_iter().chain(others.filter(|url| Some(url) != current.as_ref()))
+        {
+            let error = match self
+                .try_source(&url, Some(&url) == current.as_ref() && !matches!(ship, Ship::Pull(_)))
+            {
+                Ok(source) => return Ok(source),
+                Err(error) if error.code() == "CLOSING" => {
+                    // An interrupted attempt is repeated.
+                    let mut state = membership.state();
+                    state.redirect = state.redirect.take().or(current.clone());
+                    return Err(error);
+                }
+                Err(error) => error,
+            };
+            let mut state = membership.state();
+            state.source = None;
+            if state.redirect.is_some() {
+                membership.interrupt.notify_one();
+            }
+            failure = failure.filter(|_| error.code() != "HISTORY_DISPUTED").or(Some(error));
+        }
+        Err(failure.unwrap_or_else(|| no_leader("it knows of no other node".into())))
+    }
+}
+
+fn no_leader(why: String) -> Error {
+    Error::unavailable("NO_LEADER", format!("this follower reaches no leader: {why}"))
+        .hint("start the leader, or `syncline promote` a follower")
+}
+
+/// The error for a history that only an operator can accept.
+pub(super) fn dispute(verdict: Succession, url: &str) -> Option<Error> {
+    let what = match verdict {
+        Succession::Follow | Succession::Behind | Succession::Sealed => return None,
+        Succession::Restored => "was restored, and lacks commits that this node has",
+        Succession::Split => "has the history of a separate promotion",
+        Succession::Unrelated => "has another database",
+    };
+    Some(Error::diverged("HISTORY_DISPUTED", format!("{url} {what}"))
+        .hint("`syncline resolve --keep node` here makes this copy lead; `--keep peer` follows the other, and holds what only this copy has"))
+}
+
+impl Upstream for PeerUpstream {
+    fn connect(&mut self) -> Result<&mut dyn Source> {
+        let source = self.choose()?;
+        let (shared, me) = (&self.shared, self.shared.own_view());
+        // Lowered before commits are undone, or the next start would take this copy for a restored one.
+        let fork = me.fork_with(&source.stand.view);
+        if fork < me.record.vouched {
+            shared.membership.change(&shared.options, |state| {
+                state.file.record.vouched = fork;
+                Ok(())
+            })?;
+        }
+        Ok(self.source.insert(source))
+    }
+
+    fn disconnect(&mut self) {
+        self.source = None;
+    }
+
+    fn pace(&self) -> Option<Duration> {
+        let is_behind =
+            |source: &RemoteSource| rank(self.shared.position()) < rank(source.stand.view.position);
+        Some(match self.shared.options.replication.ship {
+            Ship::Pull(every) if !self.source.as_ref().is_none_or(is_behind) => every,
+            _ => Duration::ZERO,
+        })
+    }
+
+    fn caught_up(&mut self) -> Result<Duration> {
+        let Some(RemoteSource { stand, received, .. }) = &self.source else {
+            return Ok(Duration::MAX);
+        };
+        let (shared, me, theirs) = (&self.shared, self.shared.own_view(), &stand.view.record);
+        if me.lineage == stand.view.lineage {
+            let vouched = me.record.vouched.max(theirs.vouched).min(me.position.version);
+            shared.membership.state().file.record.vouched = vouched;
+            if roster::is_due(&me, &theirs.roster) {
+                shared.membership.change(&shared.options, |state| {
+                    state.file.record.roster.clone_from(&theirs.roster);
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(stand.stale + received.elapsed())
+    }
+}

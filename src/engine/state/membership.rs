@@ -1,0 +1,183 @@
+//! This node among nodes with disks of their own: what it has recorded, and what it has heard.
+//!
+//! The record is `DATA_DIR/NAME.member`, so it outlives a rebuilt copy. Its member id holds only together with the
+//! empty file `NAME.anchor`, by inode and birth time: a copied or restored directory has another one.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+
+use crate::acknowledge::Level;
+use crate::acknowledge::confirmations::Confirmations;
+use crate::background::StopGuard;
+use crate::change::member::{MemberId, NodeRecord};
+use crate::change::{Position, Version};
+use crate::engine::options::DatabaseOptions;
+use crate::error::{Error, Result};
+use crate::ship::link::Link;
+use crate::ship::tail::Tail;
+use crate::ship::transfer::TransferServer;
+use crate::ship::tunnel::Tunnel;
+
+/// The content of the member file.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct MemberFile {
+    pub id: MemberId,
+    /// None until the file is first written.
+    pub anchor: Option<(u64, Option<SystemTime>)>,
+    /// Also set for a writer of the preset `readers`, once it has handed over to a follower.
+    pub own_disk: bool,
+    /// The role in the configuration when it last took effect.
+    pub configured_to_lead: bool,
+    pub record: NodeRecord,
+    /// Followers that were missing at a promotion with `--accept-loss`. One of them may have been promoted too.
+    pub given_up: Vec<String>,
+}
+
+/// One lock covers promises and confirmations, so that no confirmation overtakes a seal or a change of the roster.
+#[derive(Default)]
+pub(crate) struct MemberState {
+    pub file: MemberFile,
+    /// Set while this node leads an epoch.
+    pub confirmations: Option<Confirmations>,
+    pub beat: u64,
+    /// Writes at the database's level do not wait for followers.
+    pub degraded: bool,
+    /// The write that timed out then.
+    pub degraded_at: Version,
+    pub tail: Tail,
+    /// The source that this node follows, and the nodes from the leader to that source.
+    pub source: Option<(String, Vec<MemberId>)>,
+    /// A node to try first, because it is or is about to be the leader.
+    pub redirect: Option<String>,
+    /// A source to follow whatever this copy has, if it stands at least there.
+    pub forced: Option<(String, Position)>,
+    /// A node whose history this one refuses until an operator decides.
+    pub disputed: Option<(String, Position)>,
+    /// What an operator should know.
+    pub note: String,
+}
+
+pub(crate) struct Membership {
+    state: Mutex<MemberState>,
+    /// What the member file has. Locked before `state`.
+    saved: Mutex<MemberFile>,
+    own_disk: AtomicBool,
+    /// Wakes writes and reads that wait for followers.
+    pub confirmed: watch::Sender<()>,
+    /// Wakes followers' requests that wait for news.
+    pub news: watch::Sender<()>,
+    /// Ends the request that this node's follower is waiting in.
+    pub interrupt: Notify,
+    /// True while the role changes; requests wait for its end.
+    pub changing_role: watch::Sender<bool>,
+    pub link: Link,
+    pub tunnel: Tunnel,
+    pub transfers: TransferServer,
+    pub threads: Mutex<Vec<StopGuard>>,
+}
+
+fn failed(error: impl std::fmt::Display) -> Error {
+    Error::storage("MEMBER_FILE_FAILED", format!("the member file cannot be kept: {error}"))
+        .hint("check space and permissions in the data directory; a follower can start anew with an empty one")
+}
+
+fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTime>)>> {
+    let path = options.data_file("anchor");
+    Ok(options.disk.identity(&path)?.map(|id| (id.object, options.disk.created(&path))))
+}
+
+impl Membership {
+    /// `new_id` is for a directory that has no id, or that is not the one in which its id was drawn.
+    pub fn load(options: &DatabaseOptions, new_id: MemberId) -> Result<Membership> {
+        let bytes = options.disk.read(&options.data_file("member")).map_err(failed)?;
+        let saved: Option<MemberFile> =
+            bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose().map_err(failed)?;
+        let saved = saved.unwrap_or_default();
+        let mut file = saved.clone();
+        if file.anchor.is_none() || file.anchor != anchor(options).map_err(failed)? {
+            file.id = new_id;
+        }
+        Ok(Membership {
+            own_disk: AtomicBool::new(file.own_disk || options.replication.own_disk),
+            state: Mutex::new(MemberState { file, ..MemberState::default() }),
+            saved: Mutex::new(saved),
+            confirmed: watch::Sender::default(),
+            news: watch::Sender::default(),
+            interrupt: Notify::new(),
+            changing_role: watch::Sender::default(),
+            link: Link::new(&options.name, &options.peers),
+            tunnel: Tunnel::default(),
+            transfers: TransferServer::default(),
+            threads: Mutex::default(),
+        })
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, MemberState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn has_own_disk(&self) -> bool {
+        self.own_disk.load(Ordering::Relaxed)
+    }
+
+    /// Changes the state, and syncs the member file before another thread can see the change. Blocks on storage.
+    pub fn change<T>(
+        &self,
+        options: &DatabaseOptions,
+        change: impl FnOnce(&mut MemberState) -> Result<T>,
+    ) -> Result<T> {
+        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
+        let before = state.file.clone();
+        let changed = change(&mut state)
+            .and_then(|result| write(options, &mut state.file, &mut saved).map(|()| result));
+        if changed.is_err() {
+            state.file = before;
+        }
+        self.own_disk.fetch_or(state.file.own_disk, Ordering::Relaxed);
+        drop(state);
+        self.news.send_replace(());
+        self.confirmed.send_replace(());
+        changed
+    }
+
+    /// Syncs what may lag in the member file, without holding up confirmations.
+    pub fn save(&self, options: &DatabaseOptions) -> Result<()> {
+        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut file = self.state().file.clone();
+        write(options, &mut file, &mut saved)
+    }
+
+    /// The acknowledge level of writes that ask for none.
+    pub fn policy(&self, options: &DatabaseOptions) -> Level {
+        let inherited = || self.state().file.record.roster.acknowledge.parse().ok();
+        options
+            .replication
+            .inherit_acknowledge
+            .then(inherited)
+            .flatten()
+            .unwrap_or(options.acknowledge)
+    }
+}
+
+/// A database that never had to do with followers gets no member file.
+fn write(options: &DatabaseOptions, file: &mut MemberFile, saved: &mut MemberFile) -> Result<()> {
+    let is_needed =
+        saved.anchor.is_some() || file.own_disk || !file.record.roster.followers.is_empty();
+    if file == saved || !is_needed {
+        return Ok(());
+    }
+    if anchor(options).map_err(failed)?.is_none() {
+        options.disk.write_atomic(&options.data_file("anchor"), b"").map_err(failed)?;
+    }
+    file.anchor = anchor(options).map_err(failed)?;
+    let bytes = serde_json::to_vec(file).expect("a member file is plain data");
+    options.disk.write_atomic(&options.data_file("member"), &bytes).map_err(failed)?;
+    saved.clone_from(file);
+    Ok(())
+}

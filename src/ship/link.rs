@@ -1,0 +1,81 @@
+//! Sends messages to the same database on other nodes: `POST /v1/databases/DB/replicate`.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use hyper::Method;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use serde::de::DeserializeOwned;
+
+use super::message::{LARGEST_RESPONSE, PeerRequest, decode, encode};
+use crate::dial::Peers;
+use crate::error::{Error, Result};
+use crate::peer::{self, PeerClient, Timeout};
+
+#[derive(Clone)]
+pub(crate) struct Link {
+    client: PeerClient,
+    peers: Peers,
+    database: String,
+}
+
+impl Link {
+    pub fn new(database: &str, peers: &Peers) -> Link {
+        Link {
+            client: PeerClient::new(peers.clone()),
+            peers: peers.clone(),
+            database: database.into(),
+        }
+    }
+
+    /// Fails if the node at `url` sends nothing for as long as `silence`.
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        request: &PeerRequest,
+        silence: Duration,
+    ) -> Result<T> {
+        let lost = |lost| unreachable(url, lost);
+        let route =
+            format!("{}/v1/databases/{}/replicate", url.trim_end_matches('/'), self.database);
+        let mut request = peer::request(Method::POST, &route, self.peers.token(), encode(request))
+            .map_err(lost)?;
+        request
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        let mut response = self.client.send(request, Timeout::Idle(silence)).await.map_err(lost)?;
+        let mut body = BytesMut::new();
+        while body.len() <= LARGEST_RESPONSE
+            && let Some(chunk) = response.chunk().await.map_err(lost)?
+        {
+            body.extend_from_slice(&chunk);
+        }
+        if response.status.is_success() {
+            return decode(&body, LARGEST_RESPONSE);
+        }
+        let error =
+            refused(url, message_of(&body.freeze()).unwrap_or_else(|| response.status.to_string()));
+        Err(match response.status.as_u16() {
+            401 | 403 => {
+                error.hint("give this node a token with the scope replicate, as auth.node_token")
+            }
+            _ => error,
+        })
+    }
+}
+
+fn message_of(body: &Bytes) -> Option<String> {
+    let error: serde_json::Value = serde_json::from_slice(body).ok()?;
+    error["message"].as_str().map(str::to_owned)
+}
+
+pub(crate) fn unreachable(url: &str, why: impl Display) -> Error {
+    Error::unavailable("PEER_UNREACHABLE", format!("{url} cannot be reached: {why}"))
+        .hint("check that the node runs at this address; if the leader is gone, `syncline promote` a follower")
+}
+
+pub(crate) fn refused(url: &str, why: impl Display) -> Error {
+    Error::unavailable("PEER_REFUSED", format!("{url} refused the request: {why}"))
+        .hint("`syncline status` at that node says more")
+}
