@@ -1,4 +1,4 @@
-# Alerts on Syncline's metrics. What to do is in docs/operating.md, at the anchor that each one names.
+# Alerts on Syncline's metrics. What to do is in docs/, at the anchor that each one names.
 #
 #   rule_files: [syncline.rules.yml]
 #   scrape_configs:
@@ -33,6 +33,30 @@ groups:
           summary: "{{ $labels.database }} on {{ $labels.instance }} is {{ $labels.state }}"
           description: "It waits for a person. `syncline status` says what for, and which command decides it."
           runbook: docs/operating.md#a-decision-is-needed
+      - alert: SynclineHistoryDisputed
+        expr: syncline_history_disputed == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.database }} has conflicting histories"
+          description: "`syncline status` names the other node. Choose a side with `syncline resolve`."
+          runbook: docs/leader.md#conflicting-histories
+      - alert: SynclineDegraded
+        expr: syncline_degraded == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.database }} acknowledges writes without its followers"
+          description: "New writes may be on the leader's disk alone. Start the followers."
+          runbook: docs/operating.md#a-follower-does-not-confirm
+      - alert: SynclineFollowerStalled
+        expr: changes(syncline_follower_confirmed_version[5m]) == 0 unless syncline_follower_lag_commits == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.follower }} does not confirm writes to {{ $labels.database }}"
+          description: "While it is down, replacing a dead leader needs --accept-loss. Restart or remove it."
+          runbook: docs/operating.md#a-follower-does-not-confirm
       - alert: SynclineDigestMismatch
         expr: increase(syncline_digest_mismatch_total[15m]) > 0
         labels: {severity: critical}

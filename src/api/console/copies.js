@@ -1,8 +1,9 @@
 // Where the copies stand: the facts of this one, the picture, the readers, what HEAL did.
 
 import { by, cells, list, mark, say, sayOrHide, show, showGlyph } from "./dom.js";
+import { followerState } from "./followers.js";
 import { drawPicture } from "./picture.js";
-import { RUNGS, ago, count, isAway, number, place, span, time, verdict } from "./words.js";
+import { AWAY_MS, RUNGS, ago, count, followersOf, isAway, number, place, readersOf, span, time, verdict } from "./words.js";
 
 const SIGNS = { good: "✓", busy: "…", warn: "!", bad: "✗" };
 
@@ -12,7 +13,8 @@ function showVerdict(database, now, comparison) {
   say(by("verdict-sign"), SIGNS[level]);
   say(by("verdict-title"), title);
   say(by("verdict-text"), text);
-  sayOrHide(by("verdict-note"), database.note && `The node says: ${database.note}`);
+  const note = database.replication?.note || database.note;
+  sayOrHide(by("verdict-note"), note && `The node says: ${note}`);
   sayOrHide(by("verdict-do"), todo && `What to do: ${todo}`);
 }
 
@@ -42,15 +44,15 @@ function showLag(database, now) {
     return;
   }
   const here = database.readers.filter((reader) => !isAway(reader, now));
-  say(by("lag-title"), "Readers");
-  say(by("lag"), `${here.length} of ${database.readers.length}`);
+  say(by("lag-title"), database.replication ? "Followers" : "Readers");
+  say(by("lag"), `${here.length} of ${followersOf(database).length + readersOf(database).length}`);
   const most = here.reduce((most, reader) => Math.max(most, reader.behind), 0);
   say(by("lag-more"), here.length ? (most ? `the slowest was ${count(most, "commit", "commits")} behind` : "none was behind when last heard of") : "none is heard of");
 }
 
 function showReaders(database, now) {
-  show(by("readers-box"), database.role === "writer" && database.readers.length > 0);
-  list(by("readers"), database.readers, (reader) => reader.node, () => cells(["", "tell", "n", "n", ""]), (row, reader) => {
+  show(by("readers-box"), database.role === "writer" && readersOf(database).length > 0);
+  list(by("readers"), readersOf(database), (reader) => reader.node, () => cells(["", "tell", "n", "n", ""]), (row, reader) => {
     const history = { true: ["good", "✓ same"], false: ["bad", "✗ another"], null: ["", "log too short to tell"] }[reader.agrees];
     say(row.cells[0], reader.node);
     say(row.cells[1], reader.lost ? "will copy everything" : history[1]);
@@ -58,6 +60,17 @@ function showReaders(database, now) {
     say(row.cells[2], number(place(reader.position).version));
     say(row.cells[3], number(reader.behind));
     say(row.cells[4], ago(reader.seen, now));
+  });
+}
+
+function showFollowers(database) {
+  const followers = followersOf(database);
+  const known = (n) => (n === null ? "–" : number(n));
+  show(by("followers-box"), followers.length > 0);
+  list(by("followers"), followers, (follower) => follower.member, () => cells(["", "tell", "n", "n", "mono"]), (row, follower) => {
+    const { level, text } = followerState(follower, AWAY_MS);
+    [follower.node, text, known(follower.confirmed), known(follower.behind), follower.member].forEach((cell, i) => say(row.cells[i], cell));
+    mark(row.cells[1], "class", `tell ${level}`);
   });
 }
 
@@ -76,9 +89,12 @@ export function showCopies({ status, database, comparison, now, moves }) {
   showVerdict(database, now, comparison);
   showFacts(database, now);
   const hidden = drawPicture(by("picture"), database, status.node, comparison, now, moves);
-  say(by("picture-legend"), database.role === "writer"
+  say(by("picture-legend"), database.replication?.role === "leader"
+    ? "“Confirmed”: the follower has synced this version to its own disk. A follower in a chain confirms straight to the leader."
+    : database.role === "writer"
     ? `Readers tell every second where they stand. “Same history”: the chain of hashes up to there is this writer's, and each commit's digest agreed with the reader's own rows.${hidden > 0 ? ` ${count(hidden, "more reader is", "more readers are")} in the table.` : ""}`
     : "“Equal”: this copy and the writer's had the same history and the same rows at one version.");
+  showFollowers(database);
   showReaders(database, now);
   showHeal(database, now);
 }

@@ -5,7 +5,7 @@
 //!      └─ app.js                     the loop: ask, keep, show, once a second
 //!           ├─ api.js                requests, the token, what was asked and when
 //!           ├─ dom.js                elements whose text is never parsed as markup
-//!           ├─ words.js              states, positions, times in words
+//!           ├─ words.js followers.js states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
 //!           └─ panels: copies.js tables.js held.js query.js
 //! ```
@@ -52,6 +52,7 @@ const FILES: &[File] = &[
     ("chart.js", SCRIPT, include_bytes!("chart.js")),
     ("copies.js", SCRIPT, include_bytes!("copies.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
+    ("followers.js", SCRIPT, include_bytes!("followers.js")),
     ("held.js", SCRIPT, include_bytes!("held.js")),
     ("picture.js", SCRIPT, include_bytes!("picture.js")),
     ("query.js", SCRIPT, include_bytes!("query.js")),

@@ -1,7 +1,8 @@
 // The nodes of a database as a picture: who writes, where to, who follows, and how it is with each.
 
 import { mark, svg } from "./dom.js";
-import { ago, isAway, levelOf, number, place } from "./words.js";
+import { followerState } from "./followers.js";
+import { AWAY_MS, ago, followersOf, isAway, levelOf, number, place, readersOf } from "./words.js";
 
 const BOX = { width: 190, height: 78 };
 const STORE = { width: 104, height: 62 };
@@ -13,16 +14,25 @@ const cut = (text, length) => (text.length > length ? `${text.slice(0, length - 
 /** What there is to draw: nodes with what to write on them, and how it is with them. */
 function nodesOf(database, node, comparison, now) {
   const mine = { name: node, sub: `version ${number(place(database.position).version)}`, here: true };
+  const does = database.replication ? "leads" : "writes";
   if (database.role === "writer") {
-    const readers = database.readers.slice(0, MOST).map((reader) => ({ name: reader.node, ...ofReader(reader, now) }));
-    const hidden = database.readers.length - readers.length;
-    return { writer: { ...mine, ...ofState(database, "writes") }, readers, hidden };
+    const all = [...followersOf(database).map(ofFollower), ...readersOf(database).map((reader) => ({ name: reader.node, ...ofReader(reader, now) }))];
+    const readers = all.slice(0, MOST);
+    const hidden = all.length - readers.length;
+    return { writer: { ...mine, ...ofState(database, does) }, readers, hidden };
   }
   const writer = database.writer && {
     name: database.writer.replace(/^https?:\/\//, ""), sub: `version ${number(database.source_version)}`,
-    level: comparison?.error ? "away" : "good", verdict: comparison?.error ? "no answer" : "writes",
+    level: comparison?.error ? "away" : "good", verdict: comparison?.error ? "no answer" : does,
   };
   return { writer: writer || { name: "no writer known", sub: "", level: "away", verdict: "" }, readers: [{ ...mine, ...ofThis(database, comparison) }], hidden: 0 };
+}
+
+function ofFollower(follower) {
+  const { level, text } = followerState(follower, AWAY_MS);
+  const sub = follower.confirmed === null ? "nothing confirmed" : `confirmed ${number(follower.confirmed)}`;
+  const verdict = follower.behind > 0 ? `${text}, ${number(follower.behind)} behind` : text;
+  return { name: follower.node, sub, level: level === "warn" ? "away" : level, verdict };
 }
 
 function ofReader(reader, now) {
@@ -69,13 +79,13 @@ function box(node, { x, y }) {
     ...(node.here ? [svg("text", { x: BOX.width - 12, y: 25, class: "box-here", "text-anchor": "end" }, "this node")] : []));
 }
 
-function store({ x, y }) {
+function store({ x, y }, name) {
   const { width, height } = STORE;
   const bow = 9;
   return svg("g", { class: "store", transform: `translate(${x} ${y})` },
     svg("path", { d: `M0 ${bow}v${height - 2 * bow}a${width / 2} ${bow} 0 0 0 ${width} 0v${2 * bow - height}` }),
     svg("ellipse", { cx: width / 2, cy: bow, rx: width / 2, ry: bow }),
-    svg("text", { x: width / 2, y: height / 2 + 8, "text-anchor": "middle" }, "backing"),
+    svg("text", { x: width / 2, y: height / 2 + 8, "text-anchor": "middle" }, name),
     svg("text", { x: width / 2, y: height / 2 + 21, "text-anchor": "middle", class: "box-sub" }, "rows + log"));
 }
 
@@ -115,9 +125,9 @@ export function drawPicture(parent, database, node, comparison, now, moves) {
   const drawing = svg("svg", { viewBox: `0 0 ${at.width} ${at.height}`, width: at.width, height: at.height, role: "img" },
     wire(direct(side(at.writer, BOX, true), side(at.store, STORE, false), at.wide), writer.level, moves),
     ...readers.map((reader, i) => wire(toReader(i), reader.level, moves)),
-    box(writer, at.writer), store(at.store), ...readers.map((reader, i) => box(reader, at.reader(i))));
+    box(writer, at.writer), store(at.store, database.replication ? "leader's disk" : "backing"), ...readers.map((reader, i) => box(reader, at.reader(i))));
   const words = [writer, ...readers].map((one) => `${one.name}, ${one.sub}, ${one.verdict}`).join("; ");
-  mark(drawing, "aria-label", `Writer, backing database and readers: ${words}`);
+  mark(drawing, "aria-label", `${database.replication ? "Leader and followers" : "Writer, backing database and readers"}: ${words}`);
   parent.replaceChildren(drawing);
   return hidden;
 }

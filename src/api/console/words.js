@@ -1,5 +1,7 @@
 // What a node says, in words: states with what to do about them, positions, times.
 
+import { replicationVerdict } from "./followers.js";
+
 const numbers = new Intl.NumberFormat("en");
 const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit", second: "2-digit" });
 
@@ -63,11 +65,12 @@ export const levelOf = (state) => (state === "ok" ? "good" : STATES[state]?.[0] 
  *  is the last one. */
 export function verdict(database, now, comparison) {
   const known = STATES[database.state];
-  if (known) {
+  const replicated = database.replication && replicationVerdict(database, AWAY_MS);
+  if (known && !replicated) {
     const [level, title, text, todo] = known;
     return { level, title, text, todo: todo.replace("DB", database.name) };
   }
-  const found = database.role === "writer" ? ofWriter(database, now) : ofReader(database, comparison);
+  const found = replicated ?? (database.role === "writer" ? ofWriter(database, now) : ofReader(database, comparison));
   return database.held > 0 && found.level === "good" ? withHeld(found, database.held) : found;
 }
 
@@ -117,6 +120,12 @@ function ofReader({ name, mismatches }, comparison) {
 
 /** Whether a reader was not heard of for long. */
 export const isAway = (reader, now) => now - Date.parse(reader.seen) > AWAY_MS;
+
+/** The followers that this node leads. */
+export const followersOf = ({ replication }) => (replication?.role === "leader" ? replication.followers : []);
+
+/** The readers that are not among them. */
+export const readersOf = (database) => database.readers.filter(({ node }) => !followersOf(database).some((one) => one.node === node));
 
 /** The rungs of HEAL, in words. */
 export const RUNGS = {

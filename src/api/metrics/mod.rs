@@ -11,11 +11,12 @@
 //! ```
 //!
 //! [`table`] lists every metric. The reference page is generated from it, and a test compares it with real nodes.
-//! Readers' names are the only labels that come from outside. They come and go, and the recorder never forgets a
+//! Nodes' names are the only labels that come from outside. They come and go, and the recorder never forgets a
 //! series, so they are rendered here.
 //!
 //! Left out: histograms of each statement's time (a request's is there), and pushing to a gateway.
 
+mod followers;
 mod http;
 mod table;
 
@@ -38,6 +39,7 @@ use crate::change::Timestamp;
 use crate::engine::{Database, OpenTransactions, ResourceUsage, Role, State, Status};
 use crate::error::{Error, Kind};
 use crate::heal::RUNGS;
+use table::escaped;
 
 /// From 50 µs to 10 s.
 const SECONDS: [f64; 16] = [
@@ -108,7 +110,11 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     })?;
     let databases: Vec<_> = node.databases.values().cloned().collect();
     let look = |database: &Database| (database.status(), database.resource_usage());
-    let seen = blocking(move || Ok(databases.iter().map(look).collect::<Vec<_>>())).await?;
+    let peers = |database: &Database| {
+        (database.options().name.clone(), database.replication_status().unwrap_or_default())
+    };
+    let (seen, replication): (Vec<_>, Vec<_>) =
+        blocking(move || Ok(databases.iter().map(|it| (look(it), peers(it))).unzip())).await?;
     for (status, vitals) in &seen {
         observe(status);
         observe_vitals(&status.name, vitals);
@@ -116,6 +122,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     observe_node(node, recorder);
     let mut text = recorder.prometheus.render();
     render_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
+    followers::render(&mut text, &replication);
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))
 }
@@ -211,11 +218,6 @@ fn render_readers<'a>(text: &mut String, statuses: impl Iterator<Item = (&'a Sta
         let _ =
             write!(text, "# HELP {name} {}\n# TYPE {name} gauge\n{series}\n", table::help(name));
     }
-}
-
-/// A label's value as the text format has it.
-fn escaped(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[cfg(test)]

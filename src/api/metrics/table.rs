@@ -29,6 +29,7 @@ const fn metric(
 }
 
 const DB: &[&str] = &["database"];
+const FOLLOWER: &[&str] = &["database", "follower", "member"];
 
 /// All of them, as the reference lists them; `process_…` are a library's.
 #[rustfmt::skip]
@@ -48,6 +49,12 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_reader_lag_commits", Gauge, &["database", "reader"], "Commits that a reader had not yet when this writer last heard of it"),
     metric("syncline_reader_seen_seconds", Gauge, &["database", "reader"], "Time since this writer last heard of a reader"),
     metric("syncline_readers_lost_total", Counter, DB, "Readers that the log no longer reached back to: each copies everything"),
+    metric("syncline_followers", Gauge, DB, "Listed followers whose confirmations count, whether they are up or not; 0 unless this node leads"),
+    metric("syncline_followers_joining", Gauge, DB, "Listed followers whose confirmations do not count yet"),
+    metric("syncline_follower_confirmed_version", Gauge, FOLLOWER, "Last version that a follower confirmed to this leader; 0 before its first confirmation in this epoch"),
+    metric("syncline_follower_lag_commits", Gauge, FOLLOWER, "Commits that this leader has beyond that; none before the first confirmation"),
+    metric("syncline_degraded", Gauge, DB, "1 while this leader acknowledges at disk because too few followers confirm, else 0"),
+    metric("syncline_history_disputed", Gauge, DB, "1 while another node has a conflicting history and an operator must choose one, else 0"),
     metric("syncline_commit_seconds", Histogram, DB, "Time from the beginning of a group of writes until it is durable"),
     metric("syncline_group_size", Histogram, DB, "Programs that shared one sync"),
     metric("syncline_sync_seconds", Histogram, DB, "Time that the commit of a group took, which is mostly its sync"),
@@ -82,7 +89,9 @@ pub(super) const METRICS: &[Metric] = &[
 /// The values that labels take, and how many there may be.
 const LABELS: &[(&str, &str)] = &[
     ("database", "the configured databases"),
-    ("role", "`writer`, `reader`"),
+    ("role", "`writer` (also a leader), `reader` (also a follower)"),
+    ("follower", "names of listed followers, 32 at most"),
+    ("member", "the id of that follower's data directory"),
     (
         "state",
         "`ok`, `loading`, `healing`, `stale`, `restored`, `fenced`, `disk-full`, `source-damaged`, `failed`",
@@ -123,6 +132,11 @@ pub(super) fn describe() {
 
 pub(super) fn help(name: &str) -> &'static str {
     METRICS.iter().find(|metric| metric.name == name).map_or("", |metric| metric.help)
+}
+
+/// A label's value as the text format has it.
+pub(super) fn escaped(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 /// The page of the reference that lists them.

@@ -1,0 +1,48 @@
+// A leader and its followers, in words.
+
+const LEVELS = { memory: 0, disk: 0 };
+
+/** How many followers a write waits for. */
+const needed = ({ acknowledge, replication }) =>
+  LEVELS[acknowledge] ?? Number(acknowledge.match(/\d+/)?.[0] ?? Math.max(1, replication.followers.length));
+
+/** How it is with a listed follower, as its leader sees it. */
+export function followerState({ counts, confirmed, silent_ms }, awayMs) {
+  if (silent_ms === null || silent_ms > awayMs) return { level: "warn", text: "silent" };
+  if (!counts) return { level: "busy", text: "joining" };
+  return confirmed === null ? { level: "warn", text: "has not confirmed" } : { level: "good", text: "counts" };
+}
+
+/** The verdict on a leader or follower; none where the database's state says it all. */
+export function replicationVerdict(database, awayMs) {
+  const { name, state, replication } = database;
+  if (replication.needs_decision) {
+    return { level: "bad", title: "Another node has a conflicting history", text: "Both histories are kept until an operator chooses one.",
+      todo: `syncline resolve URL --database ${name} --keep node|peer` };
+  }
+  if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
+  if (state === "stale" || (state === "ok" && !replication.source)) {
+    return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from what is here; writes are refused.",
+      todo: `Start the leader, or promote a follower: syncline promote URL --database ${name}` };
+  }
+  const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
+  return state === "ok" ? { level: "good", title: "In step", text } : null;
+}
+
+function ofLeader(database, awayMs) {
+  const { acknowledge, replication: { degraded, followers } } = database;
+  const named = (level) => followers.filter((one) => followerState(one, awayMs).level === level).map((one) => one.node);
+  const [counting, missing] = [named("good"), named("warn")];
+  const todo = "Start the followers. Remove one that is gone for good: syncline cluster remove URL NAME";
+  if (degraded) {
+    return { level: "bad", title: "Degraded", text: `Writes are acknowledged at disk, not ${acknowledge}, until followers catch up.`, todo };
+  }
+  if (counting.length < needed(database)) {
+    return { level: "bad", title: "Too few followers", text: `Writes cannot be acknowledged at ${acknowledge}.`, todo };
+  }
+  if (missing.length) {
+    return { level: "warn", title: `No confirmation from ${missing.join(", ")}`, todo,
+      text: "Writes go on. If this leader fails while a listed follower is down, a promotion needs --accept-loss." };
+  }
+  return { level: "good", title: "In step", text: `This node leads and acknowledges at ${acknowledge}. Followers that count: ${counting.join(", ") || "none"}.` };
+}
