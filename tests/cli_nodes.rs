@@ -333,6 +333,18 @@ fn the_demo_ends_with_equal_copies_and_leaves_nothing_behind() {
     }
 }
 
+#[test]
+fn the_leader_demo_replaces_its_leader_and_ends_with_equal_copies() {
+    let out = ok(&["demo", "leader", "--port", &free_ports(2).to_string(), "--for", "1s"]);
+    let words = out.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut rest = words.as_str();
+    for part in
+        ["a leader", "a down", "b has all", "b leader", "a follower b", "all copies are equal"]
+    {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part:?} is missing:\n{out}")).1;
+    }
+}
+
 /// However the demo dies, its nodes end with it.
 #[test]
 fn the_demos_nodes_end_when_the_demo_is_killed() {

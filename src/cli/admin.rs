@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::arguments::{DatabaseArgs, PromoteArgs, ResolveArgs, RestoreSide, VerifyArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, print_line};
+use super::output::{note, print_line, printable};
 use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 
@@ -13,7 +13,14 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Connects to the node and selects the database.
 pub async fn connect(target: &DatabaseArgs) -> Result<(Client, String, NodeStatus), Failure> {
-    let client = target.node.client(TIMEOUT)?;
+    connect_within(target, TIMEOUT).await
+}
+
+pub async fn connect_within(
+    target: &DatabaseArgs,
+    timeout: Duration,
+) -> Result<(Client, String, NodeStatus), Failure> {
+    let client = target.node.client(timeout)?;
     let status = client.status().await?;
     let given = target.database.clone().or_else(|| client.endpoint().database.clone());
     let names: Vec<&str> = status.databases.iter().map(|db| db.name.as_str()).collect();
@@ -63,12 +70,15 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
     })
 }
 
-/// Makes a reader the writer.
+/// Makes a reader the writer, or a follower the leader.
 pub fn promote(arguments: &PromoteArgs) -> Outcome {
     block_on(async {
         let (client, database, status) = connect(&arguments.target).await?;
         if let Some(to) = arguments.to.as_ref().filter(|to| **to != status.node) {
             return Err(other_node(&status.node, to));
+        }
+        if status.database(&database).is_some_and(|db| db.replication.is_some()) {
+            return promote_follower(&client, &status.node, &database, arguments.accept_loss).await;
         }
         let position = client.promote(&database, arguments.accept_loss).await?;
         print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
@@ -80,7 +90,35 @@ pub fn promote(arguments: &PromoteArgs) -> Outcome {
     })
 }
 
-/// Under a shared backing database a node can only take the epoch for itself.
+/// Tries without `accept_loss` first, because the refusal says what the operator accepts.
+async fn promote_follower(
+    client: &Client,
+    node: &str,
+    database: &str,
+    accept_loss: bool,
+) -> Outcome {
+    let (position, doubt) = match client.promote(database, false).await {
+        Err(doubt) if accept_loss && doubt.code() == "LOSS_POSSIBLE" => {
+            (client.promote(database, true).await?, Some(doubt))
+        }
+        promoted => (promoted?, None),
+    };
+    print_line(format_args!("{node} is the leader of {database} at {position}"))?;
+    if let Some(doubt) = doubt {
+        print_line(printable(&doubt.to_string()))?;
+        note(
+            "  hint: a node that comes back holds the writes that only it has; see `syncline held list` there",
+        );
+    } else {
+        print_line("it has every write that a listed follower confirmed")?;
+    }
+    note(
+        "  hint: the role survives restarts, and the old leader follows by itself; no configuration needs a change",
+    );
+    Ok(Exit::Yes)
+}
+
+/// A node can only take the epoch for itself.
 fn other_node(asked: &str, to: &str) -> Failure {
     let message = format!("this is node {asked:?}, which cannot make {to:?} the writer");
     Failure::new(
@@ -91,17 +129,19 @@ fn other_node(asked: &str, to: &str) -> Failure {
     )
 }
 
-/// Decides a restore.
+/// Decides a restore, or a conflict with the history of another node.
 pub fn resolve(arguments: &ResolveArgs) -> Outcome {
     let keep = match arguments.keep {
         RestoreSide::Node => "node",
         RestoreSide::Backing => "backing",
+        RestoreSide::Peer => "peer",
     };
     block_on(async {
         let (client, database, _) = connect(&arguments.target).await?;
         let position = client.resolve(&database, keep).await?;
+        let next = if arguments.keep == RestoreSide::Peer { "following" } else { "writing" };
         print_line(format_args!(
-            "{database}: kept the {keep}'s side; writing goes on from {position}"
+            "{database}: kept the {keep}'s side; {next} goes on from {position}"
         ))?;
         Ok(Exit::Yes)
     })

@@ -12,7 +12,10 @@ use crate::endpoint::http::Login;
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// The writer's port; the readers take the next two, administration ten more.
+    /// Which system to show.
+    #[arg(value_enum, default_value_t = DemoPreset::Readers)]
+    pub preset: DemoPreset,
+    /// The first node's port; the others take the next two, administration ten more.
     #[arg(long, default_value_t = 8080)]
     pub port: u16,
     /// Ends by itself after this time, such as 30s.
@@ -21,6 +24,15 @@ pub struct DemoArgs {
     /// Writes nothing after the data is loaded.
     #[arg(long)]
     pub no_traffic: bool,
+}
+
+/// Which system a demo shows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum DemoPreset {
+    /// A writer and two readers over one file; a reader is killed and catches up.
+    Readers,
+    /// A leader and two followers; the leader is killed and replaced, and comes back.
+    Leader,
 }
 
 #[derive(Debug, Args, Default)]
@@ -37,9 +49,12 @@ pub struct ServeArgs {
     /// Where operators connect.
     #[arg(long, value_name = "ADDR")]
     pub admin_listen: Option<String>,
-    /// Where other nodes connect (nothing listens there in this version).
+    /// A further address at which other nodes can connect; by default they use `--listen`.
     #[arg(long, value_name = "ADDR")]
     pub peer_listen: Option<String>,
+    /// Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`.
+    #[arg(long, value_name = "URL")]
+    pub follow: Option<String>,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
@@ -230,7 +245,7 @@ pub struct HeldOne {
 pub struct PromoteArgs {
     #[command(flatten)]
     pub target: DatabaseArgs,
-    /// The node that shall become the writer; must be the one asked.
+    /// The node that shall become the writer or leader; must be the one asked.
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
     /// Proceeds although acknowledged writes may be lost.
@@ -247,13 +262,15 @@ pub struct ResolveArgs {
     pub keep: RestoreSide,
 }
 
-/// Which side of a restore to keep.
+/// Which side of a restore or of a conflict between nodes to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum RestoreSide {
     /// This node's copy.
     Node,
     /// What lies in the backing database.
     Backing,
+    /// The history of the other node, which `status` names.
+    Peer,
 }
 
 #[derive(Debug, Args)]

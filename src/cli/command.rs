@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use super::{arguments, diff, gateway, import, sync, token};
+use super::{arguments, cluster, diff, gateway, import, sync, token};
 
 /// Keeps SQL tables in step: across processes, servers and datacenters.
 ///
@@ -19,7 +19,7 @@ pub struct Cli {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Shows a writer and two readers at work on real data.
+    /// Shows three nodes at work on real data.
     Demo(arguments::DemoArgs),
     /// Runs a node.
     Serve(arguments::ServeArgs),
@@ -39,9 +39,11 @@ pub enum Command {
     Verify(arguments::VerifyArgs),
     /// Shows, replays or discards what a copy could not apply or had to undo.
     Held(arguments::HeldArgs),
-    /// Makes a reader the writer.
+    /// Makes a reader the writer, or a follower the leader.
     Promote(arguments::PromoteArgs),
-    /// Resolves a restore by choosing which side to keep.
+    /// Shows or changes a leader's list of followers.
+    Cluster(cluster::ClusterArgs),
+    /// Resolves a restore or conflicting histories by choosing which side to keep.
     Resolve(arguments::ResolveArgs),
     /// Turns an existing PostgreSQL database into a backing database.
     Adopt(arguments::AdoptArgs),

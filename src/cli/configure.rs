@@ -5,7 +5,8 @@ use std::path::Path;
 use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{print, print_line};
-use crate::config::{Config, Flag, Problems, Sources};
+use crate::config::{Config, Database, Flag, Problems, Sources};
+use crate::engine::Role;
 
 /// Checks or shows a configuration.
 pub fn run(arguments: &ConfigArgs) -> Outcome {
@@ -23,9 +24,18 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
 
 /// The node's role for each database, on one line.
 fn summary(config: &Config) -> String {
-    let database = |db: &crate::config::Database| format!("{} of {}", db.role.as_str(), db.name);
+    let database = |db: &Database| format!("{} of {}", role_name(db), db.name);
     let databases: Vec<String> = config.databases.iter().map(database).collect();
     format!("node {} is {}", config.node.name, databases.join(", "))
+}
+
+/// The configured role, by the name that the preset has for it.
+pub fn role_name(db: &Database) -> &'static str {
+    match (db.replication().own_disk, db.role) {
+        (true, Role::Writer) => "leader",
+        (true, Role::Reader) => "follower",
+        (false, role) => role.as_str(),
+    }
 }
 
 /// Reads a node's configuration: the file, this process's environment, the flags.

@@ -4,10 +4,10 @@
 //! serve      a node                      status, health      how it is doing
 //! shell      SQL                         held, resolve, verify, promote      operators' decisions
 //! config     what a file means           explain             what it promises, what failures cost
-//! demo       a writer and two readers    adopt, release      a PostgreSQL database that has tables
+//! demo       three nodes at work         adopt, release      a PostgreSQL database that has tables
 //! diff       are two databases equal     sync                make one equal to another
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
-//! token      access tokens
+//! token      access tokens               cluster             a leader's followers
 //! ```
 //!
 //! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
@@ -18,6 +18,7 @@
 mod admin;
 mod adopt;
 mod arguments;
+mod cluster;
 mod command;
 mod comparison;
 mod configure;
@@ -25,6 +26,7 @@ mod demo;
 mod diff;
 mod exit;
 mod explain;
+mod followers;
 mod gateway;
 mod held;
 mod import;
@@ -62,6 +64,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Verify(arguments) => admin::verify(&arguments),
         Command::Held(arguments) => held::run(&arguments),
         Command::Promote(arguments) => admin::promote(&arguments),
+        Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Resolve(arguments) => admin::resolve(&arguments),
         Command::Adopt(arguments) => adopt::adopt(&arguments),
         Command::Release(arguments) => adopt::release(&arguments),

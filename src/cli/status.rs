@@ -10,7 +10,7 @@ use super::exit::{Exit, Failure, Outcome};
 use super::output::{print, print_line};
 use super::runtime::block_on;
 use super::shell::table;
-use super::watch;
+use super::{followers, watch};
 use crate::client::{Asked, Client, DatabaseStatus, NodeStatus};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +53,7 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
         let written = client.status_json().await?;
         let status = read(&written)?;
         print(&if arguments.json { lines(&written) } else { render(&status) })?;
-        Ok(verdict(&status))
+        Ok(verdict(&status.databases))
     })
 }
 
@@ -65,12 +65,11 @@ pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
 }
 
 /// Exit code 0 if healthy, 4 if an operator must decide, else 1.
-fn verdict(status: &NodeStatus) -> Exit {
-    let states = || status.databases.iter().map(|db| db.state.as_str());
-    if states().any(|state| matches!(state, "restored" | "fenced")) {
+pub fn verdict(databases: &[DatabaseStatus]) -> Exit {
+    if databases.iter().any(DatabaseStatus::needs_decision) {
         return Exit::Decision;
     }
-    let well = status.databases.iter().all(DatabaseStatus::is_well);
+    let well = databases.iter().all(DatabaseStatus::is_well);
     if well { Exit::Yes } else { Exit::No }
 }
 
@@ -104,7 +103,7 @@ fn render(status: &NodeStatus) -> String {
 pub fn row(database: &DatabaseStatus) -> Vec<String> {
     vec![
         database.name.clone(),
-        database.role.clone(),
+        database.role_name().into(),
         database.state.clone(),
         database.epoch().into(),
         database.version().into(),
@@ -146,7 +145,10 @@ pub fn notes(database: &DatabaseStatus) -> String {
     if let Some(step) = next_step(&database.state) {
         out.push_str(&format!("  hint: {step}\n"));
     }
-    for reader in &database.readers {
+    out.push_str(&followers::describe(database));
+    let listed = || database.replication.iter().flat_map(|replication| &replication.followers);
+    let is_listed = |name: &str| listed().any(|follower| follower.node == name);
+    for reader in database.readers.iter().filter(|reader| reader.lost || !is_listed(&reader.node)) {
         let same = reader.position == database.position;
         let version = reader.position.split('.').nth(1).unwrap_or("?");
         let place = if same {
@@ -195,7 +197,16 @@ mod tests {
             ("restored", Exit::Decision),
             ("fenced", Exit::Decision),
         ] {
-            assert_eq!(verdict(&parsed(state)), exit, "{state}");
+            assert_eq!(verdict(&parsed(state).databases), exit, "{state}");
+        }
+    }
+
+    #[test]
+    fn a_degraded_or_disputed_leader_is_not_well() {
+        for (flag, exit) in [("degraded", Exit::No), ("needs_decision", Exit::Decision)] {
+            let mut status = node("ok");
+            status["databases"][0]["replication"] = json!({"role": "leader", flag: true});
+            assert_eq!(verdict(&read(&status).unwrap().databases), exit, "{flag}");
         }
     }
 

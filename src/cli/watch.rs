@@ -19,6 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
 use super::exit::{Exit, Failure, Outcome};
+use super::followers;
 use super::output::{printable, short, try_print};
 use super::status::{HEAD, notes, read, row, stale};
 use crate::change::{Clock, SystemClock};
@@ -110,7 +111,8 @@ impl RecentSamples {
     /// The lag of the last seconds, drawn; none if there is nothing to draw.
     fn strip(&self, database: &DatabaseStatus) -> Option<String> {
         let most = self.lag.iter().flatten().max()?;
-        let (what, unit) = match database.role.as_str() {
+        let (what, unit) = match database.role_name() {
+            "leader" => ("slowest follower", "commits behind"),
             "writer" => ("slowest reader", "commits behind"),
             _ => ("stale", "ms"),
         };
@@ -171,15 +173,16 @@ impl WatchState {
         for database in self.status.iter().flat_map(|status| &status.databases) {
             let rate = self.histories.get(&database.name).map_or(0.0, |history| history.rate);
             out += &format!(
-                "{at} {} {} {} at {}.{}, {} behind, {} stale, {rate:.1} commits/s, {} held\n",
+                "{at} {} {} {} at {}.{}, {} behind, {} stale, {rate:.1} commits/s, {} held{}\n",
                 database.name,
-                database.role,
+                database.role_name(),
                 database.state,
                 database.epoch(),
                 database.version(),
                 database.behind(),
                 stale(database),
                 database.held,
+                followers::summary(database),
             );
         }
         out

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
+use crate::engine::ReplicationStatus;
 
 /// `GET /v1/status`.
 #[derive(Debug, Clone, Deserialize)]
@@ -15,6 +16,13 @@ pub struct NodeStatus {
     pub node: String,
     /// Its databases.
     pub databases: Vec<DatabaseStatus>,
+}
+
+impl NodeStatus {
+    /// The database of this name.
+    pub fn database(&self, name: &str) -> Option<&DatabaseStatus> {
+        self.databases.iter().find(|database| database.name == name)
+    }
 }
 
 /// A database in a status.
@@ -54,12 +62,25 @@ pub struct DatabaseStatus {
     pub mismatches: u64,
     /// Registered readers (at a writer).
     pub readers: Vec<ReaderEntry>,
+    /// Its leader and followers, if it has any.
+    pub replication: Option<ReplicationStatus>,
 }
 
 /// A table in a status.
 pub type TableStatus = TablePosition;
 
 impl DatabaseStatus {
+    /// `leader` or `follower` among nodes with disks of their own, else `writer` or `reader`.
+    pub fn role_name(&self) -> &str {
+        self.replication.as_ref().map_or(&self.role, |replication| &replication.role)
+    }
+
+    /// Whether an operator must decide how the database goes on.
+    pub fn needs_decision(&self) -> bool {
+        matches!(self.state.as_str(), "restored" | "fenced")
+            || self.replication.as_ref().is_some_and(|it| it.needs_decision)
+    }
+
     /// The version part of the position.
     pub fn version(&self) -> &str {
         self.position.split('.').nth(1).unwrap_or("?")
@@ -79,6 +100,7 @@ impl DatabaseStatus {
     /// Whether the database needs no attention from an operator.
     pub fn is_well(&self) -> bool {
         matches!(self.state.as_str(), "ok" | "healing")
+            && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
     }
 }
 
@@ -183,7 +205,19 @@ impl Client {
         Ok(moved.position)
     }
 
-    /// Decides a restore: `keep` is `node` or `backing`.
+    /// Takes the follower with this member id off the leader's list.
+    pub async fn remove_follower(
+        &self,
+        database: &str,
+        member: &str,
+        accept_loss: bool,
+    ) -> Result<()> {
+        let path = database_path(database, &format!("followers/{member}/remove"));
+        let _: serde_json::Value = self.post(&path, json!({"accept_loss": accept_loss})).await?;
+        Ok(())
+    }
+
+    /// Decides a restore or a conflict between nodes: `keep` is `node`, `backing` or `peer`.
     pub async fn resolve(&self, database: &str, keep: &str) -> Result<String> {
         let moved: NewPosition =
             self.post(&database_path(database, "resolve"), json!({"keep": keep})).await?;

@@ -1,4 +1,4 @@
-//! `demo`: a writer and two readers at work on real data.
+//! `demo`: a writer and two readers at work on real data. `leader` has the demo of that preset.
 //!
 //! ```text
 //! start three processes ─► load the flights over HTTP ─► rounds ─► all equal? ─► stop, clean up
@@ -11,6 +11,7 @@
 //! the writer's response to the first poll that finds the write at a reader.
 
 mod flights;
+mod leader;
 mod nodes;
 mod view;
 
@@ -20,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use super::arguments::DemoArgs;
+use super::arguments::{DemoArgs, DemoPreset};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{print, print_line, try_print};
 use super::runtime::block_on;
@@ -62,7 +63,10 @@ async fn interrupted() {
 }
 
 async fn show(arguments: &DemoArgs) -> Outcome {
-    let nodes = Nodes::start(arguments.port).await?;
+    if arguments.preset == DemoPreset::Leader {
+        return leader::show(arguments).await;
+    }
+    let nodes = Nodes::start(arguments.port, arguments.preset).await?;
     print_line("three processes share one SQLite file: a writer and two readers")?;
     let mut stream = nodes.writer().client.stream();
     let begin = Instant::now();

@@ -1,4 +1,4 @@
-//! Three processes of this program over one backing file.
+//! Three processes of this program, over one backing file or with a copy each.
 //!
 //! Each is started with a pipe as its standard input and ends when that ends. The pipe closes with
 //! this process, however it dies, so none is left behind.
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use super::super::arguments::DemoPreset;
 use super::super::exit::{Exit, Failure};
 use crate::client::{Client, Endpoint};
 
@@ -20,16 +21,17 @@ const STOP: Duration = Duration::from_secs(5);
 
 pub struct DemoNode {
     pub name: &'static str,
-    /// `writer` or `reader`.
+    /// The configured role.
     pub role: &'static str,
     pub url: String,
     pub admin_url: String,
     pub client: Client,
+    pub admin: Client,
     folder: PathBuf,
     child: Option<Child>,
 }
 
-/// A writer and two readers in a temporary folder.
+/// Three nodes in a temporary folder.
 pub struct Nodes {
     /// The writer first.
     pub all: Vec<DemoNode>,
@@ -40,13 +42,18 @@ pub struct Nodes {
 impl Nodes {
     /// Finds six free ports, writes three configurations, starts three processes, and waits until
     /// they answer.
-    pub async fn start(port: u16) -> Result<Nodes, Failure> {
+    pub async fn start(port: u16, preset: DemoPreset) -> Result<Nodes, Failure> {
         check_ports(port)?;
         let folder = tempfile::Builder::new().prefix("syncline-demo-").tempdir()?;
-        let names = [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")];
+        let names = match preset {
+            DemoPreset::Readers => {
+                [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")]
+            }
+            DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
+        };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
-            .map(|(port, (name, role))| DemoNode::prepare(folder.path(), name, role, port))
+            .map(|(own, (name, role))| DemoNode::prepare(folder.path(), name, role, own, port))
             .collect();
         let mut nodes = Nodes { all: all?, _folder: folder };
         for node in &mut nodes.all {
@@ -96,18 +103,17 @@ impl DemoNode {
         name: &'static str,
         role: &'static str,
         port: u16,
+        first_port: u16,
     ) -> Result<DemoNode, Failure> {
         let folder = shared.join(name);
         fs::create_dir(&folder)?;
-        let backing = shared.join("flights.db");
-        fs::write(
-            folder.join("syncline.toml"),
-            configuration(name, role, port, &folder, &backing),
-        )?;
+        let source = source_settings(role, &shared.join("flights.db"), first_port);
+        fs::write(folder.join("syncline.toml"), configuration(name, role, port, &folder, &source))?;
         let url = format!("http://127.0.0.1:{port}");
         let client = Client::new(Endpoint::parse(&url)?, Duration::from_secs(10))?;
         let admin_url = format!("http://127.0.0.1:{}", port + ADMIN);
-        Ok(DemoNode { name, role, url, admin_url, client, folder, child: None })
+        let admin = Client::new(Endpoint::parse(&admin_url)?, START)?;
+        Ok(DemoNode { name, role, url, admin_url, client, admin, folder, child: None })
     }
 
     pub fn start(&mut self) -> Result<(), Failure> {
@@ -171,15 +177,22 @@ impl DemoNode {
     }
 }
 
-fn configuration(name: &str, role: &str, port: u16, folder: &Path, backing: &Path) -> String {
-    let copy = if role == "writer" { "disk" } else { "memory" };
-    let admin = port + ADMIN;
-    let quoted = |path: &Path| toml::Value::from(path.display().to_string()).to_string();
-    let (folder, backing) =
-        (quoted(folder), quoted(&PathBuf::from(format!("sqlite:{}", backing.display()))));
+/// The keys that say where a node of this role gets its rows.
+fn source_settings(role: &str, backing: &Path, first_port: u16) -> String {
+    let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
+    match role {
+        "leader" => "preset = \"leader\"".into(),
+        "follower" => format!("preset = \"leader\"\nfollow = [\"http://127.0.0.1:{first_port}\"]"),
+        "writer" => format!("backing = {backing}\nworking_copy = \"disk\""),
+        _ => format!("backing = {backing}\nworking_copy = \"memory\""),
+    }
+}
+
+fn configuration(name: &str, role: &str, port: u16, folder: &Path, source: &str) -> String {
+    let (admin, folder) = (port + ADMIN, toml::Value::from(folder.display().to_string()));
     format!(
         "[node]\nname = \"{name}\"\ndata_dir = {folder}\nlisten = \"127.0.0.1:{port}\"\nadmin_listen = \"127.0.0.1:{admin}\"\n\n\
-         [databases.flights]\nrole = \"{role}\"\nbacking = {backing}\nworking_copy = \"{copy}\"\n\n\
+         [databases.flights]\nrole = \"{role}\"\n{source}\n\n\
          [databases.flights.heal]\ncheck_every = \"2s\"\nfull_every = \"10s\"\n"
     )
 }
@@ -201,8 +214,8 @@ mod tests {
     #[test]
     fn each_configuration_is_one_that_serve_accepts() {
         for role in ["writer", "reader"] {
-            let text =
-                configuration("n", role, 8080, Path::new("/tmp/a b"), Path::new("/tmp/x.db"));
+            let source = source_settings(role, Path::new("/tmp/x.db"), 8080);
+            let text = configuration("n", role, 8080, Path::new("/tmp/a b"), &source);
             let sources = crate::config::Sources {
                 file: Some(("demo".into(), text)),
                 environment: Vec::new(),

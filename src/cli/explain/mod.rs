@@ -4,6 +4,9 @@
 //!
 //! Left out: the presets that are not in this version.
 
+mod explanation;
+mod leader;
+
 use serde_json::json;
 
 use super::arguments::ExplainArgs;
@@ -14,31 +17,7 @@ use crate::acknowledge::Level;
 use crate::config::units::{show_duration, show_size};
 use crate::config::{Config, Database};
 use crate::engine::{BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Explanation {
-    database: String,
-    role: &'static str,
-    answers: Vec<PolicyAnswer>,
-    promises: Vec<String>,
-    failures: Vec<FailureCost>,
-}
-
-/// One of the five questions.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct PolicyAnswer {
-    question: &'static str,
-    answer: String,
-    means: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct FailureCost {
-    failure: &'static str,
-    lost: String,
-    meanwhile: String,
-    then: String,
-}
+use explanation::{Explanation, FailureCost, PolicyAnswer, unsynced};
 
 /// Explains every database of a configuration, or one.
 pub fn run(arguments: &ExplainArgs) -> Outcome {
@@ -63,8 +42,12 @@ fn chosen<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Database
 }
 
 fn explain(db: &Database) -> Explanation {
+    if db.replication().own_disk {
+        return leader::explain(db);
+    }
     Explanation {
         database: db.name.clone(),
+        preset: "readers",
         role: db.role.as_str(),
         answers: answers(db),
         promises: promises(db),
@@ -156,17 +139,6 @@ fn promises(db: &Database) -> Vec<String> {
     }
     out.push("What is undone is held: listed, shown and replayable with `syncline held`.".into());
     out
-}
-
-/// What is lost of the acknowledged commits when the writer ends without warning.
-fn unsynced(db: &Database) -> String {
-    match db.acknowledge {
-        Level::Memory => format!(
-            "acknowledged commits of the last {}; their receipts answer `undone`",
-            show_duration(db.flush_every)
-        ),
-        _ => "nothing that was acknowledged".into(),
-    }
 }
 
 fn writer_process(db: &Database) -> FailureCost {
@@ -285,7 +257,8 @@ fn backing_away(db: &Database) -> FailureCost {
 }
 
 fn words(explained: &Explanation) -> String {
-    let mut out = format!("{}: {} of preset readers\n\n", explained.database, explained.role);
+    let mut out =
+        format!("{}: {} of preset {}\n\n", explained.database, explained.role, explained.preset);
     let wide = explained.answers.iter().map(|a| a.answer.len()).max().unwrap_or(0);
     for PolicyAnswer { question, answer, means } in &explained.answers {
         out.push_str(&format!("{question:<12} {answer:<wide$}  {means}\n"));

@@ -1,0 +1,105 @@
+//! `cluster`: shows and changes a leader's list of followers.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::admin::connect_within;
+use super::arguments::DatabaseArgs;
+use super::exit::{Exit, Failure, Outcome};
+use super::output::{note, print, print_line, printable};
+use super::runtime::block_on;
+use super::{followers, status};
+use crate::client::{DatabaseStatus, NodeStatus};
+use crate::engine::ReplicationStatus;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Args)]
+pub struct ClusterArgs {
+    #[command(subcommand)]
+    pub action: ClusterAction,
+}
+
+/// What to do with the list of followers.
+#[derive(Debug, Subcommand)]
+pub enum ClusterAction {
+    /// Shows the leader and its followers. Only the leader knows how far each one is.
+    Status {
+        #[command(flatten)]
+        target: DatabaseArgs,
+        /// One JSON object a line.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Takes a follower off the leader's list. Stop the follower first, or it joins again.
+    Remove {
+        #[command(flatten)]
+        target: DatabaseArgs,
+        /// The follower's name or member id, as `cluster status` shows them.
+        name: String,
+        /// Removes it although it is the last follower that counts.
+        #[arg(long)]
+        accept_loss: bool,
+    },
+}
+
+pub fn run(arguments: &ClusterArgs) -> Outcome {
+    match &arguments.action {
+        ClusterAction::Status { target, json } => block_on(show(target, *json)),
+        ClusterAction::Remove { target, name, accept_loss } => {
+            block_on(remove(target, name, *accept_loss))
+        }
+    }
+}
+
+async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
+    let (_, name, node) = connect_within(target, TIMEOUT).await?;
+    let (database, replication) = replicated(&node, &name)?;
+    if as_json {
+        let mut line = json!(replication);
+        line["type"] = "cluster".into();
+        line["node"] = json!(node.node);
+        line["database"] = json!(name);
+        line["position"] = json!(database.position);
+        print_line(line)?;
+    } else {
+        let (epoch, version) = (database.epoch(), database.version());
+        print_line(format_args!("node {}, epoch {epoch}, version {version}", node.node))?;
+        print(&status::notes(database))?;
+        if !followers::leads(replication) {
+            print(&followers::table(replication))?;
+        }
+    }
+    Ok(status::verdict(std::slice::from_ref(database)))
+}
+
+async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
+    let (client, database, node) = connect_within(target, TIMEOUT).await?;
+    let listed = &replicated(&node, &database)?.1.followers;
+    // A wiped node is listed twice under one name, its old directory first.
+    let Some(follower) = listed.iter().find(|it| it.node == name || it.member == name) else {
+        let message = format!("no follower {name:?} is listed");
+        let hint = "`syncline cluster status` shows the list";
+        return Err(Failure::new(Exit::Usage, "FOLLOWER_UNKNOWN", &message, hint));
+    };
+    client.remove_follower(&database, &follower.member, accept_loss).await?;
+    let (name, member) = (printable(&follower.node), &follower.member);
+    print_line(format_args!("{database}: removed follower {name} (member {member})"))?;
+    note("  hint: it joins again if it is running or restarts");
+    Ok(Exit::Yes)
+}
+
+fn replicated<'a>(
+    node: &'a NodeStatus,
+    name: &str,
+) -> Result<(&'a DatabaseStatus, &'a ReplicationStatus), Failure> {
+    let found = node.database(name).and_then(|db| Some((db, db.replication.as_ref()?)));
+    found.ok_or_else(|| {
+        let message = format!("{name} has no list of followers at this node");
+        let hint =
+            "`syncline status` shows its readers; `syncline serve --follow URL` starts a follower";
+        Failure::new(Exit::No, "NO_FOLLOWERS", &message, hint)
+    })
+}
