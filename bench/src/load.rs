@@ -4,6 +4,7 @@
 //! from what it measures; pgbench, on the other side, is as lean. Each connection has one request
 //! under way, as a client that waits for its answer has.
 
+use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -36,6 +37,9 @@ pub struct Args {
     /// Over WebSockets, each with one stream, in place of one-shot pipelines.
     #[arg(long)]
     websocket: bool,
+    /// Requests a second, of all connections together. Default: as many as the server answers.
+    #[arg(long)]
+    rate: Option<f64>,
 }
 
 /// What a request does.
@@ -74,6 +78,11 @@ fn insert(client: usize) -> String {
 fn select(id: u64) -> String {
     let arguments = format!(r#"{{"type":"integer","value":"{id}"}}"#);
     statement("SELECT id, client, body FROM bench WHERE id = ?", &arguments)
+}
+
+/// An insert of one row, over HTTP.
+pub fn write(address: SocketAddr) -> Vec<u8> {
+    pipeline(address, &insert(0))
 }
 
 /// A point read of one row, over HTTP.
@@ -166,14 +175,19 @@ impl Connection {
         }
     }
 
-    /// Ends this exchange and begins the next one.
-    fn turn(&mut self) -> Result<()> {
+    /// Ends this exchange.
+    fn end(&mut self) -> Result<()> {
         match self.websocket {
             true => frames::check(&self.received)?,
             false => check(&self.received)?,
         }
         self.received.clear();
         self.whole = None;
+        Ok(())
+    }
+
+    /// Begins the next exchange.
+    fn begin(&mut self) -> Result<()> {
         self.sent = 0;
         self.next = (self.next + 1) % self.requests.len();
         self.begun = Instant::now();
@@ -229,7 +243,7 @@ pub fn run(args: &Args) -> Result<()> {
         connection.begun = Instant::now();
         connection.send()?;
     }
-    let mut latencies = exchange(&mut poll, &mut connections, deadline)?;
+    let mut latencies = exchange(&mut poll, &mut connections, deadline, args.rate)?;
     let rate = latencies.len() as f64 / started.elapsed().as_secs_f64();
     let [p50, p99, p999, max] = [0.5, 0.99, 0.999, 1.0].map(|q| latencies.quantile(q));
     println!("{rate} {p50} {p99} {p999} {max}");
@@ -240,11 +254,25 @@ fn exchange(
     poll: &mut Poll,
     connections: &mut [Connection],
     deadline: Instant,
+    rate: Option<f64>,
 ) -> Result<Latencies> {
     let mut events = Events::with_capacity(1024);
     let mut latencies = Latencies::default();
+    let every = rate.map(|rate| Duration::try_from_secs_f64(1.0 / rate)).transpose()?;
+    let (mut idle, mut due) = (VecDeque::<usize>::new(), Instant::now());
     while Instant::now() < deadline {
-        poll.poll(&mut events, Some(Duration::from_millis(100)))?;
+        while let Some(every) = every
+            && due <= Instant::now()
+            && let Some(client) = idle.pop_front()
+        {
+            connections[client].begin()?;
+            due += every;
+        }
+        let wait = match idle.is_empty() {
+            true => Duration::from_millis(100),
+            false => due.saturating_duration_since(Instant::now()),
+        };
+        poll.poll(&mut events, Some(wait))?;
         for event in &events {
             let connection = &mut connections[event.token().0];
             if event.is_writable() {
@@ -252,7 +280,11 @@ fn exchange(
             }
             while event.is_readable() && connection.receive()? {
                 latencies.record(connection.begun.elapsed());
-                connection.turn()?;
+                connection.end()?;
+                match every {
+                    Some(_) => idle.push_back(event.token().0),
+                    None => connection.begin()?,
+                }
             }
         }
     }

@@ -9,6 +9,7 @@
 //! | `read` | a point read through the library | a prepared rusqlite statement |
 //! | `apply` | a reader with a backlog of commits of one row, and of a thousand | plain SQLite in transactions of 1,000 rows |
 //! | `postgres` | a writer and a reader over PostgreSQL | plain tokio-postgres; `COPY … TO STDOUT` |
+//! | `leader` | a leader and a follower with disks of their own | PostgreSQL and MariaDB with a synchronous replica; copying the file |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
@@ -41,7 +42,9 @@ mod grouped;
 mod groups;
 mod http;
 mod import;
+mod leader;
 mod load;
+mod mariadb;
 mod node;
 mod paced;
 mod plain;
@@ -139,6 +142,8 @@ enum Bench {
     Visible,
     /// A writer and a reader over PostgreSQL.
     Postgres(backed::Args),
+    /// A leader and a follower with disks of their own.
+    Leader(leader::Args),
     /// Comparing and syncing two databases.
     Sync(sync::Args),
     /// A CSV file into a node.
@@ -182,6 +187,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Apply(args) => apply::run(settings, &args),
         Bench::Visible => visible::run(settings),
         Bench::Postgres(args) => backed::run(settings, &args),
+        Bench::Leader(args) => leader::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),

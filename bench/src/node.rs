@@ -55,6 +55,13 @@ pub struct Node {
 impl Node {
     /// Starts `syncline serve` as a writer on `dir`, or as `config` says, and waits until it serves.
     pub fn start(settings: &Settings, dir: &Path, config: Option<&str>) -> Result<Self> {
+        let node = Node::spawn(settings, dir, config)?;
+        wait_for(node.address, "/ready", Duration::from_secs(60))?;
+        Ok(node)
+    }
+
+    /// As `start`, but does not wait.
+    pub fn spawn(settings: &Settings, dir: &Path, config: Option<&str>) -> Result<Self> {
         let (address, admin, peer) = (free_address()?, free_address()?, free_address()?);
         let mut command = Command::new(&settings.syncline);
         command.arg("serve");
@@ -69,9 +76,7 @@ impl Node {
         let log = std::fs::File::create(dir.join("log"))?;
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
         let child = child.map_err(|e| format!("{:?}: {e}", settings.syncline))?;
-        let node = Node { process: Process(child), address, admin };
-        wait_for(address, "/ready", Duration::from_secs(60))?;
-        Ok(node)
+        Ok(Node { process: Process(child), address, admin })
     }
 
     /// Everything it measures of itself.
@@ -106,7 +111,11 @@ pub fn free_address() -> Result<SocketAddr> {
 
 /// Sends one request and reads the body of its answer.
 pub fn exchange(address: SocketAddr, request: &[u8]) -> Result<String> {
-    let mut stream = TcpStream::connect(address)?;
+    Ok(exchange_on(&mut TcpStream::connect(address)?, request)?.1)
+}
+
+/// Sends one request on an open connection, and returns the head and the body of its answer.
+pub fn exchange_on(stream: &mut TcpStream, request: &[u8]) -> Result<(String, String)> {
     stream.write_all(request)?;
     let (mut answer, mut chunk) = (Vec::new(), [0; 16384]);
     let whole = loop {
@@ -121,13 +130,32 @@ pub fn exchange(address: SocketAddr, request: &[u8]) -> Result<String> {
     let text = String::from_utf8(answer[..whole].to_vec())?;
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
     match head.starts_with("HTTP/1.1 200") {
-        true => Ok(body.to_owned()),
+        true => Ok((head.to_owned(), body.to_owned())),
         false => Err(text.into()),
     }
 }
 
-fn get(address: SocketAddr, path: &str) -> String {
+/// The text of a GET request.
+pub fn get(address: SocketAddr, path: &str) -> String {
     format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n")
+}
+
+/// Repeats `check` until it returns true. The pauses add about 1 % to the time that this takes.
+pub fn wait_until(
+    what: &str,
+    within: Duration,
+    mut check: impl FnMut() -> Result<bool>,
+) -> Result<()> {
+    let started = Instant::now();
+    loop {
+        match check() {
+            Ok(true) => return Ok(()),
+            last if started.elapsed() > within => {
+                return Err(format!("timed out waiting for {what}: {last:?}").into());
+            }
+            _ => std::thread::sleep(Duration::from_millis(2).max(started.elapsed() / 100)),
+        }
+    }
 }
 
 /// Waits until `GET path` answers 200; how long that took.

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::node::{Process, free_address};
+use crate::node::{Process, free_address, wait_until};
 use crate::workload::BODY;
 use crate::{Result, Settings};
 
@@ -56,6 +56,27 @@ impl Postgres {
             .args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-locale", "-D"])
             .arg(&data);
         checked(&mut initdb)?;
+        Postgres::serve(programs, dir)
+    }
+
+    /// Starts a standby. From then on, each commit of this server waits for the standby's sync.
+    pub fn synchronous_standby(&self, settings: &Settings) -> Result<Self> {
+        let dir = settings.fresh_dir()?;
+        give_to_postgres(dir.path())?;
+        let mut backup = as_postgres(&self.programs.join("pg_basebackup"))?;
+        backup.env_remove("LD_PRELOAD").current_dir(dir.path()).args(self.place());
+        checked(backup.args(["--write-recovery-conf", "--checkpoint=fast", "-D", "data"]))?;
+        let standby = Postgres::serve(self.programs.clone(), dir)?;
+        self.psql(DEFAULT, "ALTER SYSTEM SET synchronous_standby_names = '*'")?;
+        self.psql(DEFAULT, "SELECT pg_reload_conf()")?;
+        wait_until("a synchronous standby", Duration::from_secs(30), || {
+            Ok(self.psql(DEFAULT, "SELECT sync_state FROM pg_stat_replication")?.trim() == "sync")
+        })?;
+        Ok(standby)
+    }
+
+    fn serve(programs: PathBuf, dir: tempfile::TempDir) -> Result<Self> {
+        let data = dir.path().join("data");
         let address = free_address()?;
         let mut server = as_postgres(&programs.join("postgres"))?;
         if let Some(shim) = std::env::var_os("LD_PRELOAD") {
@@ -66,6 +87,8 @@ impl Postgres {
         }
         server.current_dir(dir.path()).arg("-D").arg(&data).arg("-k").arg(dir.path());
         server.args(["-h", "127.0.0.1", "-p", &address.port().to_string(), "-N", "300"]);
+        // A standby would sync each of its files at the start, and each sync may be delayed.
+        server.args(["-c", "recovery_init_sync_method=syncfs"]);
         let log = std::fs::File::create(dir.path().join("log"))?;
         let child = server.stdout(Stdio::null()).stderr(log).spawn()?;
         let (process, databases, version) = (Process(child), AtomicU32::new(0), String::new());
@@ -180,7 +203,7 @@ impl Postgres {
     }
 }
 
-fn number_after(text: &str, label: &str) -> Option<f64> {
+pub fn number_after(text: &str, label: &str) -> Option<f64> {
     text.split_once(label)?.1.split_whitespace().next()?.parse().ok()
 }
 
@@ -198,7 +221,7 @@ fn programs() -> Result<PathBuf> {
     found.pop().ok_or_else(|| "PostgreSQL with pgbench is not installed".into())
 }
 
-fn is_root() -> bool {
+pub fn is_root() -> bool {
     // SAFETY: has no preconditions and cannot fail.
     unsafe { libc::geteuid() == 0 }
 }
@@ -227,7 +250,7 @@ fn postgres_user() -> Result<(u32, u32)> {
 }
 
 /// Runs it; its output, or what went wrong.
-fn checked(command: &mut Command) -> Result<String> {
+pub fn checked(command: &mut Command) -> Result<String> {
     let output = command.stdin(Stdio::null()).output()?;
     if output.status.success() {
         return Ok(String::from_utf8(output.stdout)?);

@@ -1,0 +1,148 @@
+//! A private MariaDB with one semi-synchronous replica, and mariadb-slap against it.
+//!
+//! The primary syncs its redo log and its binary log at each commit. The replica applies without a
+//! sync, and [`RELAY_SYNCS`] says whether it syncs before it confirms.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use crate::node::{Process, free_address, wait_until};
+use crate::postgres::{checked, is_root, number_after};
+use crate::workload::BODY;
+use crate::{Result, Settings};
+
+/// Values of `sync_relay_log`, with their labels. Only the first has a confirmed commit on both
+/// disks, but it syncs each event singly, which is very slow. The second is MariaDB's default.
+pub const RELAY_SYNCS: [(u32, &str); 2] = [(1, "replica syncs"), (10_000, "replica does not sync")];
+
+const WITHIN: Duration = Duration::from_secs(60);
+
+const PRIMARY: &[&str] = &[
+    "--server-id=1",
+    "--log-bin=binlog",
+    "--sync-binlog=1",
+    "--innodb-flush-log-at-trx-commit=1",
+    "--rpl-semi-sync-master-enabled=ON",
+    "--rpl-semi-sync-master-wait-point=AFTER_SYNC",
+];
+
+const REPLICA: &[&str] = &[
+    "--server-id=2",
+    "--relay-log=relay",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--rpl-semi-sync-slave-enabled=ON",
+];
+
+/// Two servers that are stopped and removed when they go out of scope.
+pub struct MariaDb {
+    primary: Server,
+    replica: Server,
+    /// As the primary reports it.
+    pub version: String,
+}
+
+impl MariaDb {
+    /// The first of the needed programs that is not installed.
+    pub fn missing() -> Option<&'static str> {
+        let needed = ["mariadbd", "mariadb-install-db", "mariadb", "mariadb-slap"];
+        needed.into_iter().find(|name| program(name).is_err())
+    }
+
+    /// Starts both servers and creates the table.
+    pub fn start(settings: &Settings) -> Result<Self> {
+        let primary = Server::start(settings, PRIMARY)?;
+        let replica = Server::start(settings, REPLICA)?;
+        replica.sql(&format!(
+            "CHANGE MASTER TO master_host = '127.0.0.1', master_port = {}, master_user = 'root'; \
+             START SLAVE",
+            primary.port
+        ))?;
+        wait_until("MariaDB's replica", WITHIN, || {
+            Ok(primary.status("Rpl_semi_sync_master_clients")? == 1.0)
+        })?;
+        primary.sql(
+            "CREATE DATABASE bench; CREATE TABLE bench.bench \
+             (id bigint AUTO_INCREMENT PRIMARY KEY, client bigint NOT NULL, body text NOT NULL)",
+        )?;
+        let version = primary.sql("SELECT substring_index(version(), '-', 1)")?;
+        Ok(MariaDb { primary, replica, version })
+    }
+
+    /// Makes the replica sync its relay log after so many events.
+    pub fn sync_relay_log(&self, events: u32) -> Result<()> {
+        self.replica.sql(&format!("SET GLOBAL sync_relay_log = {events}")).map(drop)
+    }
+
+    /// Inserts about `rows` rows, each in a transaction of its own, and returns rows a second.
+    pub fn slap(&self, clients: usize, rows: usize) -> Result<f64> {
+        let rows = rows.max(1).next_multiple_of(clients);
+        let mut slap = self.primary.client("mariadb-slap")?;
+        slap.args(["--create-schema=bench", "--no-drop"]);
+        slap.arg(format!("--query=INSERT INTO bench (client, body) VALUES (1, '{BODY}')"));
+        slap.args([format!("--concurrency={clients}"), format!("--number-of-queries={rows}")]);
+        let output = checked(&mut slap)?;
+        let seconds = number_after(&output, "Average number of seconds to run all queries:");
+        let seconds = seconds.ok_or_else(|| format!("mariadb-slap said: {output}"))?;
+        if self.primary.status("Rpl_semi_sync_master_no_tx")? > 0.0 {
+            return Err("MariaDB acknowledged commits that its replica had not confirmed".into());
+        }
+        // A replica that still applies would take CPU time from the next measurement.
+        let head = self.primary.sql("SELECT @@gtid_binlog_pos")?;
+        match self.replica.sql(&format!("SELECT master_gtid_wait('{head}', 60)"))?.as_str() {
+            "0" => Ok(rows as f64 / seconds.max(0.001)),
+            _ => Err("MariaDB's replica did not catch up".into()),
+        }
+    }
+}
+
+struct Server {
+    _process: Process,
+    _dir: tempfile::TempDir,
+    port: u16,
+}
+
+impl Server {
+    fn start(settings: &Settings, options: &[&str]) -> Result<Self> {
+        let (dir, port) = (settings.fresh_dir()?, free_address()?.port());
+        let mut common = vec![format!("--datadir={}", dir.path().join("data").display())];
+        common.extend(is_root().then(|| "--user=root".into()));
+        let mut install = program("mariadb-install-db")?;
+        install.env_remove("LD_PRELOAD").args(&common);
+        checked(install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]))?;
+        let mut command = program("mariadbd")?;
+        command.args(common).args(options).arg(format!("--port={port}"));
+        command.args(["--bind-address=127.0.0.1", "--socket=socket", "--max-connections=300"]);
+        let log = std::fs::File::create(dir.path().join("log"))?;
+        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
+        let server = Server { _process: Process(child), _dir: dir, port };
+        wait_until("MariaDB", WITHIN, || Ok(server.sql("SELECT 1")? == "1"))?;
+        Ok(server)
+    }
+
+    fn client(&self, name: &str) -> Result<Command> {
+        let mut command = program(name)?;
+        command.args(["--protocol=tcp", "--host=127.0.0.1", "--user=root", "--skip-ssl"]);
+        command.arg(format!("--port={}", self.port));
+        Ok(command)
+    }
+
+    fn sql(&self, sql: &str) -> Result<String> {
+        Ok(checked(self.client("mariadb")?.args(["-NBe", sql]))?.trim().to_owned())
+    }
+
+    fn status(&self, name: &str) -> Result<f64> {
+        let line = self.sql(&format!("SHOW GLOBAL STATUS LIKE '{name}'"))?;
+        Ok(number_after(&line, name).ok_or_else(|| format!("MariaDB reports no {name}"))?)
+    }
+}
+
+/// One of MariaDB's programs, told to ignore the machine's configuration.
+fn program(name: &str) -> Result<Command> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let dirs = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    let found = dirs.map(|dir| dir.join(name)).find(|file| file.exists());
+    let mut command = Command::new(found.ok_or_else(|| format!("{name} is not installed"))?);
+    command.arg("--no-defaults");
+    Ok(command)
+}
