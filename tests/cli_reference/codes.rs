@@ -70,6 +70,10 @@ const ELSEWHERE: &[(&str, [&str; 4])] = &[
             "endpoint",
         ],
     ),
+    (
+        "HISTORY_DISPUTED",
+        ["", "another node was restored, was promoted separately, or has another database", "", ""],
+    ),
     ("HOST_REFUSED", ["", "the request's Host names another machine than this node", "", ""]),
     ("IO", ["", "the system refused something to this command: …", "", ""]),
     ("JWT_KEY", ["", "the key for signed tokens cannot be used: …", "", ""]),
