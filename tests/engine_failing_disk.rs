@@ -331,3 +331,31 @@ fn writing_resumes_when_space_returns() {
         has_all(&disk.kill(), &[1, 600], &[500]);
     }
 }
+
+/// A leader ships a group before it syncs it, so a follower may have the commit that failed here.
+#[test]
+fn a_leader_never_reuses_a_version_that_it_may_have_shipped() {
+    let disk = prepared();
+    let mut options = on(&disk, WorkingCopy::Disk);
+    options.replication.own_disk = true;
+    let leader = Database::open(options).unwrap();
+    let before = leader.position();
+    let file = Some("main.db-wal".into());
+    disk.fail(Fault {
+        on: FaultOn::Write,
+        nth: 1,
+        error: FaultError::Full,
+        times: Times::Forever,
+        file,
+    });
+    assert_eq!(insert(&mut leader.session(), 1).unwrap_err().code(), "OUTCOME_UNKNOWN");
+    assert_eq!(insert(&mut leader.session(), 2).unwrap_err().code(), "DISK_FULL");
+    disk.heal();
+    insert(&mut leader.session(), 3).unwrap();
+    assert!(
+        leader.position().epoch > before.epoch
+            && leader.position().version == before.version.next()
+    );
+    assert_eq!((count(&mut leader.session(), "t"), leader.status().state), (1, State::Ok));
+    leader.close();
+}

@@ -33,7 +33,7 @@ use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Kind, Result};
-use crate::store::{Store, Trimmed};
+use crate::store::Trimmed;
 
 /// The thread wakes this often in each `mark_every`.
 const TICKS: u32 = 5;

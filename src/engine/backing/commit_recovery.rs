@@ -18,10 +18,8 @@ use super::leader::BackedLeader;
 use crate::change::Position;
 use crate::engine::replica::catch_up::{CatchUp, HealError};
 use crate::engine::replica::{Replica, held_store};
-use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::order::fence::was_committed;
-use crate::store::{Source, Store};
 
 fn not_done(cause: &Error) -> Error {
     Error::retry(

@@ -26,8 +26,8 @@ use crate::engine::state::health::State;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::heal::recount::VerifyReport;
+use crate::store::Source;
 use crate::store::sqlite::ReadConnection;
-use crate::store::{Source, Store};
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {

@@ -25,7 +25,7 @@ use crate::error::{Error, Kind, Result};
 use crate::order::fence::was_overtaken;
 use crate::store::disk::FileId;
 use crate::store::sqlite::position_without_log;
-use crate::store::{Source, Standing, Store};
+use crate::store::{Standing, Store};
 
 impl BackedLeader {
     fn identity_of(&self, path: impl Fn(&Path) -> PathBuf) -> Result<Option<FileId>> {

@@ -20,8 +20,8 @@ use crate::engine::replica::files::{beside, disk_full};
 use crate::error::{Error, Result};
 use crate::heal::restore::restore_evidence;
 use crate::order::fence::succeeds;
+use crate::store::Source;
 use crate::store::disk::{Disk, FileId};
-use crate::store::{Source, Store};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Mark {

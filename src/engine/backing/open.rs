@@ -19,10 +19,9 @@ use crate::engine::replica::Replica;
 use crate::engine::replica::files::current_copy;
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::write::leader::Leader;
 use crate::engine::write::recounter::Recounter;
 use crate::error::{Error, Result};
-use crate::store::{ServerPlace, Source, Store};
+use crate::store::{ServerPlace, Store};
 
 pub(crate) fn open_writer(shared: &Arc<Shared>) -> Result<WriterRole> {
     let mark = mark::read_own(&shared.options)?;

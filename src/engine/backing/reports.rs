@@ -15,7 +15,7 @@ use crate::engine::write::leader::Leader;
 use crate::error::Result;
 use crate::heal::restore::is_in_history;
 use crate::ship::{Report, report_signature};
-use crate::store::{Source, Store};
+use crate::store::Source;
 
 impl Database {
     /// Registers a reader's position, for `status` and for the log's retention.

@@ -20,7 +20,6 @@ use crate::engine::replica::files::{beside, current_copy, open_synced, remove_da
 use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
-use crate::engine::write::leader::Leader;
 use crate::error::{Error, Result};
 use crate::store::sqlite::{SqliteSource, SqliteStore};
 use crate::store::{ServerStore, Store};

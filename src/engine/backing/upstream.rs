@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::ship::{Waker, news_stream, wake_stream};
 use crate::store::disk::Disk;
 use crate::store::sqlite::{Files, SqliteSource};
-use crate::store::{ServerPlace, Source, Store};
+use crate::store::{ServerPlace, Source};
 
 struct FileUpstream {
     disk: Arc<dyn Disk>,

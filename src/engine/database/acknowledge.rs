@@ -8,8 +8,15 @@ use crate::acknowledge::confirmations::Confirmed;
 use crate::change::Position;
 use crate::dial::timer;
 use crate::engine::options::OnTimeout;
+use crate::engine::state::task::closing;
 use crate::error::{Error, Kind, Result};
 use crate::ship::tail::Tail;
+
+/// How long a leader that stops waits for its last writes to be confirmed.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// A client that waits for less than this cannot degrade the database for all others.
+const DEGRADE_AFTER: Duration = Duration::from_millis(200);
 
 impl Database {
     /// The level of writes that ask for none.
@@ -27,6 +34,7 @@ impl Database {
             Level::Memory | Level::Disk => return Ok(()),
             _ if !has_followers() => ("followers", "write memory or disk"),
             Level::Quorum => ("cluster manager", "write followers(N) or all"),
+            _ if membership.state().is_draining => return Err(closing()),
             _ => return Ok(()),
         };
         let message =
@@ -46,7 +54,9 @@ impl Database {
         let may_degrade =
             asked.is_none() && self.options().replication.on_timeout == OnTimeout::Degrade;
         if self.confirmed(receipt, 0, level, may_degrade, within).await
-            || (may_degrade && self.degrade(receipt))
+            || (may_degrade
+                && within >= DEGRADE_AFTER.min(self.options().limits.busy_timeout)
+                && self.degrade(receipt))
         {
             return Ok(());
         }
@@ -90,8 +100,33 @@ impl Database {
             .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers"))
     }
 
+    pub(crate) async fn last_writes_confirmed(&self) {
+        self.confirmed(self.position(), 0, self.policy(), true, DRAIN).await;
+    }
+
+    /// Before the server closes its connections: refuses new writes that would wait for followers, and lets the accepted
+    /// ones be confirmed.
+    pub(crate) async fn drain_writes(&self) {
+        self.set_draining(true);
+        if self.policy() > Level::Disk
+            && let Ok(queue) = self.write_queue()
+        {
+            let written = async {
+                while queue.waiting() > 0 {
+                    timer(DRAIN / 100).await;
+                }
+            };
+            let _ = tokio::time::timeout(DRAIN, written).await;
+            self.last_writes_confirmed().await;
+        }
+    }
+
+    pub(crate) fn set_draining(&self, is_draining: bool) {
+        self.shared().membership.state().is_draining = is_draining;
+    }
+
     /// False after `within`, or as soon as this node stops leading.
-    pub(crate) async fn confirmed(
+    async fn confirmed(
         &self,
         position: Position,
         beat: u64,
@@ -106,7 +141,12 @@ impl Database {
         let wanted = Confirmed { version: position.version, beat };
         let decided = || {
             let state = membership.state();
-            let Some(confirmations) = &state.confirmations else { return Some(false) };
+            let Some(confirmations) = &state.confirmations else {
+                let retired = state.retired.as_ref().filter(|(epoch, ..)| *epoch == position.epoch);
+                return Some(retired.is_some_and(|(_, confirmations, roster)| {
+                    confirmations.satisfy(level, roster, wanted)
+                }));
+            };
             let is_reached = confirmations.satisfy(level, &state.file.record.roster, wanted);
             (is_reached || (may_degrade && state.degraded)).then(|| self.has(position))
         };
@@ -145,7 +185,11 @@ impl Database {
     pub(crate) fn stop_confirming(&self) {
         let membership = &self.shared().membership;
         let mut state = membership.state();
-        (state.confirmations, state.degraded, state.tail) = (None, false, Tail::default());
+        if let Some(confirmations) = state.confirmations.take() {
+            let roster = state.file.record.roster.clone();
+            state.retired = Some((roster.epoch, confirmations, roster));
+        }
+        (state.degraded, state.tail) = (false, Tail::default());
         membership.confirmed.send_replace(());
     }
 

@@ -8,8 +8,8 @@ use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::engine::state::lock;
 use crate::engine::write::repair::check_sent;
 use crate::error::{Error, Result};
+use crate::store::Source;
 use crate::store::sqlite::HeldCommit;
-use crate::store::{Source, Store};
 
 /// Lines of detail that are shown of one held thing.
 const DETAIL: usize = 1000;

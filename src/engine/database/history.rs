@@ -13,7 +13,7 @@ use crate::engine::state::task::closing;
 use crate::error::{Error, Kind, Result};
 use crate::heal::restore::is_in_history;
 use crate::order::fence::is_superseded;
-use crate::store::{SnapshotItem as Item, Source, Store};
+use crate::store::{SnapshotItem as Item, Source};
 
 /// One piece of a snapshot.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Database {
     pub async fn reached(&self, receipt: Position, within: Duration) -> Result<()> {
         let mut positions = self.watch();
         let deadline = tokio::time::Instant::now() + within;
-        while positions.borrow_and_update().version < receipt.version {
+        while self.is_before(*positions.borrow_and_update(), receipt) {
             if self.is_superseded(receipt) {
                 return Err(undone(receipt));
             }
@@ -62,6 +62,15 @@ impl Database {
         }
     }
 
+    /// A former leader may have more versions than a receipt of its successor, and has still not reached it.
+    fn is_before(&self, here: Position, receipt: Position) -> bool {
+        here.version < receipt.version || self.is_of_later_leader(here, receipt)
+    }
+
+    fn is_of_later_leader(&self, here: Position, receipt: Position) -> bool {
+        here.epoch < receipt.epoch && self.shared().membership.has_own_disk()
+    }
+
     fn is_superseded(&self, receipt: Position) -> bool {
         is_superseded(&lock(&self.shared().lineage), receipt)
     }
@@ -82,6 +91,9 @@ impl Database {
 
     /// What became of a write. Blocks on storage.
     pub fn receipt_state(&self, receipt: Position) -> Result<ReceiptState> {
+        if self.is_of_later_leader(self.position(), receipt) {
+            return Ok(ReceiptState::Pending);
+        }
         let (head, mut nodes) = (self.position().version, self.backed_by(receipt));
         nodes.extend(self.confirmed_by(receipt).unwrap_or_default());
         let readers = lock(&self.shared().readers).all();

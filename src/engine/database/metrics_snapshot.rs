@@ -14,7 +14,6 @@ use crate::engine::read::pool::OpenTransactions;
 use crate::engine::state::commit_times::Times;
 use crate::engine::state::health::State;
 use crate::engine::state::{Shared, lock};
-use crate::store::Store;
 
 /// How a database was doing at one moment.
 #[derive(Debug, Clone)]

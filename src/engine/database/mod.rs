@@ -40,7 +40,6 @@ use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::{WriteQueue, WriterThread};
 use crate::error::{Error, Result};
 use crate::ship::Report;
-use crate::store::Store;
 use crate::store::sqlite::ReadConnection;
 
 /// A request to a node that has no copy yet waits this long for it.

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Database;
-use crate::change::member::ListedFollower;
+use crate::change::member::{ListedFollower, Roster};
 use crate::engine::options::{Role, Ship};
 use crate::engine::state::lock;
 
@@ -47,7 +47,7 @@ pub struct FollowerStatus {
     pub confirmed: Option<u64>,
     /// How many commits the leader has beyond that.
     pub behind: Option<u64>,
-    /// How long ago a node of its name was last heard of.
+    /// How long ago it last confirmed.
     pub silent_ms: Option<u64>,
 }
 
@@ -55,7 +55,6 @@ impl Database {
     /// None for a database that has neither a disk of its own nor followers.
     pub fn replication_status(&self) -> Option<ReplicationStatus> {
         let (shared, head) = (self.shared(), self.position().version.0);
-        let heard = lock(&shared.readers).all();
         let state = shared.membership.state();
         state.file.anchor?;
         let follower = |ListedFollower { contact, counts }: &ListedFollower| {
@@ -64,7 +63,7 @@ impl Database {
                 .as_ref()
                 .and_then(|all| all.of(contact.id))
                 .map(|has| has.version.0);
-            let heard = heard.iter().find(|reader| reader.node == contact.name);
+            let heard = state.heard.get(&contact.id).filter(|_| state.confirmations.is_some());
             FollowerStatus {
                 node: contact.name.clone(),
                 member: format!("{:016x}", contact.id.0),
@@ -72,7 +71,7 @@ impl Database {
                 counts: *counts,
                 confirmed,
                 behind: confirmed.map(|version| head.saturating_sub(version)),
-                silent_ms: heard.map(|reader| shared.now().since(reader.seen).as_millis() as u64),
+                silent_ms: heard.map(|heard| heard.elapsed().as_millis() as u64),
             }
         };
         let (role, leader) = match self.role() {
@@ -92,8 +91,23 @@ impl Database {
             ship: ship.into(),
             degraded: state.degraded,
             needs_decision: state.disputed.is_some(),
-            note: state.note.clone(),
+            note: Some(state.note.clone())
+                .filter(|note| !note.is_empty())
+                .or_else(|| replaced(&state.file.record.roster))
+                .unwrap_or_default(),
             followers: state.file.record.roster.followers.iter().map(follower).collect(),
         })
     }
+}
+
+/// A note on a listed follower whose address another directory has taken over.
+fn replaced(roster: &Roster) -> Option<String> {
+    let contacts = || roster.followers.iter().map(|listed| &listed.contact);
+    let (_, old) = contacts()
+        .enumerate()
+        .find(|(i, old)| contacts().skip(i + 1).any(|new| new.url == old.url))?;
+    Some(format!(
+        "follower {} has a new data directory, and its old one is still listed: `syncline cluster remove URL {:016x}` takes that off",
+        old.name, old.id.0
+    ))
 }

@@ -31,7 +31,6 @@ use crate::engine::write::writer::transaction_gone;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{self, Control};
 use crate::store::sqlite::{Arguments, Description, Statement};
-use crate::store::{Source, Store};
 
 /// Options of one request, from headers or from SQL functions.
 #[derive(Debug, Clone, Default, PartialEq)]

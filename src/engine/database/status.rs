@@ -12,7 +12,7 @@ use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::ship::registry::ReaderStatus;
-use crate::store::{Source, Store};
+use crate::store::Source;
 
 /// A table: its name, its rows, their digest.
 pub type TableSummary = (String, u64, Digest);

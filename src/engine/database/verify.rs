@@ -8,7 +8,6 @@ use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
 use crate::error::{Error, Result};
 use crate::heal::recount::VerifyReport;
-use crate::store::Store;
 
 /// What `verify` does about rows that do not give the digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use crate::engine::state::Shared;
 use crate::engine::state::health::{Health, State};
 use crate::error::{Error, Kind, Result};
 use crate::heal::schedule::{FullCheckTimer, RebuildBackoff};
-use crate::store::{Source, Store};
+use crate::store::Source;
 
 /// The pause before a failed poll is retried.
 const RETRY: Duration = Duration::from_millis(500);

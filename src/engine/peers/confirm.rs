@@ -1,5 +1,7 @@
 //! What a leader does with a follower's view: counts it, keeps the roster, and notices that it was deposed.
 
+use std::time::Instant;
+
 use super::transitions::{depose, try_lock_role};
 use crate::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
 use crate::acknowledge::{Level, roster};
@@ -16,6 +18,8 @@ use crate::store::Source;
 
 /// A degraded leader waits for followers again when they are no further behind than this.
 const CAUGHT_UP: u64 = 1_000;
+
+const LONGEST_CONTACT: usize = 1_000;
 
 pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -> Result<()> {
     let (shared, version, level) =
@@ -59,10 +63,18 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -
 }
 
 /// Registers a follower, listed or not, for `status` and for the log's retention.
-pub(super) fn register(shared: &Shared, follower: &NodeView) {
+pub(super) fn register(shared: &Shared, follower: &NodeView) -> Result<()> {
+    if follower.contact.name.len() + follower.contact.url.len() > LONGEST_CONTACT {
+        return Err(Error::invalid(
+            "NODE_NAME_INVALID",
+            "the follower's name or address is too long",
+        )
+        .hint("shorten node.name"));
+    }
     let report = Report { position: follower.position, ..Report::default() };
     let (head, expiry) = (shared.position().version, shared.options.reader_expiry);
     lock(&shared.readers).record(&follower.contact.name, &report, head, shared.now(), expiry);
+    Ok(())
 }
 
 /// Counts a confirmation, and returns the roster that is due after it.
@@ -85,6 +97,8 @@ fn count(
         state.degraded = false;
         tracing::info!(database = %shared.options.name, %level, "the followers are back: waiting for them again");
     }
+    state.heard.insert(follower.contact.id, Instant::now());
+    state.heard.retain(|id, _| current.lists(*id));
     let is_synchronous = needed(level, current) > 0 && !state.degraded;
     let revised = roster::after_confirmation(current, follower, durable);
     let changed = || {

@@ -5,14 +5,15 @@ use std::time::Duration;
 use super::transitions::{
     HELLO_TIMEOUT, ask, check_before_leading, follow, lead, seal, step_down, while_clients_wait,
 };
-use super::upstream::known_urls;
-use crate::change::member::{MemberId, NodeRecord, NodeView, Promise, Promotion, rank, term_of};
+use super::upstream::{become_new_member, known_urls};
+use crate::change::member::{MemberId, NodeView, Promise, Promotion, rank, term_of};
 use crate::change::{Position, Tag};
 use crate::engine::database::{Database, Keep};
 use crate::engine::follow::follower::{Follower, no_copy};
 use crate::engine::options::Role;
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{copy_failed, copy_path, current_number, make_current, random};
+use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::order::promotion::{Doubt, contacts, plan};
@@ -103,7 +104,7 @@ fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<(
     let promotion = Promotion { term: first.term, tag: Tag(random()?) };
     let promise = Promise { promotion, candidate: asked[0].contact.clone() };
     while_clients_wait(shared, || {
-        let sealed = seal_everyone(database, &asked[1..], &promise)?;
+        let sealed = seal_everyone(database, &asked[1..], &promise, accept_loss)?;
         let mut plan = plan(&sealed);
         check(&plan.doubt)?;
         if let Some(doubt) = &plan.doubt {
@@ -117,15 +118,17 @@ fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<(
             // The operator has given up on the missing followers. They join again if they come back.
             let is_sealed = |id| sealed.iter().any(|node| node.contact.id == id);
             let missing = roster.followers.extract_if(.., |listed| !is_sealed(listed.contact.id));
-            shared.membership.state().file.given_up =
+            shared.membership.state().file.other_urls =
                 missing.map(|listed| listed.contact.url).collect();
         }
         let furthest = (plan.furthest != &sealed[0])
-            .then(|| (plan.furthest.contact.url.clone(), plan.furthest.position));
+            .then(|| PinnedSource::of(&plan.furthest.contact.url, plan.furthest));
         let replica = database.with_follower(move |follower| {
             furthest.map_or(Ok(()), |furthest| catch_up(follower, furthest))?;
             let known = lock(&follower.shared.lineage).last().map(|entry| term_of(entry.epoch));
-            if known >= Some(promotion.term) {
+            if known >= Some(promotion.term)
+                || follower.shared.own_view().promised() != Some(promotion)
+            {
                 return Err(broke_off("another node was promoted meanwhile"));
             }
             follower.ended = true;
@@ -139,7 +142,7 @@ fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<(
 
 /// This node's view, and those of all durable copies of its database that it or they know of.
 fn ask_everyone(shared: &Shared) -> Vec<NodeView> {
-    let disputed = shared.membership.state().disputed.clone().map(|(url, _)| url);
+    let disputed = shared.membership.state().disputed.clone().map(|peer| peer.url);
     let (mut views, mut urls) = (vec![shared.own_view()], known_urls(shared, disputed));
     let mut asked = 0;
     while asked < urls.len().min(MOST_ASKED) {
@@ -166,6 +169,7 @@ fn seal_everyone(
     database: &Database,
     others: &[NodeView],
     promise: &Promise,
+    accept_loss: bool,
 ) -> Result<Vec<NodeView>> {
     let seal_those = |leads: bool| {
         let chosen = others.iter().filter(|node| node.record.leads == leads);
@@ -176,13 +180,21 @@ fn seal_everyone(
         sealed
     };
     let leaders = seal_those(true);
+    let is_missing = |asked: &NodeView| {
+        asked.record.leads && !leaders.iter().any(|sealed| sealed.contact.id == asked.contact.id)
+    };
+    if !accept_loss && let Some(leader) = others.iter().find(|asked| is_missing(asked)) {
+        // Sealing the followers now would stop a leader that may go on leading.
+        let message = format!("the leader {} answered, but did not hand over", leader.contact.name);
+        return Err(Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first; a writer of the preset readers hands over only to a node token with the scope admin"));
+    }
     Ok([vec![seal(database, promise)?], leaders, seal_those(false)].concat())
 }
 
-/// Brings the replica to at least the position that the node at `url` has stated, whatever the replica has itself.
-fn catch_up(follower: &mut Follower, (url, position): (String, Position)) -> Result<()> {
-    let shared = follower.shared.clone();
-    shared.membership.state().forced = Some((url, position));
+/// Brings the replica to at least the position that `source` has stated, whatever the replica has itself.
+fn catch_up(follower: &mut Follower, source: PinnedSource) -> Result<()> {
+    let (shared, position) = (follower.shared.clone(), source.position);
+    shared.membership.state().forced = Some(source);
     let mut idle = 0;
     let caught_up = loop {
         let before = shared.position();
@@ -235,15 +247,9 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
     if keep == Keep::Node {
         return take_lead(database, true, true);
     }
-    let new_id = MemberId(random()?);
     database.with_follower(move |follower| {
-        let shared = follower.shared.clone();
-        // It breaks its promises and drops what it has confirmed, so it goes on as a new member.
-        shared.membership.change(&shared.options, |state| {
-            (state.file.id, state.file.record) = (new_id, NodeRecord::default());
-            (state.source, state.redirect) = (None, Some(peer.0.clone()));
-            Ok(())
-        })?;
+        become_new_member(&follower.shared)?;
+        follower.shared.membership.state().redirect = Some(peer.url.clone());
         catch_up(follower, peer)
     })
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::confirm::{hear, register};
+use super::remote_source::local_snapshot;
 use super::transitions::{seal, try_lock_role};
 use crate::acknowledge::roster;
 use crate::change::Epoch;
@@ -17,7 +18,7 @@ use crate::order::succession::{Succession, judge};
 use crate::ship::message::{
     Beat, HEARTBEAT, LARGEST_REQUEST, LogRequest, PeerRequest, Stand, decode, encode,
 };
-use crate::store::sqlite::ReadConnection;
+use crate::store::sqlite::{ReadConnection, in_snapshot};
 use crate::store::{Source, frames};
 
 /// Bytes of commits in one response.
@@ -34,7 +35,7 @@ impl Database {
         if let PeerRequest::Fetch { view, beat, .. } | PeerRequest::Confirm { view, beat } =
             &request
         {
-            register(shared, view);
+            register(shared, view)?;
             if is_member {
                 hear(self, view, *beat).await?;
             }
@@ -179,12 +180,12 @@ impl Database {
     }
 
     fn in_snapshot<T>(&self, work: impl FnOnce(&mut ReadConnection) -> Result<T>) -> Result<T> {
-        self.with_reader(|reader| crate::store::sqlite::in_snapshot(reader.db, || work(reader)))
+        self.with_reader(|reader| in_snapshot(reader.db, || work(reader)))
     }
 
     fn transfer(&self, request: &[u8]) -> Result<Bytes> {
         let shared = self.shared();
-        let open = || super::remote_source::local_snapshot(shared);
+        let open = || local_snapshot(shared);
         Ok(encode(&Bytes::from(shared.membership.transfers.answer(
             request,
             &shared.options.data_dir,

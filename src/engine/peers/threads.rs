@@ -13,6 +13,7 @@ use crate::dial::{complete, wait};
 use crate::engine::database::{Database, DatabaseInner};
 use crate::engine::options::Ship;
 use crate::engine::state::lock;
+use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::task::no_thread;
 use crate::error::Result;
 use crate::order::succession::{Succession, deposed_by, judge};
@@ -154,9 +155,9 @@ fn look_for_successor(database: &Database) {
                 state.note = dispute(Succession::Split, url)
                     .map(|error| error.to_string())
                     .unwrap_or_default();
-                state.disputed = Some((url.clone(), other.position));
+                state.disputed = Some(PinnedSource::of(url, &other));
             }
-            _ if state.disputed.take_if(|(disputed, _)| disputed == url).is_some() => {
+            _ if state.disputed.take_if(|disputed| disputed.url == *url).is_some() => {
                 state.note.clear()
             }
             _ => {}

@@ -30,9 +30,6 @@ use crate::store::sqlite::Sync;
 /// How long a node may take to say where it stands.
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a leader that steps down waits for its last writes to be confirmed.
-const DRAIN: Duration = Duration::from_secs(1);
-
 /// The role lock, for work that another node causes. Waiting for it could deadlock two candidates.
 pub(super) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl Sized>> {
     let busy = |_| {
@@ -112,7 +109,10 @@ pub(crate) fn accept_followers(database: &Database) -> Result<()> {
 pub(super) fn check_before_leading(database: &Database) -> Result<()> {
     let (shared, me) = (database.shared(), database.shared().own_view());
     let roster = &me.record.roster;
-    if roster.leader.id != me.contact.id && !roster.followers.is_empty() {
+    // A backup with an empty roster may be older than the first follower.
+    let may_have_followers =
+        !roster.followers.is_empty() || (shared.membership.has_own_disk() && roster.serial > 0);
+    if roster.leader.id != me.contact.id && may_have_followers {
         return step_aside(database, Deposed::LostCommits, None);
     }
     let others = ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT);
@@ -145,6 +145,7 @@ fn step_aside(database: &Database, why: Deposed, witness: Option<&NodeView>) -> 
             (state.file.id, state.file.record.vouched) = (new_id, Default::default());
         }
         state.note = note.into();
+        state.file.other_urls = witness.iter().map(|witness| witness.contact.url.clone()).collect();
         Ok(())
     })?;
     if let Some(witness) = witness {
@@ -169,7 +170,7 @@ pub(crate) fn step_down(database: &Database) -> Result<()> {
         let writer = lock(&database.0.writer).take();
         let leader = writer.map(|writer| writer.close().ok_or_else(closing)).transpose()?;
         shared.ensure_not_failed()?;
-        complete(database.confirmed(shared.position(), 0, database.policy(), true, DRAIN));
+        complete(database.last_writes_confirmed());
         if was_backed {
             make_current(options, 0)?;
         }

@@ -4,13 +4,17 @@
 //! nodes in their order, and then every node that it knows of. A node without a route still gives what it has.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::remote_source::{RemoteSource, call};
 use crate::acknowledge::roster;
-use crate::change::member::{NodeView, rank};
+use crate::change::Timestamp;
+use crate::change::member::{MemberId, NodeRecord, NodeView, rank};
 use crate::engine::follow::follower::Upstream;
 use crate::engine::options::Ship;
+use crate::engine::replica::files::random;
+use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::order::promotion::contacts;
@@ -28,13 +32,13 @@ pub(super) struct PeerUpstream {
 pub(super) fn known_urls(shared: &Shared, first: impl IntoIterator<Item = String>) -> Vec<String> {
     let (me, leader) = (shared.own_view(), lock(&shared.source.writer_url).clone());
     let learned = leader.into_iter().chain(contacts(&me).map(|contact| contact.url.clone()));
-    let given_up = shared.membership.state().file.given_up.clone();
+    let other_urls = shared.membership.state().file.other_urls.clone();
     let mut urls = Vec::new();
     for url in first
         .into_iter()
         .chain(shared.options.replication.follow.clone())
         .chain(learned)
-        .chain(given_up)
+        .chain(other_urls)
     {
         if url != me.contact.url && !urls.contains(&url) {
             urls.push(url);
@@ -62,7 +66,7 @@ impl PeerUpstream {
         let mut state = self.shared.membership.state();
         let verdict = judge(&me, view);
         if let Some(error) = dispute(verdict, url) {
-            state.disputed = Some((url.to_owned(), view.position));
+            state.disputed = Some(PinnedSource::of(url, view));
             return Err(error);
         }
         let has_route = !route.is_empty() && !route.contains(&me.contact.id);
@@ -99,9 +103,10 @@ impl PeerUpstream {
                 redirect.or_else(|| state.source.as_ref().map(|(url, _)| url.clone())),
             )
         };
-        if let Some((url, at_least)) = forced {
+        if let Some(PinnedSource { url, id, position }) = forced {
             let (_, source) = self.fetch(&url, false)?;
-            let is_intact = rank(source.stand.view.position) >= rank(at_least);
+            let is_intact = source.stand.view.contact.id == id
+                && rank(source.stand.view.position) >= rank(position);
             return is_intact
                 .then_some(source)
                 .ok_or_else(|| no_leader(format!("{url} has lost commits")));
@@ -135,6 +140,14 @@ impl PeerUpstream {
     }
 }
 
+/// Drops this node's promises and all that it has confirmed, together with the id under which it gave them.
+pub(super) fn become_new_member(shared: &Shared) -> Result<()> {
+    shared.membership.change(&shared.options, |state| {
+        (state.file.id, state.file.record) = (MemberId(random()?), NodeRecord::default());
+        Ok(())
+    })
+}
+
 fn no_leader(why: String) -> Error {
     Error::unavailable("NO_LEADER", format!("this follower reaches no leader: {why}"))
         .hint("start the leader, or `syncline promote` a follower")
@@ -156,6 +169,15 @@ impl Upstream for PeerUpstream {
     fn connect(&mut self) -> Result<&mut dyn Source> {
         let source = self.choose()?;
         let (shared, me) = (&self.shared, self.shared.own_view());
+        if me
+            .lineage
+            .0
+            .first()
+            .is_some_and(|first| Some(first) != source.stand.view.lineage.0.first())
+        {
+            // The record is about a database that this copy is giving up.
+            become_new_member(shared)?;
+        }
         // Lowered before commits are undone, or the next start would take this copy for a restored one.
         let fork = me.fork_with(&source.stand.view);
         if fork < me.record.vouched {
@@ -195,6 +217,11 @@ impl Upstream for PeerUpstream {
                 })?;
             }
         }
-        Ok(stand.stale + received.elapsed())
+        if rank(me.position) < rank(stand.view.position) {
+            return Ok(shared
+                .now()
+                .since(Timestamp(shared.source.fresh_at.load(Ordering::Relaxed))));
+        }
+        Ok(stand.stale.saturating_add(received.elapsed()))
     }
 }

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use crate::engine::options::{DatabaseOptions, WorkingCopy};
 use crate::error::{Error, Result};
-use crate::store::Store;
 use crate::store::disk::Disk;
 use crate::store::sqlite::{SqliteStore, Sync};
 

@@ -3,10 +3,11 @@
 //! The record is `DATA_DIR/NAME.member`, so it outlives a rebuilt copy. Its member id holds only together with the
 //! empty file `NAME.anchor`, by inode and birth time: a copied or restored directory has another one.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
@@ -14,8 +15,8 @@ use tokio::sync::{Notify, watch};
 use crate::acknowledge::Level;
 use crate::acknowledge::confirmations::Confirmations;
 use crate::background::StopGuard;
-use crate::change::member::{MemberId, NodeRecord};
-use crate::change::{Position, Version};
+use crate::change::member::{MemberId, NodeRecord, NodeView, Roster};
+use crate::change::{Epoch, Position, Version};
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
 use crate::ship::link::Link;
@@ -34,8 +35,23 @@ pub(crate) struct MemberFile {
     /// The role in the configuration when it last took effect.
     pub configured_to_lead: bool,
     pub record: NodeRecord,
-    /// Followers that were missing at a promotion with `--accept-loss`. One of them may have been promoted too.
-    pub given_up: Vec<String>,
+    /// Nodes that the roster may lack: followers that were missing at a promotion with `--accept-loss`, and may have
+    /// been promoted too; or the node that deposed this one.
+    pub other_urls: Vec<String>,
+}
+
+/// One member at one position. Another directory may answer at its address later.
+#[derive(Clone)]
+pub(crate) struct PinnedSource {
+    pub url: String,
+    pub id: MemberId,
+    pub position: Position,
+}
+
+impl PinnedSource {
+    pub fn of(url: &str, view: &NodeView) -> PinnedSource {
+        PinnedSource { url: url.to_owned(), id: view.contact.id, position: view.position }
+    }
 }
 
 /// One lock covers promises and confirmations, so that no confirmation overtakes a seal or a change of the roster.
@@ -44,20 +60,26 @@ pub(crate) struct MemberState {
     pub file: MemberFile,
     /// Set while this node leads an epoch.
     pub confirmations: Option<Confirmations>,
+    /// The last epoch that it led, for clients that had not looked at its last confirmations when it stepped down.
+    pub retired: Option<(Epoch, Confirmations, Roster)>,
+    /// When each listed follower last confirmed.
+    pub heard: BTreeMap<MemberId, Instant>,
     pub beat: u64,
     /// Writes at the database's level do not wait for followers.
     pub degraded: bool,
     /// The write that timed out then.
     pub degraded_at: Version,
+    /// The server is shutting down, so followers are about to lose their connections.
+    pub is_draining: bool,
     pub tail: Tail,
     /// The source that this node follows, and the nodes from the leader to that source.
     pub source: Option<(String, Vec<MemberId>)>,
     /// A node to try first, because it is or is about to be the leader.
     pub redirect: Option<String>,
     /// A source to follow whatever this copy has, if it stands at least there.
-    pub forced: Option<(String, Position)>,
+    pub forced: Option<PinnedSource>,
     /// A node whose history this one refuses until an operator decides.
-    pub disputed: Option<(String, Position)>,
+    pub disputed: Option<PinnedSource>,
     /// What an operator should know.
     pub note: String,
 }
