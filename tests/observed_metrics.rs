@@ -157,6 +157,13 @@ fn what_nodes_answer_is_what_the_reference_lists() {
     for scrape in [&of_writer, &of_reader] {
         met.extend(described(scrape, &table));
     }
+    let mut follower =
+        Node::new(dir.path(), "f", &format!("follow = ['http://{}']", writer.listen));
+    follower.start();
+    wait_until("the follower confirms", || {
+        Scrape::of(&writer).text.contains("syncline_follower_lag_commits{")
+    });
+    met.extend(described(&Scrape::of(&writer), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
 }

@@ -237,6 +237,7 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Verify => admin::verify(node, database()?, call).await,
         Route::Promote => admin::promote(node, database()?, call).await,
         Route::Resolve => admin::resolve(node, database()?, call).await,
+        Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
         Route::Console => console::answer(&call.head, item),
         Route::History => node.histories.answer(database()?, &call.head.uri),
         Route::Compare => {
@@ -294,7 +295,7 @@ fn allow_origin(response: &mut Response, origin: HeaderValue) {
     let allowed = "content-type, authorization, idempotency-key, syncline-read, \
                    syncline-acknowledge, syncline-timeout, traceparent, tracestate";
     let exposed = "syncline-receipt, syncline-position, syncline-node, syncline-stale-ms, \
-                   traceresponse";
+                   syncline-acknowledged, traceresponse";
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST"));
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(allowed));

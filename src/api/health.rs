@@ -120,7 +120,9 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
     let (state, durable_on, survives) =
         match on_database(database, move |db| db.receipt_state(receipt)).await? {
             ReceiptState::Pending => ("pending", vec![], Level::Memory.survives()),
-            ReceiptState::Durable(on) => ("durable", on, Level::Disk.survives()),
+            ReceiptState::Durable(on) => {
+                ("durable", on, database.level_reached(receipt).unwrap_or(Level::Disk).survives())
+            }
             ReceiptState::Undone => ("undone", vec![], "nothing: it was undone; see what is held"),
         };
     Ok(reply::json(

@@ -51,6 +51,7 @@ pub struct Server {
     tls: Option<Tls>,
     logins: Logins,
     peers: Peers,
+    peer_listener: Option<TcpListener>,
     audit: Audit,
 }
 
@@ -70,6 +71,7 @@ impl Server {
             tls: None,
             logins: Logins::None,
             peers: Peers::default(),
+            peer_listener: None,
             audit: Audit::default(),
         }
     }
@@ -134,6 +136,12 @@ impl Server {
         self
     }
 
+    /// Also answers other nodes on this listener, and nothing else there.
+    pub fn peer_listener(mut self, listener: Option<TcpListener>) -> Self {
+        self.peer_listener = listener;
+        self
+    }
+
     /// Sets the audit log.
     pub fn audit(mut self, audit: Audit) -> Self {
         self.audit = audit;
@@ -191,7 +199,7 @@ impl Server {
     /// Serves clients on `listen` and operators on `admin` until `shutdown` resolves and what was
     /// accepted is answered. The databases stay open: closing them is the caller's.
     pub async fn serve(
-        self,
+        mut self,
         listen: TcpListener,
         admin: Option<TcpListener>,
         shutdown: impl Future<Output = ()>,
@@ -200,9 +208,13 @@ impl Server {
         metrics::record_metrics();
         // Every task that answers holds a sender: when all are gone, everything was answered.
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
-        let drain = self.limits.drain;
+        let (drain, peers) = (self.limits.drain, self.peer_listener.take());
         let node = Arc::new(self.into_node(watched)?);
-        let listeners = [(Some(listen), Listener::Clients), (admin, Listener::Operators)];
+        let listeners = [
+            (Some(listen), Listener::Clients),
+            (admin, Listener::Operators),
+            (peers, Listener::Peers),
+        ];
         for (socket, listener) in listeners {
             let Some(socket) = socket else { continue };
             tokio::spawn(accept(socket, listener, node.clone(), answering.clone()));
@@ -215,6 +227,7 @@ impl Server {
             () = metrics::fold() => {}
         }
 
+        futures_util::future::join_all(node.databases.values().map(Database::drain_writes)).await;
         stage.send_replace(ServerStage::Draining);
         node.connections.notify_all();
         if tokio::time::timeout(drain, answered.recv()).await.is_err() {
@@ -223,6 +236,7 @@ impl Server {
         stage.send_replace(ServerStage::Ended);
         node.connections.notify_all();
         node.streams.clear();
+        node.databases.values().for_each(|database| database.set_draining(false));
         node.gateways().for_each(Gateway::clear);
         let _ = tokio::time::timeout(drain, answered.recv()).await;
         Ok(())

@@ -64,6 +64,7 @@ fn flags(arguments: &ServeArgs) -> Vec<Flag> {
         ("--listen", keys::LISTEN, arguments.listen.clone()),
         ("--admin-listen", keys::ADMIN_LISTEN, arguments.admin_listen.clone()),
         ("--peer-listen", keys::PEER_LISTEN, arguments.peer_listen.clone()),
+        ("--follow", keys::FOLLOW, arguments.follow.clone()),
     ]
     .into_iter()
     .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))
@@ -74,6 +75,10 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     record_metrics();
     let listen = bind(&config.node.listen, "--listen").await?;
     let admin = bind_admin(config).await?;
+    let has_peers = config.written.is_explicit(keys::PEER_LISTEN)
+        && config.databases.iter().any(|db| db.own_disk);
+    let peers =
+        if has_peers { Some(bind(&config.node.peer_listen, "--peer-listen").await?) } else { None };
     let advertise = match &config.node.advertise {
         Some(url) => url.clone(),
         None => format!("{}://{}", scheme(config), listen.local_addr()?),
@@ -103,7 +108,7 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
         opening.stop().await;
     }
     let served = (listen, admin, signals);
-    let outcome = serve(config, server(), served, &databases, arguments).await;
+    let outcome = serve(config, server().peer_listener(peers), served, &databases, arguments).await;
     let closed =
         tokio::task::spawn_blocking(move || databases.iter().for_each(Database::close)).await;
     // Last, because closing a database can write audit events.
@@ -259,7 +264,9 @@ async fn serve(
         if configured.default {
             server = server.default_database(&configured.name);
         }
-        let role = database.role().as_str();
+        let role = database
+            .replication_status()
+            .map_or(database.role().as_str().into(), |status| status.role);
         tracing::info!("{role} of {} at {}", configured.name, database.position());
     }
     let operators = admin.local_addr()?;

@@ -6,7 +6,9 @@ use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
 use crate::acknowledge::Level;
 use crate::api::RESERVED;
-use crate::engine::Role;
+use crate::dial::discreet;
+use crate::dial::http::Target;
+use crate::engine::{Role, Ship, WorkingCopy};
 use crate::error::Error;
 
 /// Two policy values that exclude each other.
@@ -42,10 +44,28 @@ const POLICY_CONFLICTS: &[PolicyConflict] = &[
         why: "many writers will disagree, and `refuse` has no answer to that",
         instead: "write merge = \"last-writer\"",
     },
+    PolicyConflict {
+        one: ("preset", "leader"),
+        other: ("ship", "shared"),
+        why: "a leader and its followers share no database",
+        instead: "leave ship out, or write stream, pull or push",
+    },
+    needs_own_disk("stream"),
+    needs_own_disk("pull"),
+    needs_own_disk("push"),
     needless_merge("last-writer"),
     needless_merge("versions"),
     needless_merge("rule"),
 ];
+
+const fn needs_own_disk(ship: &'static str) -> PolicyConflict {
+    PolicyConflict {
+        one: ("ship", ship),
+        other: ("preset", "readers"),
+        why: "readers follow the shared backing database",
+        instead: "leave ship out, or write preset = \"leader\"",
+    }
+}
 
 const fn needless_merge(merge: &'static str) -> PolicyConflict {
     PolicyConflict {
@@ -77,7 +97,9 @@ fn policy_of(written: &RawConfig, name: &str) -> Vec<Error> {
     }
     let mut found: Vec<Error> =
         keys::POLICY.iter().filter_map(|key| not_yet(written, &key.replace('*', name))).collect();
-    if written.text(&key("role")) == Some("follower") {
+    if written.text(&key("role")) == Some("follower")
+        && written.text(&key("preset")) == Some("readers")
+    {
         found.push(follower(written, &key("role")));
     }
     found
@@ -118,13 +140,11 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     let default = keys::find(key)?.default?;
     let (what, hint) = match (key.rsplit('.').next()?, value.as_str()) {
         (_, value) if value == default => return None,
-        ("preset", "leader") => ("followers with copies of their own", LATER),
         ("preset", "quorum") => ("consensus", LATER),
         ("preset", "writers") => ("many writers", LATER),
         ("preset", "relay") => ("datacenters through a queue", LATER),
         ("order", "manager" | "raft" | "clock" | "source") => (value.as_str(), ONLY_LEADER),
-        ("ship", "pull" | "stream" | "push" | "queue") => (value.as_str(), ONLY_SHARED),
-        ("topology", "ring" | "mesh") => (value.as_str(), ONLY_SHARED),
+        ("ship", "queue") => (value.as_str(), NO_QUEUE),
         ("merge", "last-writer" | "versions" | "rule") => (value.as_str(), ONLY_REFUSE),
         // Resolving reports unknown values.
         _ => return None,
@@ -133,10 +153,10 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     Some(Error::invalid("CONFIG_NOT_YET", message).hint(hint))
 }
 
-const LATER: &str =
-    "write preset = \"readers\": one writer, and readers of a shared backing database";
+const LATER: &str = "write preset = \"readers\" for a shared backing database, or \"leader\" for followers with disks of their own";
 const ONLY_LEADER: &str = "leave order out: one writer counts (`leader`)";
-const ONLY_SHARED: &str = "leave ship and topology out: readers follow the shared backing database";
+const NO_QUEUE: &str =
+    "leave ship out: readers follow the shared backing database, and followers their leader";
 const ONLY_REFUSE: &str = "leave merge out: one writer has nothing to merge";
 
 fn follower(written: &RawConfig, key: &str) -> Error {
@@ -144,7 +164,8 @@ fn follower(written: &RawConfig, key: &str) -> Error {
     let message = format!(
         "{key} = \"follower\" ({origin}): a follower keeps a durable copy of its own under the presets leader and quorum; under `readers` there is none"
     );
-    Error::invalid("CONFIG_CONFLICT", message).hint("write role = \"reader\"")
+    Error::invalid("CONFIG_CONFLICT", message)
+        .hint("write role = \"reader\", or preset = \"leader\"")
 }
 
 /// Checks the resolved values against each other.
@@ -159,6 +180,8 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(forwarding_writer(database));
         found.extend(reader_without_backing(config, database));
         found.extend(timers(database));
+        found.extend(peers(database));
+        found.extend(peer_urls(database));
         found.extend(shared_backing(database, &config.databases[..i]));
     }
     found
@@ -260,13 +283,62 @@ fn reserved(database: &Database) -> Option<Error> {
 
 fn unsupported_acknowledge(database: &Database) -> Option<Error> {
     let level = database.acknowledge;
-    (level > Level::Disk).then(|| {
+    (level > Level::Disk && !database.own_disk).then(|| {
         conflict(
             format!(
                 "databases.{}: acknowledge = {level} waits for copies that can confirm; under preset `readers` the shared backing database is the only durable one",
                 database.name
             ),
             "write acknowledge = \"disk\": synced in the backing database, whatever happens to any process",
+        )
+    })
+}
+
+/// What the preset `leader` needs, and what only it can use.
+fn peers(database: &Database) -> Option<Error> {
+    let leads = database.role == Role::Writer;
+    let (what, hint) = match () {
+        () if !database.own_disk && !database.follow.is_empty() => (
+            "`follow` is for a follower with a disk of its own",
+            "write preset = \"leader\", or remove `follow`",
+        ),
+        () if !database.own_disk => return None,
+        () if database.acknowledge == Level::Quorum => {
+            ("acknowledge = quorum needs a cluster manager", "write { followers = N } or \"all\"")
+        }
+        () if database.backing.file().is_none() => (
+            "under preset `leader` each node keeps a SQLite file",
+            "remove `backing`, or write preset = \"readers\": its nodes can be followed too",
+        ),
+        () if leads && database.working_copy == WorkingCopy::Memory => {
+            ("a leader keeps its copy on disk", "remove `working_copy`")
+        }
+        () if !leads && database.follow.is_empty() && database.ship != Ship::Push => {
+            ("a follower needs a node to follow", "write follow = [\"http://HOST:PORT\"]")
+        }
+        () => return None,
+    };
+    Some(conflict(format!("databases.{}: {what}", database.name), hint))
+}
+
+fn peer_urls(database: &Database) -> impl Iterator<Item = Error> {
+    database.follow.iter().chain(&database.push_to).filter_map(|url| {
+        let why = match Target::read(url) {
+            Err(why) => why,
+            Ok(Target { ca: Some(_), .. }) => "certificates to trust belong in tls.ca",
+            Ok(Target { path, .. }) if path.is_empty() || path[1..] == database.name => {
+                return None;
+            }
+            Ok(_) => "a database has the same name on all of its nodes",
+        };
+        let message = format!(
+            "databases.{}: {:?} is not the address of another node: {why}",
+            database.name,
+            discreet(url)
+        );
+        Some(
+            Error::invalid("CONFIG_INVALID", message)
+                .hint("write \"http://HOST:PORT\" or \"https://HOST:PORT\""),
         )
     })
 }

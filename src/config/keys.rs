@@ -90,7 +90,7 @@ declare_keys! {
         [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
         [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
         [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a free port and logs it."),
-        [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "Where other nodes connect. Nothing listens there in this version: readers share the backing database."),
+        [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow` and `push_to` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader`."),
         [.advertise] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
         [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
@@ -133,16 +133,23 @@ declare_keys! {
     } with { buffers: http.buffers.clone() }
 
     fn database(read) -> Database {
-        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. Only `readers` is in this version."),
-        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "follower"]), Some("writer"), "This node's role for the database."),
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. This version has `readers` and `leader`. With `follow` the default is `leader`."),
+        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
         [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
         [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
         [.default DEFAULT] key("databases.*.default", Bool, None, "Whether it is the one at the root of `listen`. Default: true for an only database."),
         [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: which write comes first?"),
-        [.acknowledge] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when may we say \"done\"? `memory`, `disk`, `{ followers = N }`, `all` or `quorum`."),
-        [SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel?"),
-        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: who feeds whom."),
+        [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when may we say \"done\"? `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under `leader` the default is one follower, and a promoted follower keeps its leader's level."),
+        [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel? Under `leader` the default is `stream`."),
+        [.follow FOLLOW] key("databases.*.follow", List, Some(""),
+            "The nodes that a follower follows: the first that has a way to the leader."),
+        [PULL_EVERY] key("databases.*.pull_every", Duration, Some("10s"), "Under `pull`: how often a follower asks."),
+        [.push_to] key("databases.*.push_to", List, Some(""),
+            "Followers with `ship = \"push\"`, which this node dials."),
+        [.on_timeout] key("databases.*.on_timeout", Choice(&["unknown", "degrade"]), Some("unknown"),
+            "When too few followers confirm a write in time: fail it as unknown, or acknowledge at `disk` until they are back."),
+        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: a label for who feeds whom. Each node's `follow` decides it."),
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
@@ -154,10 +161,14 @@ declare_keys! {
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
         [.reader_expiry] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
-    } with { name: read.database.into() }
+    } with {
+        name: read.database.into(),
+        own_disk: read.get::<String>(PRESET) == "leader",
+        inherit_acknowledge: !read.written.is_explicit(&ACKNOWLEDGE.replace('*', read.database)),
+    }
 }
 
-/// The keys that select a replication policy. Only their defaults are implemented.
+/// The keys that select a replication policy.
 pub(super) const POLICY: [&str; 5] = [PRESET, ORDER, SHIP, TOPOLOGY, MERGE];
 
 /// Every key with its path, in display order. Database keys are repeated for each of `databases`.

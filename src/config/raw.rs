@@ -12,6 +12,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys;
+use crate::dial::http::Target;
 use crate::error::Error;
 
 /// Where a value came from.
@@ -123,7 +124,15 @@ impl RawConfig {
         }
         for flag in &sources.flags {
             let raw = Raw::Text(flag.value.clone());
-            written.put(flag.key.into(), Setting { raw, origin: Origin::Flag(flag.flag) });
+            // A flag for a database has a URL, whose path may name it.
+            let named = Target::read(&flag.value)
+                .ok()
+                .and_then(|url| url.path.strip_prefix('/').map(String::from));
+            let database = named.or_else(|| written.databases.first().cloned());
+            written.put(
+                flag.key.replace('*', database.as_deref().unwrap_or("main")),
+                Setting { raw, origin: Origin::Flag(flag.flag) },
+            );
         }
         written.read_secret_files(sources, problems);
         if written.databases.is_empty() {

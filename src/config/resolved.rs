@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use super::keys;
 use super::raw::RawConfig;
+use super::raw::{Origin, Raw};
 use super::sections::{Auth, Database, Limits, Node, Secret, Tls};
 use super::typed::SettingReader;
 use crate::api::Jwt;
 use crate::dial::Peers;
-use crate::engine::DatabaseOptions;
+use crate::dial::http::Target;
+use crate::engine::{DatabaseOptions, Replication, Role};
 use crate::error::Error;
 
 /// A resolved configuration, with all defaults applied and all checks passed.
@@ -31,6 +33,23 @@ pub struct Config {
 }
 
 impl Database {
+    /// Its followers, and whom it follows.
+    pub fn replication(&self) -> Replication {
+        let origins = |urls: &[String]| {
+            urls.iter().filter_map(|url| Some(Target::read(url).ok()?.origin())).collect()
+        };
+        Replication {
+            own_disk: self.own_disk,
+            follow: origins(&self.follow),
+            ship: self.ship,
+            push_to: origins(&self.push_to),
+            on_timeout: self.on_timeout,
+            inherit_acknowledge: self.inherit_acknowledge
+                && self.own_disk
+                && self.role == Role::Reader,
+        }
+    }
+
     /// The engine's options. `advertise` is known only once the node listens.
     pub fn options(&self, config: &Config, advertise: &str, take_over: bool) -> DatabaseOptions {
         DatabaseOptions {
@@ -53,6 +72,7 @@ impl Database {
             reader_expiry: self.reader_expiry,
             lease: self.lease,
             take_over,
+            replication: self.replication(),
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),
@@ -64,6 +84,7 @@ impl Database {
 /// Fills in the defaults, so that all later steps read one table.
 pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     let names = written.databases().to_vec();
+    names.iter().for_each(|name| fill_leader_defaults(written, name, host));
     for (key, path) in keys::expand(&names) {
         if let Some(default) = key.default {
             written.set_default(path, default.into());
@@ -73,9 +94,32 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     for name in &names {
         let path = |key: &str| key.replace('*', name);
         written.set_default(path(keys::DEFAULT), (names.len() == 1).to_string());
-        if written.text(&path(keys::ROLE)) == Some("writer") {
+        if matches!(written.text(&path(keys::ROLE)), Some("writer" | "leader")) {
             written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
         }
+    }
+}
+
+/// The defaults that differ under the preset `leader`, which `follow` implies.
+fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
+    let path = |key: &str| key.replace('*', name);
+    let is_empty = |raw: &Raw| {
+        matches!(raw, Raw::List(urls) if urls.is_empty())
+            || matches!(raw, Raw::Text(url) if url.is_empty())
+    };
+    if let Some(follow) = written.get(&path(keys::FOLLOW)).filter(|follow| !is_empty(&follow.raw)) {
+        // Followers that are started by flags alone often share a machine.
+        let port = written.text(keys::LISTEN).and_then(|listen| listen.rsplit(':').next());
+        if let (Origin::Flag(_), Some(port)) = (&follow.origin, port) {
+            written.set_default(keys::NODE_NAME.into(), format!("{host}-{port}"));
+        }
+        written.set_default(path(keys::PRESET), "leader".into());
+        written.set_default(path(keys::ROLE), "follower".into());
+    }
+    if written.text(&path(keys::PRESET)) == Some("leader") {
+        written.set_default(path(keys::SHIP), "stream".into());
+        written.set_default(path(keys::ACKNOWLEDGE), "followers(1)".into());
+        written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
     }
 }
 
@@ -93,8 +137,8 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let mut databases = Vec::new();
     for name in written.databases() {
         read.database = name;
-        // Each has one supported value (see `checks::policy`), so they are validated but not stored.
-        for key in keys::POLICY {
+        // These select nothing in this version (see `checks::policy`), so they are validated but not stored.
+        for key in [keys::ORDER, keys::TOPOLOGY, keys::MERGE] {
             read.get::<String>(key);
         }
         databases.push(keys::database(&mut read));

@@ -123,7 +123,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A `[databases.NAME]` section under preset `readers`.
+/// A `[databases.NAME]`  section.
 #[derive(Debug, Clone)]
 pub struct Database {
     /// Its name.
@@ -160,4 +160,16 @@ pub struct Database {
     pub lease: Duration,
     /// Read connections.
     pub read_connections: usize,
+    /// Whether its preset is `leader`.
+    pub own_disk: bool,
+    /// The nodes to follow.
+    pub follow: Vec<String>,
+    /// How a follower gets its commits.
+    pub ship: engine::Ship,
+    /// The followers that this node dials.
+    pub push_to: Vec<String>,
+    /// What happens to a write that too few followers confirm in time.
+    pub on_timeout: engine::OnTimeout,
+    /// Whether `acknowledge` is only the default.
+    pub inherit_acknowledge: bool,
 }

@@ -226,7 +226,17 @@ fn what_cannot_work_is_refused_with_a_reason_and_a_way_out() {
             "[databases.a]\nbacking = 'sqlite:x.db'\n[databases.b]\nbacking = 'sqlite:x.db'",
             &["x.db"],
         ),
-        ("[databases.main]\npreset = 'leader'", &["CONFIG_NOT_YET", "readers"]),
+        (
+            "[databases.main]\npreset = 'leader'\nrole = 'follower'",
+            &["CONFIG_CONFLICT", "follow = "],
+        ),
+        (
+            "[databases.main]\npreset = 'leader'\nworking_copy = 'memory'",
+            &["CONFIG_CONFLICT", "on disk"],
+        ),
+        ("[databases.main]\nfollow = ['a:8080']", &["CONFIG_INVALID", "http://"]),
+        ("[databases.main]\nfollow = ['http://a/other']", &["CONFIG_INVALID", "same name"]),
+        ("[databases.main]\nship = 'pull'", &["CONFIG_CONFLICT", "leader"]),
         ("[databases.main]\npreset = 'quorum'", &["CONFIG_NOT_YET", "consensus"]),
         ("[databases.main]\npreset = 'writers'", &["CONFIG_NOT_YET"]),
         ("[databases.main]\npreset = 'relay'", &["CONFIG_NOT_YET"]),

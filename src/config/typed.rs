@@ -12,7 +12,7 @@ use crate::acknowledge::Level;
 use crate::buffers::Buffers;
 use crate::dial::discreet;
 use crate::dial::http::Target;
-use crate::engine::{BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
+use crate::engine::{BackingPlace, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy};
 use crate::error::Error;
 
 /// Reads typed values. It records an invalid value as a problem and continues with the default.
@@ -190,13 +190,34 @@ impl FromSetting for Level {
 
 impl FromSetting for Role {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
-        if String::parse(read, key) == "writer" { Self::Writer } else { Self::Reader }
+        if ["writer", "leader"].contains(&String::parse(read, key).as_str()) {
+            Self::Writer
+        } else {
+            Self::Reader
+        }
     }
 }
 
 impl FromSetting for WorkingCopy {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if String::parse(read, key) == "memory" { Self::Memory } else { Self::Disk }
+    }
+}
+
+impl FromSetting for Ship {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        let every = read.get(keys::PULL_EVERY);
+        match String::parse(read, key).as_str() {
+            "pull" => Self::Pull(every),
+            "push" => Self::Push,
+            _ => Self::Stream,
+        }
+    }
+}
+
+impl FromSetting for OnTimeout {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "degrade" { Self::Degrade } else { Self::Unknown }
     }
 }
 

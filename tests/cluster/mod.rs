@@ -43,7 +43,7 @@ impl Node {
         let config = format!(
             "[node]\nname = \"{name}\"\ndata_dir = {folder:?}\nlisten = \"{listen}\"\n\
              admin_listen = \"{admin}\"\npeer_listen = \"{peer}\"\n\
-             [databases.main]\ndefault = true\npreset = \"readers\"\n{database}"
+             [databases.main]\ndefault = true\n{database}"
         );
         std::fs::write(folder.join("syncline.toml"), config).unwrap();
         Node { child: None, folder, listen, admin }

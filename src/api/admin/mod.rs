@@ -8,7 +8,8 @@
 //! | `DELETE …/held/ID`, `POST …/held/ID/discard` | forgets it |
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
-//! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing"}` |
+//! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer"}` |
+//! | `POST …/followers/NAME/remove` | takes a follower off the list: `{"accept_loss": false}` |
 
 mod compare;
 pub(super) mod history;
@@ -250,6 +251,19 @@ struct PromoteBody {
     accept_loss: bool,
 }
 
+/// `POST …/followers/NAME/remove`.
+pub(super) async fn remove_follower(
+    node: &Node,
+    database: &Database,
+    item: &str,
+    call: ApiRequest,
+) -> ApiResult {
+    let (PromoteBody { accept_loss }, follower) =
+        (read_options(node, call).await?, item.to_owned());
+    on_database(database, move |db| db.remove_follower(&follower, accept_loss)).await?;
+    Ok(reply::json(StatusCode::OK, &json!({"removed": item})))
+}
+
 /// `POST …/promote`.
 pub(super) async fn promote(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     let PromoteBody { accept_loss } = read_options(node, call).await?;
@@ -267,6 +281,7 @@ struct ResolveBody {
 enum KeepOption {
     Node,
     Backing,
+    Peer,
 }
 
 /// `POST …/resolve`.
@@ -274,6 +289,7 @@ pub(super) async fn resolve(node: &Node, database: &Database, call: ApiRequest) 
     let keep = match read_options::<ResolveBody>(node, call).await?.keep {
         Some(KeepOption::Node) => Keep::Node,
         Some(KeepOption::Backing) => Keep::Backing,
+        Some(KeepOption::Peer) => Keep::Peer,
         None => {
             return Err(Error::invalid(
                 "REQUEST_INVALID",

@@ -20,7 +20,7 @@ use super::stream::{Remote, SqlStream, StreamLocation};
 use crate::api::forward::{
     WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started,
 };
-use crate::api::http::headers::RECEIPT;
+use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
 use crate::api::http::reply::{self, Response};
 use crate::api::node::Node;
 use crate::change::Position;
@@ -43,8 +43,8 @@ pub(super) struct RemainingRequests<'a> {
 }
 
 pub(super) enum ForwardOutcome {
-    /// The results are written; the receipt, if the stream has one.
-    Done(Option<Position>),
+    /// The results are written; the receipt, if the stream has one, and the level that it has reached.
+    Done(Option<Position>, Option<HeaderValue>),
     /// The writer refused the whole, with this answer.
     Refused(Box<Response>),
 }
@@ -78,7 +78,10 @@ impl RemainingRequests<'_> {
         }
         stream.texts.clear();
         stream.place = self.place(url, answer.baton, answer.remembered)?;
-        Ok(ForwardOutcome::Done(self.await_receipt(&answered.headers).await))
+        Ok(ForwardOutcome::Done(
+            self.await_receipt(&answered.headers).await,
+            answered.headers.get(ACKNOWLEDGED).cloned(),
+        ))
     }
 
     /// Returns the writer's address and response. A local stream retries while the writer is unreachable or not

@@ -1,7 +1,7 @@
 //! Running a pipeline.
 
 use hyper::StatusCode;
-use hyper::header::{HOST, HeaderMap};
+use hyper::header::{HOST, HeaderMap, HeaderValue};
 use hyper::http::request::Parts;
 
 use super::forward_remaining::{ForwardOutcome, RemainingRequests};
@@ -13,9 +13,12 @@ use crate::api::auth::guard::addressed_to_loopback;
 use crate::api::auth::principal::Principal;
 use crate::api::http::body::read;
 use crate::api::http::handler::ApiRequest;
-use crate::api::http::headers::{self, FORWARDED, POSITION, RECEIPT, set_position, set_stale};
+use crate::api::http::headers::{
+    self, ACKNOWLEDGED, FORWARDED, POSITION, RECEIPT, set_position, set_stale,
+};
 use crate::api::http::reply::{self, ApiResult, Response};
 use crate::api::node::Node;
+use crate::api::replicate::ensure_leads;
 use crate::change::Position;
 use crate::engine::{Database, RequestOptions, Role, Session, StreamState};
 use crate::error::{Error, Kind, Result};
@@ -63,6 +66,7 @@ pub(super) async fn run(
         options,
         out: Json::limited(database.options().limits.response_bytes, &node.limits.buffers),
         receipt: None,
+        acknowledged: None,
     };
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
@@ -200,6 +204,8 @@ struct PipelineRun<'a> {
     options: RequestOptions,
     out: Json,
     receipt: Option<Position>,
+    /// The level that the leader has named for a forwarded write.
+    acknowledged: Option<HeaderValue>,
 }
 
 impl PipelineRun<'_> {
@@ -245,6 +251,11 @@ impl PipelineRun<'_> {
         stream: &mut SqlStream,
         from: usize,
     ) -> Result<Option<Box<Response>>> {
+        // This node may have stepped down since the request arrived.
+        self.database.wait_until_serving().await;
+        if from == 0 {
+            ensure_leads(self.headers, self.database)?;
+        }
         let requests = from_json::<RawPipeline<'_>>(self.body)?.requests;
         let requests = requests[from..].iter().map(|request| request.get()).collect();
         let texts = match &stream.place {
@@ -260,7 +271,8 @@ impl PipelineRun<'_> {
             timeout: self.options.timeout,
         };
         match rest.run(stream, &mut self.out).await? {
-            ForwardOutcome::Done(receipt) => {
+            ForwardOutcome::Done(receipt, acknowledged) => {
+                self.acknowledged = acknowledged;
                 self.receipt = receipt.or(self.receipt);
                 Ok(None)
             }
@@ -281,7 +293,13 @@ impl PipelineRun<'_> {
             }
             _ => {
                 let ask = Operation::of(request, texts)?;
-                ask.run(session, &self.options, &mut self.out, &mut self.receipt).await?;
+                let before = session.receipt();
+                let ran = ask.run(session, &self.options, &mut self.out, &mut self.receipt).await;
+                // A write that followers did not confirm fails, and has a receipt to ask about.
+                ran.inspect_err(|_| {
+                    self.receipt =
+                        session.receipt().filter(|new| Some(*new) != before).or(self.receipt)
+                })?;
             }
         }
         Ok(())
@@ -307,6 +325,7 @@ impl PipelineRun<'_> {
         let bytes = self.out.finish(self.receipt.is_some())?;
         let mut response = reply::full(StatusCode::OK, "application/json", bytes);
         describe(&mut response, self.database, self.receipt);
+        response.headers_mut().extend(self.acknowledged.map(|level| (ACKNOWLEDGED, level)));
         Ok(response)
     }
 }
@@ -339,6 +358,12 @@ pub(super) fn describe(response: &mut Response, database: &Database, receipt: Op
     set_position(headers, POSITION, database.position());
     if let Some(receipt) = receipt {
         set_position(headers, RECEIPT, receipt);
+        if let Some(level) = database.level_reached(receipt) {
+            headers.insert(
+                ACKNOWLEDGED,
+                HeaderValue::try_from(level.to_string()).expect("plain text"),
+            );
+        }
     }
     if database.role() == Role::Reader {
         set_stale(headers, database.stale());

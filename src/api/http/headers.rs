@@ -25,6 +25,8 @@ pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("syncline-timeout
 /// The client's own id of a write.
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const RECEIPT: HeaderName = HeaderName::from_static("syncline-receipt");
+/// The level that a write had reached when the leader answered.
+pub(crate) const ACKNOWLEDGED: HeaderName = HeaderName::from_static("syncline-acknowledged");
 /// Where the answering copy stands.
 pub(crate) const POSITION: HeaderName = HeaderName::from_static("syncline-position");
 /// Which node answered.

@@ -23,6 +23,8 @@ pub(crate) enum Listener {
     Clients,
     /// `admin_listen`.
     Operators,
+    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`].
+    Peers,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,6 +89,7 @@ pub(crate) enum Route {
     Verify,
     Promote,
     Resolve,
+    RemoveFollower,
     Console,
     History,
     Compare,
@@ -103,6 +106,7 @@ impl Route {
             Route::Verify => Some("verify"),
             Route::Promote => Some("promote"),
             Route::Resolve => Some("resolve"),
+            Route::RemoveFollower => Some("remove_follower"),
             _ => None,
         }
     }
@@ -189,6 +193,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Post,    "/v1/databases/{db}/verify",              Route::Verify,       ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/promote",             Route::Promote,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/resolve",             Route::Resolve,      ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/followers/{item}/remove", Route::RemoveFollower, ADMIN),
     row(OPERATORS, Get,     "/",                                      Route::Console,      Permission::Public),
     row(OPERATORS, Get,     "/console/{item}",                        Route::Console,      Permission::Public),
     row(OPERATORS, Get,     "/v1/databases/{db}/history",             Route::History,      SEE),
@@ -201,6 +206,7 @@ pub fn routes() -> Vec<(&'static str, &'static str, &'static str)> {
     let name = |listener: &Listener| match listener {
         Listener::Clients => "clients",
         Listener::Operators => "operators",
+        Listener::Peers => "peers",
     };
     let of = |row: &'static RouteSpec| {
         let method = if row.method == Method::Upgrade { "UPGRADE" } else { row.method.as_str() };
@@ -252,7 +258,11 @@ pub(crate) fn find<'a>(
         return RouteLookup::Matched(MatchedRoute { route, permission, database: None, item: "" });
     }
     let mut takes = RouteLookup::NotFound;
-    for row in ROUTES.iter().filter(|row| row.listeners.contains(&listener)) {
+    let is_served = |row: &&RouteSpec| {
+        row.listeners.contains(&listener)
+            || (listener, row.route) == (Listener::Peers, Route::Replicate)
+    };
+    for row in ROUTES.iter().filter(is_served) {
         let Some((database, item)) = matches(row.path, path) else { continue };
         if method == Some(row.method) {
             let RouteSpec { route, permission, .. } = *row;

@@ -310,7 +310,7 @@ impl StreamState {
         results.raw("[");
         let ran = rest.run(self.stream()?, &mut results).await;
         match ran {
-            Ok(ForwardOutcome::Done(seen)) => {
+            Ok(ForwardOutcome::Done(seen, _)) => {
                 *receipt = seen.or(*receipt);
                 results.raw("]");
                 Ok(results.bytes)
