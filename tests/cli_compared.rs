@@ -99,7 +99,7 @@ fn a_version_that_does_not_grow_is_noticed() {
                 INSERT INTO t SELECT i, 1 + (i % 1000 = 0) * 40, 'row ' || i FROM n";
     place.sql("a.db", rows);
     place.versioned(&[]).exits(0);
-    place.sql("a.db", "INSERT INTO t VALUES (70000, 1, 'new')");
+    place.sql("a.db", "INSERT INTO t VALUES (7000000000, 1, 'a large id makes no large table')");
     let said = place.versioned(&[]).exits(0);
     assert!(said.err().contains("does not grow with every insert and update"), "{}", said.err());
     assert!(verdict(&said.out()).starts_with("B equals A"), "{}", said.out());

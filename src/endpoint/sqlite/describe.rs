@@ -174,9 +174,21 @@ fn foreign_keys(connection: &Connection, table: &str) -> Result<Vec<ForeignKey>>
     Ok(keys.collect())
 }
 
-/// From the highest rowid: a guess that costs nothing.
+/// Above this estimate `sync` stops checking row counts, so gaps between rowids must not push a table past it.
+const MAX_COUNTED: i64 = 1_000_000;
+
+/// An upper bound from the span of the rowids. A wide span is checked by a bounded count.
 fn about_rows(connection: &Connection, table: &str) -> Option<u64> {
-    let sql = format!("SELECT max(rowid) FROM {}", quoted(table));
-    let highest = connection.query_row(&sql, [], |row| row.get::<_, Option<i64>>(0)).optional();
-    highest.ok().flatten().map(|highest| u64::try_from(highest.unwrap_or(0)).unwrap_or(0))
+    let table = quoted(table);
+    let number = |sql: String| connection.query_row(&sql, [], |row| row.get::<_, i64>(0)).ok();
+    let highest = number(format!("SELECT coalesce(max(rowid), 0) FROM {table}"))?;
+    let lowest = number(format!("SELECT coalesce(min(rowid), 1) FROM {table}"))?;
+    let span = highest.saturating_sub(lowest).saturating_add(1);
+    let is_large =
+        || number(format!("SELECT 1 FROM {table} LIMIT 1 OFFSET {MAX_COUNTED}")).is_some();
+    let rows = match span <= MAX_COUNTED || is_large() {
+        true => span,
+        false => number(format!("SELECT count(*) FROM {table}"))?,
+    };
+    u64::try_from(rows).ok()
 }
