@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use rusqlite::Connection;
 use syncline::endpoint::open::open;
 use syncline::endpoint::sqlite::Access;
+use syncline::endpoint::{Engine, ddl};
 use syncline::error::Error;
 use syncline::sync::{Event, SyncOptions, sync_once};
 
@@ -161,4 +162,25 @@ fn unique_indexes_that_are_not_made_are_listed() {
         let times = |name| notes.matches(&format!("CREATE UNIQUE INDEX {name} ")).count();
         assert_eq!(["folded", "positive", "whole"].map(times), [1, 1, 0], "{notes}");
     }
+}
+
+/// MySQL declares prefix and expression indexes inside CREATE TABLE.
+#[test]
+fn mysql_prefix_and_expression_indexes_are_listed() {
+    let Some(maria) = mariadb::Server::get() else { return };
+    let (a, b) = (maria.database(), maria.database());
+    maria.sql(
+        name_in(&a),
+        "CREATE TABLE t (id int PRIMARY KEY, s varchar(50) UNIQUE, UNIQUE head (s(5)))",
+    );
+    let notes = created(&a, &b).unwrap();
+    let listed: Vec<_> = notes.iter().filter_map(|note| note.split_once("add it with: ")).collect();
+    assert_eq!(listed.len(), 1, "{notes:?}");
+    maria.sql(name_in(&b), listed[0].1);
+    // MariaDB has no expression indexes.
+    let mut tables = open(&a, Access::Read).unwrap().tables().unwrap();
+    let sql = "CREATE TABLE `t` (`s` text, UNIQUE KEY `u` ((lower(`s`)),`s`(5)))";
+    tables[0].made_by = vec![format!("{}{sql}", ddl::MYSQL)];
+    let lost = ddl::left_out(&tables, Engine::Postgres).join("\n");
+    assert!(lost.contains("lower(") && lost.contains("substr("), "{lost}");
 }

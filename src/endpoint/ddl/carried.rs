@@ -61,6 +61,7 @@ impl<'t> Carried<'t> {
         if let Some(definition) = &definition {
             carried.take_checks(definition);
             carried.lose_indexes(definition.engine);
+            definition.unique.iter().for_each(|key| carried.lose_mysql_index(key));
         }
         let keys = [&table.key].into_iter().chain(&table.unique);
         let missing: Vec<_> = keys.filter(|key| !carried.has_all(key)).collect();
@@ -162,16 +163,45 @@ impl<'t> Carried<'t> {
     /// Lists partial and expression unique indexes: without them B accepts rows that A would refuse.
     fn lose_indexes(&mut self, from: Engine) {
         let table = self.table;
+        for sql in table.made_by.iter().skip(1) {
+            if !tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
+                self.lose_index(sql);
+            }
+        }
+    }
+
+    /// Lists a unique key of MySQL's if it covers a prefix or an expression.
+    fn lose_mysql_index(&mut self, key: &[DdlToken]) {
+        let open = DdlToken::Sign("(");
+        let Some(start) = key.iter().position(|token| *token == open) else { return };
+        let Some(end) = closing(key, start) else { return };
+        let parts = &key[start + 1..end];
+        if !parts.contains(&open) {
+            return;
+        }
+        let part = |part: &[DdlToken]| match part {
+            [DdlToken::Name(column), DdlToken::Sign("("), DdlToken::Number(length), ..]
+                if !self.is_same_engine =>
+            {
+                format!("substr({}, 1, {length})", name(column, self.to))
+            }
+            _ => written(part, self.to),
+        };
+        let parts = listed(parts).into_iter().map(part).collect::<Vec<_>>().join(", ");
+        // Index names are per table in MySQL, and per schema elsewhere.
+        let own = key[..start].last().and_then(DdlToken::name).unwrap_or_default();
+        let index = name(&format!("{}_{own}", self.table.name), self.to);
+        let table = table_name(&self.table.name, self.to);
+        self.lose_index(&format!("CREATE UNIQUE INDEX {index} ON {table} ({parts})"));
+    }
+
+    fn lose_index(&mut self, sql: &str) {
         let next = match self.is_same_engine {
             true => "add it with".to_owned(),
             false => format!("write it for {}, then run", self.to),
         };
-        for sql in table.made_by.iter().skip(1) {
-            if !tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
-                let name = &table.name;
-                self.lost.push(format!("{name}: not carried over: a unique index; {next}: {sql}"));
-            }
-        }
+        let name = &self.table.name;
+        self.lost.push(format!("{name}: not carried over: a unique index; {next}: {sql}"));
     }
 
     fn lose_type(&mut self, column: &Column) {

@@ -39,6 +39,8 @@ struct TableDefinition {
     key: Vec<String>,
     checks: Vec<Vec<DdlToken>>,
     references: Vec<ReferentialActions>,
+    /// MySQL's `PRIMARY KEY` and `UNIQUE KEY` clauses.
+    unique: Vec<Vec<DdlToken>>,
 }
 
 #[derive(Debug, Default)]
@@ -84,8 +86,8 @@ impl TableDefinition {
         let tokens = tokens::tokenize(sql, engine)?;
         let start = tokens.iter().position(|token| *token == DdlToken::Sign("("))?;
         let end = tokens::closing(&tokens, start)?;
-        let (columns, key, checks, references) = Default::default();
-        let mut definition = TableDefinition { engine, columns, key, checks, references };
+        let (columns, key, checks, references, unique) = Default::default();
+        let mut definition = TableDefinition { engine, columns, key, checks, references, unique };
         for item in tokens::listed(&tokens[start + 1..end]) {
             definition.take(item);
         }
@@ -101,6 +103,9 @@ impl TableDefinition {
         let constraints =
             if self.engine == Engine::Mysql { &CONSTRAINTS[..] } else { &CONSTRAINTS[..5] };
         let Some(first) = tokens.first() else { return };
+        if self.engine == Engine::Mysql && (first.is("UNIQUE") || first.is("PRIMARY")) {
+            self.unique.push(tokens.to_vec());
+        }
         let is_column = !constraints.iter().any(|word| first.is(word));
         let mut column = ColumnDefinition::default();
         if is_column {
