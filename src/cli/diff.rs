@@ -165,6 +165,9 @@ fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {
         return different(report);
     }
     match report.equal() {
+        true if !arguments.selected.columns.is_empty() => {
+            format!("equal in the named columns only: {tables}, every row by its hash{limits}\n")
+        }
         true => format!("equal: {tables}, every row by its hash{limits}\n"),
         false if report.tables.is_empty() => {
             "nothing was compared: neither side has a table that was asked for\n".to_owned()

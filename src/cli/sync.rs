@@ -210,7 +210,8 @@ impl SyncCommand<'_> {
                 print_line(cost(progress.began(), traffic))?;
             }
         }
-        Ok(if self.options.dry_run || report.done() { Exit::Yes } else { Exit::No })
+        let is_complete = report.done() && !has_columns_only_in_b(&report);
+        Ok(if self.options.dry_run || is_complete { Exit::Yes } else { Exit::No })
     }
 
     /// Runs rounds and retries after any error, because other syncs share the process.
@@ -281,6 +282,10 @@ impl SyncCommand<'_> {
         *opened = Some(ends);
         Ok(())
     }
+}
+
+fn has_columns_only_in_b(report: &SyncReport) -> bool {
+    report.tables.iter().any(|table| !table.columns_only_b.is_empty())
 }
 
 fn key_of(key: &[(String, String)]) -> Json {
@@ -434,7 +439,13 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
         () if held > 0 => format!(
             "{held} rows are held; all else arrived. They are tried again when they change, or with --force-retry\n"
         ),
+        () if report.done() && has_columns_only_in_b(report) => {
+            "not all was compared: B has columns that A lacks; name the columns to sync with --columns\n".into()
+        }
         () if proved => proof(report, options),
+        () if report.done() && !options.selection.columns.is_empty() => {
+            "what is newer by its version has arrived, in the named columns only; `diff` compares all rows\n".into()
+        }
         () if report.done() => {
             "what is newer by its version has arrived, and what was compared is equal; `diff` compares all of it\n"
                 .into()
@@ -461,6 +472,9 @@ fn proof(report: &SyncReport, options: &SyncOptions) -> String {
     };
     let compared = format!("{tables}, {rows} rows, every row by its hash{limits}");
     match (report.equal(), report.done()) {
+        (true, _) if !selection.columns.is_empty() => {
+            format!("equal in the named columns only: {compared}\n")
+        }
         (true, _) => format!("B equals A: {compared}\n"),
         (false, true) => format!("A's rows are in B, which has more: {compared}\n"),
         (false, false) => format!("not all was synced, see above; in B are {compared}\n"),
