@@ -142,3 +142,20 @@ fn the_source_can_be_written_while_it_is_read() {
     place.sync(&[]).exits(0);
     place.assert_equal("SELECT * FROM t");
 }
+
+/// Thousands of lines about held rows buried the one reason for all of them.
+#[test]
+fn many_unique_conflicts_are_reported_briefly() {
+    let place = Place::with(TABLE);
+    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200) \
+                INSERT INTO t SELECT i, i, 'same' FROM n";
+    place.sql("a.db", rows);
+    place.sql("b.db", "CREATE UNIQUE INDEX u ON t (content)");
+    let said = place.sync(&[]).exits(1);
+    let all = said.err() + &said.out();
+    let times = ["has refused 50 rows", "held: t", "179 more held rows"]
+        .map(|text| all.matches(text).count());
+    assert_eq!(times, [1, 20, 1], "{all}");
+    let lines = place.sync(&["--json"]).exits(1).lines();
+    assert_eq!(lines.iter().filter(|line| line["type"] == "held").count(), 199);
+}

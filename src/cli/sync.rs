@@ -1,5 +1,6 @@
 //! `sync`: makes one database equal to another, once or continuously.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -25,6 +26,9 @@ use crate::error::{Error, Kind};
 use crate::sync::{
     DRY_RUN_ROWS, Event, MaxDelete, SyncOptions, SyncReport, TableReport, sync_once,
 };
+
+/// Held rows that are listed per table, except with `--json`.
+const HELD_SHOWN: usize = 20;
 
 /// Arguments that would have no effect with `--config`.
 const CONFLICTS_WITH_CONFIG: [&str; 18] = [
@@ -168,13 +172,16 @@ impl SyncCommand<'_> {
         open_both(self.a, self.b, access, self.options.dry_run && self.options.create)
     }
 
+    /// `lists_held`: print newly held rows, because no report will.
     fn round(
         &self,
+        lists_held: bool,
         opened: &mut EndpointPair,
         progress: &mut Progress,
         stop: &AtomicBool,
     ) -> crate::error::Result<SyncReport> {
         let json = self.json;
+        let mut held = BTreeMap::<String, usize>::new();
         let mut show = |event: Event<'_>| match (json, &event) {
             (true, Event::Row { table, key, difference, .. }) => {
                 // Printing the summary reports a failed output.
@@ -190,18 +197,27 @@ impl SyncCommand<'_> {
                     (printable(&key.join(", ")), words(what.as_str().unwrap_or_default()));
                 drop(print_line(format_args!("{table} {key}: {what}")));
             }
+            (_, Event::Held { .. }) if !lists_held => {}
+            (false, Event::Held { table, .. }) => {
+                let count = held.entry((*table).to_owned()).or_default();
+                *count += 1;
+                if *count <= HELD_SHOWN {
+                    progress.show(&event);
+                }
+            }
             _ => progress.show(&event),
         };
         let report =
             sync_once(&mut (opened.0.as_mut(), opened.1.as_mut()), &self.options, stop, &mut show);
         progress.clear();
+        held.iter().filter_map(|(table, count)| more_held(table, *count)).for_each(note);
         report
     }
 
     fn once(&self, stop: &AtomicBool) -> crate::error::Result<Exit> {
         let mut opened = self.open()?;
         let mut progress = Progress::new(self.json);
-        let report = self.round(&mut opened, &mut progress, stop)?;
+        let report = self.round(false, &mut opened, &mut progress, stop)?;
         let traffic = traffic(&opened);
         match self.json {
             true => print(&lines(&report, &self.options, progress.began(), traffic))?,
@@ -265,7 +281,7 @@ impl SyncCommand<'_> {
             None => self.open()?,
         };
         let mut progress = Progress::new(true);
-        let report = self.round(&mut ends, &mut progress, stop)?;
+        let report = self.round(true, &mut ends, &mut progress, stop)?;
         let wrote = |table: &&TableReport| {
             let applied = table.applied;
             applied.inserted + applied.updated + applied.deleted > 0
@@ -403,15 +419,22 @@ fn text(report: &SyncReport, options: &SyncOptions) -> String {
     if options.dry_run {
         out.extend(report.tables.iter().filter_map(not_shown));
     }
-    for held in report.tables.iter().flat_map(|table| &table.held) {
+    for held in report.tables.iter().flat_map(|table| table.held.iter().take(HELD_SHOWN)) {
         let (key, reason) = (printable(&held.shown), printable(&held.reason));
         out += &format!("held: {} {key}: {reason} ({})\n", held.table, held.code);
     }
+    let more = report.tables.iter().filter_map(|table| more_held(&table.table, table.held.len()));
+    out.extend(more.map(|line| line + "\n"));
     for table in report.tables.iter().filter(|table| table.put_aside > 0) {
         let (rows, why) = (number(table.put_aside), printable(&table.why_put_aside));
         out += &format!("{}: {rows} rows more were refused together: {why}\n", table.table);
     }
     out + &leftovers(report) + &verdict(report, options)
+}
+
+fn more_held(table: &str, held: usize) -> Option<String> {
+    let more = held.saturating_sub(HELD_SHOWN);
+    (more > 0).then(|| format!("{table}: {} (--json lists all)", counted(more, "more held row")))
 }
 
 /// Counts the rows that a dry run found but did not list.

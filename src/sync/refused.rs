@@ -36,8 +36,8 @@ const SAVE_EVERY: usize = 500;
 pub(super) struct RefusedRows {
     /// Rows that were found one by one.
     pub found: u64,
-    /// Those among them whose error is not transient.
-    permanent: u64,
+    /// Those among them that count towards the warning: permanent errors and unique conflicts.
+    notable: u64,
     /// Rows that B took.
     pub taken: u64,
     skipped: Option<Spool>,
@@ -126,8 +126,10 @@ impl TableWriter<'_, '_> {
         let row = part.puts.first().map(|(_, row)| &row[..]);
         let Some(key) = part.keys().next().cloned() else { return Err(error) };
         self.refused.found += 1;
-        self.refused.permanent += u64::from(!is_transient(&error));
-        if self.refused.permanent == WARN_AFTER {
+        let is_new_conflict = error.code() == "VALUE_TAKEN" && !self.held.contains_key(&key);
+        let is_notable = is_new_conflict || !is_transient(&error);
+        self.refused.notable += u64::from(is_notable);
+        if is_notable && self.refused.notable == WARN_AFTER {
             let (table, why) = (self.pair.name(), error.message());
             let note = format!(
                 "{table}: B has refused {WARN_AFTER} rows by now, the last one because: {why}"
