@@ -184,3 +184,43 @@ fn mysql_prefix_and_expression_indexes_are_listed() {
     let lost = ddl::left_out(&tables, Engine::Postgres).join("\n");
     assert!(lost.contains("lower(") && lost.contains("substr("), "{lost}");
 }
+
+const CYCLE: &str = "PRAGMA foreign_keys = OFF; \
+    CREATE TABLE x (id INTEGER PRIMARY KEY, y INTEGER NOT NULL REFERENCES y (id)); \
+    CREATE TABLE y (id INTEGER PRIMARY KEY, x INTEGER NOT NULL REFERENCES x (id)); \
+    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1500) \
+    INSERT INTO x SELECT i, 1501 - i FROM n; INSERT INTO y SELECT id, id FROM x";
+
+/// Neither table can be written first, and no NULL can stand in for a reference.
+#[test]
+fn a_cycle_of_not_null_keys_arrives_or_is_explained() {
+    let dir = tempfile::tempdir().unwrap();
+    let a = file(&dir, CYCLE);
+    created(&a, dir.path().join("b.db").to_str().unwrap()).unwrap();
+    let explains = |b: &str, advice: &str| {
+        let mut sync = std::process::Command::new(env!("CARGO_BIN_EXE_syncline"));
+        let said = sync.args(["sync", &a, b, "--create"]).output().unwrap();
+        let notes = String::from_utf8_lossy(&said.stderr);
+        assert_eq!((said.status.code(), notes.matches(advice).count()), (Some(1), 1), "{notes}");
+    };
+    let Some(server) = postgres::Server::get() else { return };
+    let b = server.database();
+    created(&a, &b).unwrap();
+    let alter = |how| {
+        format!(
+            "ALTER TABLE x ALTER CONSTRAINT x_y_fkey {how}; ALTER TABLE y ALTER CONSTRAINT y_x_fkey {how}"
+        )
+    };
+    server.sql(name_in(&b), &format!("TRUNCATE x, y; {}", alter("NOT DEFERRABLE")));
+    explains(&b, "DEFERRABLE");
+    server.sql(name_in(&b), &alter("DEFERRABLE"));
+    created(&a, &b).unwrap();
+    file(
+        &dir,
+        "PRAGMA foreign_keys = OFF; INSERT INTO x VALUES (0, -1); INSERT INTO y VALUES (0, 0)",
+    );
+    explains(&b, "every parent");
+    assert_eq!(server.sql(name_in(&b), "SELECT count(*) FROM y").trim(), "1500");
+    let Some(maria) = mariadb::Server::get() else { return };
+    explains(&maria.database(), "take NULL");
+}

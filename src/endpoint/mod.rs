@@ -265,6 +265,12 @@ pub trait Endpoint: Send {
     /// Writes the rows and the state in one transaction.
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied>;
 
+    /// Writes all batches in one transaction, and checks foreign keys before it commits. Returns `None`, with nothing
+    /// written, if the endpoint cannot. An empty slice asks only that.
+    fn apply_together(&mut self, _batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+        Ok(None)
+    }
+
     /// The state entries with this prefix; empty if none were ever saved.
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>>;
 

@@ -72,7 +72,7 @@ impl<'a> WriteContext<'a> {
         self.keep.write(b, pair.plan(1), &[entry])
     }
 
-    fn check_stop(&self) -> Result<()> {
+    pub(super) fn check_stop(&self) -> Result<()> {
         match self.stop.load(Ordering::Relaxed) {
             false => Ok(()),
             true => Err(interrupted()),

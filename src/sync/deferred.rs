@@ -16,7 +16,7 @@
 //!
 //! # What is left out
 //!
-//! Two tables that refer to each other by columns neither of which takes a NULL. Such rows are held.
+//! Two tables that refer to each other by columns neither of which takes a NULL. See [`super::cycle`].
 
 use std::rc::Rc;
 
@@ -47,7 +47,7 @@ pub(super) fn write_order(pairs: &[Pair]) -> Vec<usize> {
     strict.into_iter().map(|place| order[place]).collect()
 }
 
-fn takes_null(pair: &Pair, name: &str) -> bool {
+pub(super) fn takes_null(pair: &Pair, name: &str) -> bool {
     pair.b.column(name).is_some_and(|column| !column.not_null)
 }
 

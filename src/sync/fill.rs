@@ -128,7 +128,7 @@ fn version_below(plan: &Plan, row: &[u8], mark: Option<&Key>) -> Result<bool> {
 }
 
 /// Reads the rows that B is to have.
-fn wanted(
+pub(super) fn wanted(
     a: &mut dyn Endpoint,
     plan: &Plan,
     work: &mut Work,

@@ -31,6 +31,7 @@
 
 pub mod apply;
 pub mod compare;
+mod cycle;
 mod deferred;
 pub mod diff;
 mod dry_run;

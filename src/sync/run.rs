@@ -19,6 +19,7 @@ use crate::error::{Error, Kind, Result};
 
 use super::apply::{WriteContext, now};
 use super::compare::{Ends, Found, Totals, both, compare, total};
+use super::cycle::Cycle;
 use super::deferred::write_order;
 use super::diff::estimate;
 use super::dry_run::report_changes;
@@ -291,7 +292,11 @@ fn in_snapshot(
         (writing.events)(Event::Note(&warning));
     }
     ends.1.end()?;
+    let mut cycles = Cycle::all(jobs, ends.1.engine());
     for at in 0..jobs.len() {
+        if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
+            cycle.put(ends, jobs, writing)?;
+        }
         put(ends, jobs, at, writing)?;
         complete(ends.1, jobs, at, writing)?;
     }
@@ -301,6 +306,7 @@ fn in_snapshot(
     }
     retry_held(ends, jobs, writing)?;
     release_equal(ends, jobs, writing)?;
+    cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
     for job in jobs.iter_mut() {
         if !job.is_doubted && versions::missed_rows(ends, job)? {
             versions::doubt(job, writing.events);

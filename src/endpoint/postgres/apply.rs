@@ -90,6 +90,16 @@ impl BatchWriter<'_> {
         applied.map_err(|error| self.explained(error))
     }
 
+    /// Applies the batch in the caller's transaction.
+    pub fn run_uncommitted(&mut self) -> Result<Applied> {
+        let applied = self
+            .in_transaction(PostgresStrategy::InPlace)
+            .map_err(|error| self.explained(error))?;
+        let state = self.state_sql()?;
+        self.session.batch(&state)?;
+        Ok(applied)
+    }
+
     fn try_to(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
         self.session.begin_batch()?;
         let applied = self.in_transaction(strategy);

@@ -260,6 +260,26 @@ impl Endpoint for PostgresEndpoint {
         applied
     }
 
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+        self.may_write()?;
+        self.leaves.forget();
+        let relations = batches.iter().map(|batch| self.readable(batch.plan));
+        let relations = relations.collect::<Result<Vec<_>>>()?;
+        let session = self.session()?;
+        session.begin_batch()?;
+        let parts = relations.iter().zip(batches);
+        let applied = parts
+            .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
+            .collect::<Result<Vec<_>>>()
+            .and_then(|applied| session.commit("").map(|()| Some(applied)));
+        if applied.is_err() {
+            // The first error counts, whatever becomes of the session.
+            let _ = session.rollback();
+            self.forget();
+        }
+        applied
+    }
+
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
         apply::state(self.session()?, prefix)
     }

@@ -1,0 +1,153 @@
+//! Tables in a cycle of NOT NULL foreign keys, none of which can be written first.
+//!
+//! Their rows go to B in one transaction, before the tables' ordinary turns. Those then find the rows equal and save
+//! the positions; if B refused the transaction, they write what they can and hold the rest.
+//!
+//! Left out: deletes, and MySQL, which can skip the checks but not defer them.
+
+use std::ops::Range;
+
+use crate::endpoint::{Batch, Endpoint, Engine, ForeignKey, Key, Row};
+use crate::error::{Error, Result};
+
+use super::apply::WriteContext;
+use super::compare::{Ends, LOOKED_UP};
+use super::deferred::takes_null;
+use super::event::{Event, Events};
+use super::fill::wanted;
+use super::held::{Fault, Held, fault};
+use super::job::TableJob;
+use super::parents::place_of;
+
+/// The most bytes of rows in one transaction; they are kept in memory.
+const MAX_BYTES: usize = 128 << 20;
+const RELAX: &str = "let one of these columns take NULL in B until the rows have arrived";
+
+pub(super) struct Cycle {
+    /// Indexes in the write order. None of these tables refers to a table after them.
+    pub tables: Range<usize>,
+    /// Why the rows were not written together, and the next step.
+    failure: Option<String>,
+}
+
+impl Cycle {
+    pub fn all(jobs: &[TableJob<'_>], b: Engine) -> Vec<Cycle> {
+        let pairs: Vec<_> = jobs.iter().map(|job| job.pair).collect();
+        let mut cycles: Vec<Cycle> = Vec::new();
+        for (at, pair) in pairs.iter().enumerate().filter(|_| b != Engine::Sqlite) {
+            let keys = &pair.b.foreign_keys;
+            let end = keys.iter().filter_map(|key| place_of(&pairs, key)).fold(at, usize::max) + 1;
+            let blocks = |key: &ForeignKey| {
+                place_of(&pairs, key) > Some(at)
+                    && !key.columns.iter().any(|name| takes_null(pair, name))
+            };
+            match cycles.last_mut() {
+                Some(cycle) if cycle.tables.contains(&at) => {
+                    cycle.tables.end = cycle.tables.end.max(end)
+                }
+                _ if keys.iter().any(blocks) => {
+                    cycles.push(Cycle { tables: at..end, failure: None })
+                }
+                _ => {}
+            }
+        }
+        cycles
+    }
+
+    pub fn put(
+        &mut self,
+        ends: &mut Ends<'_>,
+        jobs: &mut [TableJob<'_>],
+        writing: &mut WriteContext<'_>,
+    ) -> Result<()> {
+        if ends.1.apply_together(&[])?.is_none() {
+            self.failure = Some(format!("B cannot defer their checks; {RELAX}"));
+            return Ok(());
+        }
+        let Err(error) = put_together(ends, &mut jobs[self.tables.clone()], writing) else {
+            return Ok(());
+        };
+        let next = match error.code() {
+            _ if fault(&error) == Fault::Fatal => return Err(error),
+            "PARENT_MISSING" => {
+                "make the keys deferrable (ALTER TABLE … ALTER CONSTRAINT … DEFERRABLE), and check that A has every parent"
+            }
+            _ => RELAX,
+        };
+        self.failure = Some(format!("writing them together failed: {}; {next}", error.message()));
+        Ok(())
+    }
+
+    /// Reports the failure if it left rows newly held.
+    pub fn explain(&self, jobs: &[TableJob<'_>], events: &mut Events<'_>) {
+        let Some(failure) = &self.failure else { return };
+        let jobs = &jobs[self.tables.clone()];
+        let is_stuck = |job: &TableJob<'_>| {
+            let is_new = |(key, held): (&Key, &Held)| {
+                held.code == "PARENT_MISSING" && !job.before.contains_key(key)
+            };
+            job.held.iter().any(is_new)
+        };
+        if jobs.iter().any(is_stuck) {
+            let names = jobs.iter().map(|job| job.pair.name()).collect::<Vec<_>>().join(", ");
+            events(Event::Note(&format!(
+                "{names}: NOT NULL foreign keys form a cycle, and {failure}"
+            )));
+        }
+    }
+}
+
+fn put_together(
+    ends: &mut Ends<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    let mut bytes = 0;
+    let rows =
+        jobs.iter_mut().map(|job| read(ends.0, job, &mut bytes)).collect::<Result<Vec<_>>>()?;
+    if rows.iter().filter(|rows| !rows.is_empty()).count() < 2 {
+        return Ok(());
+    }
+    writing.check_stop()?;
+    let (mut batches, mut owners) = (Vec::new(), Vec::new());
+    for (at, job) in jobs.iter().enumerate() {
+        if job.must_begin_anew() {
+            writing.save_position(ends.1, job.pair, &job.position.unknown())?;
+        }
+        for puts in rows[at].chunks(LOOKED_UP) {
+            batches.push(Batch { plan: job.pair.plan(1), puts, deletes: &[], state: &[] });
+            owners.push(at);
+        }
+    }
+    let applied = ends.1.apply_together(&batches)?.unwrap_or_default();
+    for (at, applied) in owners.into_iter().zip(applied) {
+        jobs[at].applied += applied;
+    }
+    Ok(())
+}
+
+/// The rows to write, each once. A table without a key waits for its ordinary turn.
+fn read(
+    a: &mut dyn Endpoint,
+    job: &mut TableJob<'_>,
+    bytes: &mut usize,
+) -> Result<Vec<(Key, Row)>> {
+    let (plan, mut rows) = (job.pair.plan(0), Vec::new());
+    if plan.is_multiset() {
+        return Ok(rows);
+    }
+    wanted(a, plan, &mut job.work, job.since.as_ref(), &mut |key, row| {
+        *bytes += size_of::<(Key, Row)>() + key.len() + row.len();
+        if *bytes <= MAX_BYTES {
+            rows.push((key.to_vec(), row.to_vec()));
+        }
+        Ok(())
+    })?;
+    if *bytes > MAX_BYTES {
+        let what = format!("the rows exceed {} MiB", MAX_BYTES >> 20);
+        return Err(Error::invalid("ROW_REFUSED", what).hint(RELAX));
+    }
+    rows.sort();
+    rows.dedup();
+    Ok(rows)
+}
