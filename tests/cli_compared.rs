@@ -73,19 +73,19 @@ fn what_only_b_has_is_named() {
     let place = Place::with(TABLE);
     place.sql("a.db", "INSERT INTO t VALUES (1, 1, 'a')");
     place.sql("b.db", "CREATE TABLE more (x); ALTER TABLE t ADD COLUMN extra TEXT");
-    let out = place.sync(&[]).exits(1).out();
+    let out = place.sync(&[]).exits(0).out();
     assert!(
         out.contains("which stay as they are: more") && out.contains("only B has extra"),
         "{out}"
     );
-    assert!(verdict(&out).starts_with("not all was compared"), "{out}");
+    assert!(verdict(&out).starts_with("A's rows are in B, which has more"), "{out}");
     for command in ["diff", "sync"] {
         let part = place.run(&[command, "a.db", "b.db", "--tables", "t", "--columns", "t.content"]);
         assert!(verdict(&part.exits(0).out()).starts_with("equal in the named columns only"));
     }
     let out = place.sync(&["--columns", "t.content"]).exits(0).out();
     assert!(verdict(&out).starts_with("A's rows are in B, which has more"), "{out}");
-    let lines = place.sync(&["--json"]).exits(1).lines();
+    let lines = place.sync(&["--json"]).exits(0).lines();
     let summary = lines.last().unwrap();
     assert_eq!((&summary["done"], &summary["equal"]), (&json!(true), &json!(false)));
     let out = place.run(&["diff", "a.db", "b.db"]).exits(1).out();

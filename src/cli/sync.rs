@@ -226,8 +226,7 @@ impl SyncCommand<'_> {
                 print_line(cost(progress.began(), traffic))?;
             }
         }
-        let is_complete = report.done() && !has_columns_only_in_b(&report);
-        Ok(if self.options.dry_run || is_complete { Exit::Yes } else { Exit::No })
+        Ok(if self.options.dry_run || report.done() { Exit::Yes } else { Exit::No })
     }
 
     /// Runs rounds and retries after any error, because other syncs share the process.
@@ -298,10 +297,6 @@ impl SyncCommand<'_> {
         *opened = Some(ends);
         Ok(())
     }
-}
-
-fn has_columns_only_in_b(report: &SyncReport) -> bool {
-    report.tables.iter().any(|table| !table.columns_only_b.is_empty())
 }
 
 fn key_of(key: &[(String, String)]) -> Json {
@@ -462,9 +457,6 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
         () if held > 0 => format!(
             "{held} rows are held; all else arrived. They are tried again when they change, or with --force-retry\n"
         ),
-        () if report.done() && has_columns_only_in_b(report) => {
-            "not all was compared: B has columns that A lacks; name the columns to sync with --columns\n".into()
-        }
         () if proved => proof(report, options),
         () if report.done() && !options.selection.columns.is_empty() => {
             "what is newer by its version has arrived, in the named columns only; `diff` compares all rows\n".into()
