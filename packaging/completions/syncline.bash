@@ -19,6 +19,9 @@ _syncline() {
             syncline,adopt)
                 cmd="syncline__subcmd__adopt"
                 ;;
+            syncline,cluster)
+                cmd="syncline__subcmd__cluster"
+                ;;
             syncline,config)
                 cmd="syncline__subcmd__config"
                 ;;
@@ -73,6 +76,24 @@ _syncline() {
             syncline,verify)
                 cmd="syncline__subcmd__verify"
                 ;;
+            syncline__subcmd__cluster,help)
+                cmd="syncline__subcmd__cluster__subcmd__help"
+                ;;
+            syncline__subcmd__cluster,remove)
+                cmd="syncline__subcmd__cluster__subcmd__remove"
+                ;;
+            syncline__subcmd__cluster,status)
+                cmd="syncline__subcmd__cluster__subcmd__status"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,help)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,remove)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__remove"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,status)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__status"
+                ;;
             syncline__subcmd__config,check)
                 cmd="syncline__subcmd__config__subcmd__check"
                 ;;
@@ -123,6 +144,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help,adopt)
                 cmd="syncline__subcmd__help__subcmd__adopt"
+                ;;
+            syncline__subcmd__help,cluster)
+                cmd="syncline__subcmd__help__subcmd__cluster"
                 ;;
             syncline__subcmd__help,config)
                 cmd="syncline__subcmd__help__subcmd__config"
@@ -177,6 +201,12 @@ _syncline() {
                 ;;
             syncline__subcmd__help,verify)
                 cmd="syncline__subcmd__help__subcmd__verify"
+                ;;
+            syncline__subcmd__help__subcmd__cluster,remove)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__remove"
+                ;;
+            syncline__subcmd__help__subcmd__cluster,status)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__status"
                 ;;
             syncline__subcmd__help__subcmd__config,check)
                 cmd="syncline__subcmd__help__subcmd__config__subcmd__check"
@@ -236,7 +266,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -257,6 +287,112 @@ _syncline() {
             fi
             case "${prev}" in
                 --exclude)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster)
+            opts="-h --help status remove help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help)
+            opts="status remove help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__status)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__remove)
+            opts="-h --database --accept-loss --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__status)
+            opts="-h --database --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -382,7 +518,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help"
+            opts="-h --port --for --no-traffic --help readers leader"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -686,7 +822,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help"
+            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -702,6 +838,48 @@ _syncline() {
         syncline__subcmd__help__subcmd__adopt)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster)
+            opts="status remove"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__status)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -1201,7 +1379,7 @@ _syncline() {
                     return 0
                     ;;
                 --keep)
-                    COMPREPLY=($(compgen -W "node backing" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "node backing peer" -- "${cur}"))
                     return 0
                     ;;
                 *)
@@ -1212,7 +1390,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__serve)
-            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --log-format --take-over --help"
+            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --follow --log-format --take-over --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1239,6 +1417,10 @@ _syncline() {
                     return 0
                     ;;
                 --peer-listen)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --follow)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -26,7 +26,7 @@ end
 
 complete -c syncline -n "__fish_syncline_needs_command" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_needs_command" -s V -l version -d 'Print version'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "demo" -d 'Shows a writer and two readers at work on real data'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "demo" -d 'Shows three nodes at work on real data'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "serve" -d 'Runs a node'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "shell" -d 'Runs SQL on a node'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "status" -d 'Shows the state of a node and its databases'
@@ -36,8 +36,9 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "config" -d 'Check
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "verify" -d 'Recounts every row of a copy and compares'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "promote" -d 'Makes a reader the writer'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "resolve" -d 'Resolves a restore by choosing which side to keep'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "promote" -d 'Makes a reader the writer, or a follower the leader'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "cluster" -d 'Shows or changes a leader\'s list of followers'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "resolve" -d 'Resolves a restore or conflicting histories by choosing which side to keep'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
@@ -45,15 +46,16 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "sync" -d 'Makes o
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The writer\'s port; the readers take the next two, administration ten more' -r
+complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The first node\'s port; the others take the next two, administration ten more' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l for -d 'Ends by itself after this time, such as 30s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l no-traffic -d 'Writes nothing after the data is loaded'
-complete -c syncline -n "__fish_syncline_using_subcommand demo" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand demo" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -s c -l config -d 'The configuration; without it: one database `main`, a writer on `sqlite:main.db`' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l data-dir -d 'Where the node keeps its own files' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l listen -d 'Where clients connect' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen -d 'Where operators connect' -r
-complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'Where other nodes connect (nothing listens there in this version)' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'A further address at which other nodes can connect; by default they use `--listen`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l follow -d 'Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'One JSON object a line'"
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes over from a writer that seems alive, and fences it'
@@ -125,12 +127,26 @@ complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer; must be the one asked' -r
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer or leader; must be the one asked' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Removes it although it is the last follower that counts'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
-backing\t'What lies in the backing database'"
+backing\t'What lies in the backing database'
+peer\t'The history of the other node, which `status` names'"
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l exclude -d 'Leaves this table as it is; may be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
@@ -194,31 +210,34 @@ complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l log-format
 json\t'One JSON object a line'"
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l read-only -d 'Refuses all writes'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "demo" -d 'Shows a writer and two readers at work on real data'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "serve" -d 'Runs a node'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "shell" -d 'Runs SQL on a node'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "status" -d 'Shows the state of a node and its databases'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "config" -d 'Checks or shows a configuration'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "verify" -d 'Recounts every row of a copy and compares'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "promote" -d 'Makes a reader the writer'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "resolve" -d 'Resolves a restore by choosing which side to keep'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "sync" -d 'Makes one database equal to another'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote resolve adopt release diff sync token gateway help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "demo" -d 'Shows three nodes at work on real data'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "serve" -d 'Runs a node'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "shell" -d 'Runs SQL on a node'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "status" -d 'Shows the state of a node and its databases'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "config" -d 'Checks or shows a configuration'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "verify" -d 'Recounts every row of a copy and compares'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "promote" -d 'Makes a reader the writer, or a follower the leader'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "cluster" -d 'Shows or changes a leader\'s list of followers'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "resolve" -d 'Resolves a restore or conflicting histories by choosing which side to keep'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "adopt" -d 'Turns an existing PostgreSQL database into a backing database'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "release" -d 'Removes every trace of Syncline from a PostgreSQL database. The rows stay'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "diff" -d 'Compares two databases and lists the rows that differ'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "sync" -d 'Makes one database equal to another'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "token" -d 'Creates, lists or revokes the tokens of a node or gateway'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "check" -d 'Reports every problem in the configuration'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "list" -d 'Lists the held entries'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "show" -d 'Shows an entry with its changes'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "discard" -d 'Deletes an entry'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Creates a token and prints it once'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Revokes a token'

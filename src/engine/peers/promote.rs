@@ -6,8 +6,8 @@ use super::transitions::{
     HELLO_TIMEOUT, ask, check_before_leading, follow, lead, seal, step_down, while_clients_wait,
 };
 use super::upstream::{become_new_member, known_urls};
+use crate::change::Tag;
 use crate::change::member::{MemberId, NodeView, Promise, Promotion, rank, term_of};
-use crate::change::{Position, Tag};
 use crate::engine::database::{Database, Keep};
 use crate::engine::follow::follower::{Follower, no_copy};
 use crate::engine::options::Role;
