@@ -80,7 +80,9 @@ impl Plain {
         let columns = columns.query_map([], |row| Ok([row.get::<_, String>(0)?, row.get(1)?]))?;
         for names in columns.collect::<rusqlite::Result<Vec<_>>>()? {
             let [table, column] = names.map(|name| format!("\"{}\"", name.replace('"', "\"\"")));
-            self.db.execute_batch(&format!("UPDATE {table} SET {column} = {column}"))?;
+            if self.db.prepare(&format!("SELECT 1 FROM {table}"))?.exists([])? {
+                self.db.execute_batch(&format!("UPDATE {table} SET {column} = {column}"))?;
+            }
         }
         Ok(())
     }

@@ -456,3 +456,11 @@ fn an_update_to_whole_reals_takes_linear_time() {
     let budget = Budget { time: Some(std::time::Duration::from_secs(20)), ..Budget::ample() };
     store.run(&Statement::new("UPDATE t SET v = 2.0", []), budget).unwrap();
 }
+
+/// Dumps create their tables in any order.
+#[test]
+fn a_table_may_refer_to_one_that_is_created_later() {
+    let mut store = writer();
+    run_one(&mut store, "CREATE TABLE child (parent INT REFERENCES later (id))").unwrap();
+    super::assert_replicates(&mut store);
+}

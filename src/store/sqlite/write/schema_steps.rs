@@ -57,11 +57,14 @@ impl SqliteStore {
 /// CREATE TABLE AS stores 7.0 in a NUM column as it came. No INSERT can do that, so no copy could hold it: the
 /// column's affinity makes an integer of it.
 fn store_under_affinity(db: Db, shape: &TableShape) -> Result<()> {
-    // A CREATE TABLE AS has no generated columns.
-    let is_numeric =
-        |column: &&Column| column.hidden == 0 && ["NUM", "INT"].contains(&column.decltype.as_str());
+    let table = quoted(&shape.name);
+    // Any other new table is empty, and may have a foreign key to a missing table, with which no UPDATE compiles.
+    if db.query_i64(&format!("SELECT 1 FROM main.{table} LIMIT 1"), &[])?.is_none() {
+        return Ok(());
+    }
+    let is_numeric = |column: &&Column| ["NUM", "INT"].contains(&column.decltype.as_str());
     for column in shape.columns.iter().filter(is_numeric) {
-        let (table, name) = (quoted(&shape.name), quoted(&column.name));
+        let name = quoted(&column.name);
         db.execute_batch(&format!(
             "UPDATE main.{table} SET {name} = {name} WHERE typeof({name}) = 'real' AND {name} = round({name})"
         ))?;
