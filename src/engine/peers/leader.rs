@@ -218,9 +218,7 @@ impl Leader for OwnDiskLeader {
         if self.has_unflushed() {
             self.ensure_leader()?;
             self.set_sync(Sync::Full)?;
-            // A synced write takes all earlier ones along. Nothing reads the lease of this copy.
-            let now = self.shared().now();
-            self.replica.store.renew(now).map_err(|error| self.failed(error))?;
+            self.replica.sync().map_err(|error| self.failed(error))?;
             self.replica.publish();
         }
         Ok(())

@@ -50,7 +50,9 @@ pub(crate) fn open(database: &Database) -> Result<()> {
     }
     let number = current_number(options)?;
     let has_copy = leads || (shared.is_on_disk() && exists(number)?);
-    let replica = has_copy.then(|| Replica::serve_copy(shared, number)).transpose()?;
+    let mut replica = has_copy.then(|| Replica::serve_copy(shared, number)).transpose()?;
+    // A commit can survive a killed process without having been synced, and this node is about to confirm it.
+    replica.as_mut().map_or(Ok(()), Replica::sync)?;
     let (head, new_id) = (shared.position(), MemberId(random()?));
     shared.membership.change(options, |state| {
         let now = &mut state.file;

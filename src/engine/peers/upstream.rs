@@ -169,12 +169,8 @@ impl Upstream for PeerUpstream {
     fn connect(&mut self) -> Result<&mut dyn Source> {
         let source = self.choose()?;
         let (shared, me) = (&self.shared, self.shared.own_view());
-        if me
-            .lineage
-            .0
-            .first()
-            .is_some_and(|first| Some(first) != source.stand.view.lineage.0.first())
-        {
+        let has_past = !me.lineage.0.is_empty() || me.record.roster.serial > 0;
+        if has_past && me.lineage.0.first() != source.stand.view.lineage.0.first() {
             // The record is about a database that this copy is giving up.
             become_new_member(shared)?;
         }

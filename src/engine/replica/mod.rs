@@ -154,6 +154,12 @@ impl Replica {
         self.store.begin()
     }
 
+    /// Makes all commits of a copy on the node's own disk durable. A synced write takes the earlier ones along, and
+    /// nothing reads the lease of such a copy.
+    pub fn sync(&mut self) -> Result<()> {
+        self.store.renew(self.shared.now())
+    }
+
     /// Recounts every stored row.
     pub fn rows_match_digest(&mut self) -> Result<bool> {
         Ok(self.store.recount()?.total() == self.store.position().digest)
