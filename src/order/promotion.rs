@@ -10,11 +10,14 @@
 //! every write that was. A follower that is missing from that roster cannot have counted: it counts only after a
 //! listed one has stored a newer roster.
 //!
+//! A leader that was replaced without knowing it can still remove followers, even its successor. The followers that
+//! remain have promised that successor, so a promotion also needs every candidate of a term above the roster's.
+//!
 //! Left out: electing a candidate. An operator names it.
 
 use super::succession::shows_restore;
 use crate::change::member::{
-    Contact, MemberId, NodeRecord, NodeView, Promise, Roster, rank, term_of,
+    Contact, ListedFollower, MemberId, NodeRecord, NodeView, Promise, Roster, rank, term_of,
 };
 
 /// The record of a node that seals itself for `promise`; none if it knows of that term, or of a later one.
@@ -23,15 +26,21 @@ pub fn seal(node: &NodeView, promise: &Promise) -> Option<NodeRecord> {
         return (node.record.promises.last() == Some(promise)).then(|| node.record.clone());
     }
     let mut record = NodeRecord { leads: false, ..node.record.clone() };
+    // Until a roster of its term arrives, only the promise says who may lead.
     record.promises.retain(|open| {
-        open.promotion.term > node.term() && open.candidate.id != promise.candidate.id
+        let is_repeated =
+            open.candidate.id == promise.candidate.id && open.promotion.term > node.term();
+        open.promotion.term > term_of(node.record.roster.epoch) && !is_repeated
     });
     record.promises.push(promise.clone());
     Some(record)
 }
 
+/// The lineage of a copy that is catching up, and the roster of a restored one, can be ahead of its position.
 fn highest_term(node: &NodeView) -> u64 {
-    node.promised().map_or(0, |promised| promised.term).max(node.term())
+    let known = node.lineage.last().map_or(0, |entry| term_of(entry.epoch));
+    let promised = node.promised().map_or(0, |promised| promised.term);
+    promised.max(known).max(term_of(node.record.roster.epoch))
 }
 
 /// The nodes that `node` knows of, and that a promotion should ask too.
@@ -47,7 +56,7 @@ pub fn contacts(node: &NodeView) -> impl Iterator<Item = &Contact> {
 pub enum Doubt {
     /// These nodes did not answer, and one of them alone may have confirmed a write.
     Missing(Vec<Contact>),
-    /// The leader did not answer, and no follower is known to be listed.
+    /// The leader did not answer, and no roster that fits the furthest copy lists a follower.
     NoFollowers,
     /// The leader did not answer, and it acknowledged without waiting for a follower.
     Asynchronous,
@@ -60,7 +69,8 @@ pub struct PromotionPlan<'a> {
     /// A term above all that the answers know.
     pub term: u64,
     pub furthest: &'a NodeView,
-    pub roster: &'a Roster,
+    /// The roster that the candidate inherits.
+    pub roster: Roster,
     pub doubt: Option<Doubt>,
 }
 
@@ -78,7 +88,19 @@ pub fn plan(answers: &[NodeView]) -> PromotionPlan<'_> {
     let rosters = answers.iter().filter(is_intact).map(|node| &node.record.roster);
     let roster = rosters.max_by_key(|roster| roster.stamp()).unwrap_or(&candidate.record.roster);
     let term = answers.iter().map(highest_term).max().unwrap_or(0) + 1;
-    PromotionPlan { term, furthest, roster, doubt: doubt(answers, furthest, roster) }
+    let doubt = doubt(answers, furthest, roster);
+    PromotionPlan { term, furthest, roster: inherited(answers, roster), doubt }
+}
+
+/// A leader that hands over to a follower that counts takes its place, or only dead followers might be left to count.
+/// That is safe because every later promotion asks the candidate, or finds a newer roster.
+fn inherited(answers: &[NodeView], roster: &Roster) -> Roster {
+    let mut inherited = roster.clone();
+    let hands_over = answers.iter().any(|node| node.contact.id == roster.leader.id);
+    if hands_over && roster.counts(answers[0].contact.id) {
+        inherited.followers.push(ListedFollower { contact: roster.leader.clone(), counts: true });
+    }
+    inherited
 }
 
 fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<Doubt> {
@@ -88,20 +110,38 @@ fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<D
     }
     let answered = |id: MemberId| answers.iter().any(|node| node.contact.id == id);
     let followers = roster.followers.iter().map(|follower| &follower.contact);
-    let missing: Vec<_> = followers.filter(|contact| !answered(contact.id)).cloned().collect();
-    // The roster's leader has everything, unless another candidate may have replaced it.
     let term = term_of(roster.epoch);
-    let mut promises = answers.iter().flat_map(|node| &node.record.promises);
-    let has_rival = promises.any(|open| open.promotion.term > term && !answered(open.candidate.id));
+    let rivals =
+        promises(answers).filter(|open| open.promotion.term > term).map(|open| &open.candidate);
+    let mut missing: Vec<Contact> = Vec::new();
+    for contact in followers.chain(rivals.clone()) {
+        if !answered(contact.id) && missing.iter().all(|known| known.id != contact.id) {
+            missing.push(contact.clone());
+        }
+    }
+    // The roster's leader has everything, unless another candidate may have replaced it.
+    let has_rival = rivals.into_iter().any(|rival| !answered(rival.id));
     let leader_vouches = answered(roster.leader.id) && furthest.term() == term && !has_rival;
     // A candidate that counts would know of any promotion that went past the leader.
     if leader_vouches && (missing.is_empty() || roster.counts(answers[0].contact.id)) {
         None
     } else if !missing.is_empty() {
         Some(Doubt::Missing(missing))
-    } else if roster.followers.is_empty() {
+    } else if roster.followers.is_empty() || !fits(answers, furthest, roster) {
         Some(Doubt::NoFollowers)
     } else {
         (!roster.is_synchronous).then_some(Doubt::Asynchronous)
     }
+}
+
+fn promises(answers: &[NodeView]) -> impl Iterator<Item = &Promise> + Clone {
+    answers.iter().flat_map(|node| &node.record.promises)
+}
+
+/// A roster says nothing of the writes before it, which a restored copy may lack, nor of a later term whose leader is
+/// unknown.
+fn fits(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> bool {
+    let knows_leader = furthest.term() == term_of(roster.epoch)
+        || promises(answers).any(|open| Some(open.promotion) == furthest.promotion());
+    knows_leader && rank(furthest.position) >= (roster.epoch, roster.since)
 }
