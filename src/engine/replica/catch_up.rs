@@ -112,7 +112,7 @@ impl Replica {
             self.count_heal(INCREMENTAL);
         }
         self.publish();
-        Ok(CatchUp::Behind)
+        Ok(if self.store.position() == position { CatchUp::InStep } else { CatchUp::Behind })
     }
 
     /// Undoes and holds the commits after `to`. A copy in memory holds them where they outlive the process.

@@ -26,6 +26,9 @@ const GROUP: usize = 1024;
 /// Once so many members have found no space alone, the disk counts as full for all.
 const WITHOUT_SPACE: usize = 3;
 
+/// A group lingers this many times as long where followers confirm writes.
+const FOLLOWER_LINGER: u32 = 4;
+
 /// A program in a group.
 struct Member {
     job: Box<WriteJob>,
@@ -174,7 +177,12 @@ impl CommitGroup<'_> {
         if let Some(receiver) = self.receiver {
             self.intake.take_all(receiver);
         }
-        self.intake.committed(members, sync);
+        // Clients that wait for followers come back later. If the next group left without them, two halves of the
+        // clients would take turns.
+        let shared = self.leader.shared();
+        let waits_for_followers = shared.membership.policy(&shared.options) > Level::Disk;
+        self.intake
+            .committed(members, if waits_for_followers { sync * FOLLOWER_LINGER } else { sync });
     }
 
     /// Runs every member, and those that arrive meanwhile; none if all went well.
