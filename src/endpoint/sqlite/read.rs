@@ -66,6 +66,7 @@ impl<'a> SqliteRenderer<'a> {
     }
 
     /// Key and row, given the values by their places in the plan.
+    #[inline(always)]
     pub fn render<'v>(
         &mut self,
         value_at: impl Fn(usize) -> Result<ValueRef<'v>>,

@@ -216,6 +216,7 @@ fn size(serial: u64) -> Result<usize> {
 }
 
 impl Field {
+    #[inline(always)]
     fn value<'r>(&self, record: &'r [u8], is_real: bool) -> Result<ValueRef<'r>> {
         let bytes = record.get(self.start..self.end).ok_or_else(damaged)?;
         Ok(match self.serial {

@@ -221,7 +221,9 @@ impl Capture {
 
     pub fn roll_back_to(&mut self, mark: &CaptureMark) -> Result<()> {
         self.failure = None;
-        self.uncertain_rows.clear();
+        if !self.uncertain_rows.is_empty() {
+            self.uncertain_rows.clear();
+        }
         self.declared.clone_from(&mark.declared);
         self.deltas.clone_from(&mark.deltas);
         self.spool.truncate(mark.length)
@@ -231,7 +233,9 @@ impl Capture {
         self.spool.clear();
         self.declared.clear();
         self.deltas.clear();
-        self.uncertain_rows.clear();
+        if !self.uncertain_rows.is_empty() {
+            self.uncertain_rows.clear();
+        }
         self.failure = None;
         self.unrounded.clear();
     }

@@ -89,7 +89,7 @@ impl Capture {
         if crate::planted("trust-the-hook") {
             return Ok(());
         }
-        for uncertain in std::mem::take(&mut self.uncertain_rows).into_values() {
+        while let Some((_, uncertain)) = self.uncertain_rows.pop_first() {
             let key = key_of(&uncertain.table.shape, uncertain.rowid, &uncertain.image().values);
             // A missing row was rolled back with the failed statement.
             let Some(stored) = stored_row(db, &uncertain.table.shape, &key)? else { continue };
