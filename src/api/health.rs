@@ -146,6 +146,7 @@ mod tests {
 
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
+            replication: None,
             name: "main".into(),
             role,
             state: State::Stale,

@@ -242,6 +242,7 @@ mod tests {
             on_disk: false,
         };
         let status = Status {
+            replication: None,
             name: "m".into(),
             role: Role::Reader,
             state: State::Ok,
