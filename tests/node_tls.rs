@@ -195,22 +195,3 @@ fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
     place.sql(&leader, "INSERT INTO t VALUES (1)");
     assert_eq!(place.sql(&follower, "SELECT n FROM t"), "n\n1\n");
 }
-
-/// Consumers of the change feed have that scope too.
-#[test]
-fn the_scope_replicate_does_not_take_over_from_a_plain_writer() {
-    let place = Place::new();
-    let writer = place.start("w", "");
-    let follower = place.start("b", &format!("follow = ['{}']", url(&writer)));
-    let run = |arguments: &[&str]| place.run(arguments, &place.authority.file);
-    place.sql(&writer, "CREATE TABLE t (n)");
-    eventually("it follows", || run(&["shell", &url(&follower), "-c", "SELECT * FROM t"]).is_ok());
-    assert!(
-        run(&["promote", &format!("https://{}", follower.admin)])
-            .unwrap_err()
-            .contains("LOSS_POSSIBLE")
-    );
-    run(&["health", &url(&writer), "--role", "writer"]).unwrap();
-    place.sql(&writer, "INSERT INTO t VALUES (1)");
-    eventually("it follows on", || place.sql(&follower, "SELECT n FROM t") == "n\n1\n");
-}

@@ -13,9 +13,14 @@ use crate::error::{Error, Result};
 use crate::ship::message::LARGEST_REQUEST;
 
 pub(super) async fn answer(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let is_admin = call.principal.on(&database.options().name).has(Scopes::ADMIN);
+    // Under `readers`, the scope `replicate` must not be able to stop the writer. These messages could: they seal it,
+    // and they carry the tag with which readers sign their reports.
+    let name = &database.options().name;
+    if !database.shared().membership.has_own_disk() && !call.principal.on(name).has(Scopes::ADMIN) {
+        return Err(call.principal.denied(Scopes::ADMIN, Some(name)));
+    }
     let body = read(&node.limits, &call.head.headers, call.body, LARGEST_REQUEST).await?;
-    let response = database.answer_peer(&body.bytes, is_admin).await?;
+    let response = database.answer_peer(&body.bytes).await?;
     Ok(reply::full(StatusCode::OK, "application/octet-stream", response))
 }
 

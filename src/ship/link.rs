@@ -58,7 +58,7 @@ impl Link {
             refused(url, message_of(&body.freeze()).unwrap_or_else(|| response.status.to_string()));
         Err(match response.status.as_u16() {
             401 | 403 => {
-                error.hint("give this node a token with the scope replicate, as auth.node_token")
+                error.hint("set auth.node_token here: it needs the scope replicate, or admin at a node of the preset readers")
             }
             _ => error,
         })

@@ -188,7 +188,9 @@ fn seal_everyone(
     if !accept_loss && let Some(leader) = others.iter().find(|asked| is_missing(asked)) {
         // Sealing the followers now would stop a leader that may go on leading.
         let message = format!("the leader {} answered, but did not hand over", leader.contact.name);
-        return Err(Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first; a writer of the preset readers hands over only to a node token with the scope admin"));
+        return Err(
+            Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first")
+        );
     }
     Ok([vec![seal(database, promise)?], leaders, seal_those(false)].concat())
 }

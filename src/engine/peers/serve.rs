@@ -13,7 +13,7 @@ use crate::engine::options::Role;
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::engine::state::membership::MemberState;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::order::succession::{Succession, judge};
 use crate::ship::message::{
     Beat, HEARTBEAT, LARGEST_REQUEST, LogRequest, PeerRequest, Stand, decode, encode,
@@ -25,29 +25,18 @@ use crate::store::{Source, frames};
 const BATCH: usize = 4 << 20;
 
 impl Database {
-    /// Answers a message from a caller with the scope `replicate`. Under the preset `readers` that scope only reads,
-    /// so there the caller must be an admin to be listed or to take over.
-    pub(crate) async fn answer_peer(&self, message: &[u8], is_admin: bool) -> Result<Bytes> {
+    pub(crate) async fn answer_peer(&self, message: &[u8]) -> Result<Bytes> {
         let shared = self.shared();
         shared.ensure_not_failed()?;
-        let is_member = is_admin || shared.membership.has_own_disk();
         let request = decode(message, LARGEST_REQUEST)?;
         if let PeerRequest::Fetch { view, beat, .. } | PeerRequest::Confirm { view, beat } =
             &request
         {
             register(shared, view)?;
-            if is_member {
-                hear(self, view, *beat).await?;
-            }
+            hear(self, view, *beat).await?;
         }
         match request {
             PeerRequest::Hello => Ok(encode(&shared.own_view())),
-            PeerRequest::Seal(_) if !is_member => Err(Error::new(
-                Kind::Forbidden,
-                "AUTH_SCOPE",
-                "taking over from a writer of the preset readers needs the scope admin",
-            )
-            .hint("set preset = \"leader\" at the writer")),
             PeerRequest::Seal(promise) => self
                 .blocking(move |node| try_lock_role(node).and_then(|_role| seal(node, &promise)))
                 .await

@@ -78,10 +78,8 @@ fn push(
         if let Some((id, request)) =
             link.call::<Option<(u64, Bytes)>>(url, &delivery, PUSH_SILENCE).await?
         {
-            *response = Some((
-                id,
-                database.answer_peer(&request, true).await.map_err(|error| error.to_string()),
-            ));
+            *response =
+                Some((id, database.answer_peer(&request).await.map_err(|error| error.to_string())));
         }
         Ok(())
     })
