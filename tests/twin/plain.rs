@@ -80,7 +80,11 @@ impl Plain {
         let columns = columns.query_map([], |row| Ok([row.get::<_, String>(0)?, row.get(1)?]))?;
         for names in columns.collect::<rusqlite::Result<Vec<_>>>()? {
             let [table, column] = names.map(|name| format!("\"{}\"", name.replace('"', "\"\"")));
-            if self.db.prepare(&format!("SELECT 1 FROM {table}"))?.exists([])? {
+            // Only a table that was just made of a SELECT has one. On any other, the UPDATE could fire triggers.
+            let whole_real = format!(
+                "SELECT 1 FROM {table} WHERE typeof({column}) = 'real' AND {column} = round({column}) AND abs({column}) < 9.2e18"
+            );
+            if self.db.prepare(&whole_real)?.exists([])? {
                 self.db.execute_batch(&format!("UPDATE {table} SET {column} = {column}"))?;
             }
         }
