@@ -60,13 +60,6 @@ pub(crate) struct ReadTransaction {
     pub open: OpenRead,
 }
 
-impl ReadTransaction {
-    fn describe(&mut self, sql: &Arc<str>) -> Result<Description> {
-        self.open.note_snapshot(&self.reader)?;
-        self.reader.client.describe(sql)
-    }
-}
-
 /// What belongs to a transaction that reads.
 #[derive(Default)]
 pub(crate) struct OpenRead {
@@ -344,16 +337,17 @@ impl ReadPool {
     pub fn describe(
         &self,
         sql: Arc<str>,
-        transaction: Option<Box<ReadTransaction>>,
+        mut transaction: Option<Box<ReadTransaction>>,
     ) -> Result<TaskResult<Described>> {
         self.submit(move |readers| {
-            if let Some(mut transaction) = transaction {
-                return Ok((transaction.describe(&sql), Some(transaction)));
+            // Describing must not take a transaction's snapshot, or its first write would conflict with later commits.
+            if let Some(reading) = transaction.as_mut().filter(|it| it.open.snapshot.is_some()) {
+                return Ok((reading.reader.client.describe(&sql), transaction));
             }
             let (generation, mut reader) = readers.checkout()?;
             let described = reader.client.describe(&sql);
             readers.checkin(generation, reader);
-            Ok((described, None))
+            Ok((described, transaction))
         })
     }
 
