@@ -111,7 +111,9 @@ impl EventLoop {
             if self.connection.notified().now_or_never().is_some() {
                 self.notified()?;
             }
-            while let Some(Some(completed)) = self.state.running.next().now_or_never() {
+            while self.transport.has_room()
+                && let Some(Some(completed)) = self.state.running.next().now_or_never()
+            {
                 self.answered(completed);
             }
             if self.can_receive()
@@ -163,7 +165,7 @@ impl EventLoop {
 
     fn can_receive(&self) -> bool {
         let LoopState { queues, draining, .. } = &self.state;
-        !draining && queues.has_room(self.node.limits.body)
+        !draining && self.transport.has_room() && queues.has_room(self.node.limits.body)
     }
 
     /// Marks the connection as busy or as evictable.

@@ -10,8 +10,8 @@
 //! opened. A request for an unknown stream fails alone; only a malformed message closes the connection.
 //!
 //! A connection is one task, and requests are futures within it. They run on the sessions' threads, so a slow
-//! statement delays only its stream, and closing the connection cancels everything. When the [`queues`] are full, the
-//! task stops reading.
+//! statement delays only its stream, and closing the connection cancels everything. When the [`queues`] or the output
+//! are full, the task stops reading.
 //!
 //! A stream counts as any other of the node, and lasts as long as its connection; but a transaction or a cursor
 //! that idles is ended as over HTTP, and the stream says `STREAM_EXPIRED` from then on. One that went to

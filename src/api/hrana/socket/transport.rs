@@ -24,6 +24,8 @@ use crate::buffers::Share;
 use crate::error::Error;
 
 const CHUNK_BYTES: usize = 32 << 10;
+/// Queued output at which the connection takes on no more work until it has flushed.
+const FLUSH_BYTES: usize = 256 << 10;
 /// Bytes that are read at once: what an idle connection keeps.
 const READ: usize = 4 << 10;
 /// Enough for a `hello` with a token.
@@ -72,6 +74,8 @@ impl CloseReason {
 pub(super) struct Transport {
     socket: WebSocketStream<MessageMeter<TokioIo<Upgraded>>>,
     outgoing: VecDeque<Message>,
+    /// Bytes queued since the last flush.
+    queued: usize,
     /// Some output may still be buffered.
     unflushed: bool,
     large: Option<Utf8Bytes>,
@@ -90,7 +94,7 @@ impl Transport {
             MessageMeter::new(TokioIo::new(upgraded), &node.limits.buffers, limits.body_timeout);
         let metered = metered.at_most(MAX_UNAUTHENTICATED_BYTES);
         let socket = WebSocketStream::from_raw_socket(metered, Role::Server, Some(config)).await;
-        Transport { socket, outgoing: VecDeque::new(), unflushed: false, large: None }
+        Transport { socket, outgoing: VecDeque::new(), queued: 0, unflushed: false, large: None }
     }
 
     /// Raises the message limit once the client has authenticated.
@@ -126,6 +130,7 @@ impl Transport {
 
     /// Queues a text message.
     pub fn send(&mut self, mut text: Bytes) {
+        self.queued += text.len();
         let mut kind = Data::Text;
         while text.len() > CHUNK_BYTES {
             let chunk = Frame::message(text.split_to(CHUNK_BYTES), OpCode::Data(kind), false);
@@ -142,6 +147,10 @@ impl Transport {
         self.unflushed = true;
     }
 
+    pub fn has_room(&self) -> bool {
+        self.queued < FLUSH_BYTES
+    }
+
     pub fn is_unflushed(&self) -> bool {
         self.unflushed
     }
@@ -154,7 +163,7 @@ impl Transport {
             self.socket.start_send_unpin(message).map_err(drop)?;
         }
         self.socket.flush().await.map_err(drop)?;
-        self.unflushed = false;
+        (self.queued, self.unflushed) = (0, false);
         Ok(())
     }
 
