@@ -76,6 +76,10 @@ impl Column {
         self.hidden == 0
     }
 
+    pub(crate) fn is_virtual(&self) -> bool {
+        self.hidden == 2
+    }
+
     /// Whether SQLite gives it REAL affinity: integers in it read back as reals.
     pub fn is_real(&self) -> bool {
         let t = self.decltype.to_ascii_uppercase();

@@ -275,7 +275,7 @@ impl SqliteStore {
         if has_new_tables
             || (self.schema.cookie.is_some() && self.schema.cookie != cookie(self.db)?)
         {
-            self.capture_schema(false)?;
+            self.capture_schema(false, None)?;
         }
         self.capture.read_back_uncertain(self.db)
     }

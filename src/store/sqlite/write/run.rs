@@ -44,7 +44,7 @@ impl SqliteStore {
         if self.client.has_case_sensitive_like() && stores_like {
             return Err(StatementFailure::Statement(stored_like()));
         }
-        let point = self.point();
+        let (point, deadline) = (self.point(), budget.time.map(|time| budget.began + time));
         let StatementEffects { counts, sequence, pragma, .. } = facts;
         let watch = UnhookedChanges { counts, sequence, settings: pragma };
         self.watch(watch).map_err(StatementFailure::Unit)?;
@@ -70,7 +70,7 @@ impl SqliteStore {
             (_, Some(error)) => Err(StatementFailure::Unit(error)),
             (Ok(result), None) => {
                 if facts.is_schema() {
-                    self.capture_schema(facts.alters).map_err(StatementFailure::Unit)?;
+                    self.capture_schema(facts.alters, deadline).map_err(StatementFailure::Unit)?;
                 }
                 if facts.drops {
                     self.check_key_count().map_err(StatementFailure::Unit)?;

@@ -4,8 +4,10 @@
 //! that come with a step (CREATE TABLE AS, a virtual table's own tables) are read back. Left out: whatever `sqlite_*`
 //! objects do.
 
+use std::time::Instant;
+
 use crate::change::{Column, ObjectKind, SchemaStep, TableShape, quoted};
-use crate::error::Result;
+use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
@@ -13,7 +15,11 @@ use crate::store::sqlite::schema::{self, Schema, keys};
 
 impl SqliteStore {
     /// Captures a statement's schema changes. `altered` means that it was ALTER TABLE.
-    pub(crate) fn capture_schema(&mut self, altered: bool) -> Result<()> {
+    pub(crate) fn capture_schema(
+        &mut self,
+        altered: bool,
+        deadline: Option<Instant>,
+    ) -> Result<()> {
         let (before, after) = (&self.schema, Schema::load(self.db)?);
         let mut steps = schema::difference(&before.entries, &after.entries, altered);
         for step in &mut steps {
@@ -21,6 +27,11 @@ impl SqliteStore {
         }
         schema::check_names(&steps, before, &after)?;
         keys::check(self.db, &steps, before, &after)?;
+        self.deadline.set(deadline);
+        let computed =
+            steps.iter().try_for_each(|step| check_virtual_columns(self.db, step, &after));
+        self.deadline.set(None);
+        computed?;
         self.capture.check_steps(self.db, &steps, &after)?;
         let before = std::mem::replace(&mut self.schema, after);
         if steps.is_empty() {
@@ -68,6 +79,31 @@ fn store_under_affinity(db: Db, shape: &TableShape) -> Result<()> {
         db.execute_batch(&format!(
             "UPDATE main.{table} SET {name} = {name} WHERE typeof({name}) = 'real' AND {name} = round({name})"
         ))?;
+    }
+    Ok(())
+}
+
+/// ALTER TABLE does not compute virtual columns for the existing rows, but INSERT does. If one fails on a row, no new
+/// copy could be loaded.
+fn check_virtual_columns(db: Db, step: &SchemaStep, after: &Schema) -> Result<()> {
+    let SchemaStep::Alter { objects, .. } = step else { return Ok(()) };
+    let tables = objects.iter().filter(|(_, is)| is.kind == ObjectKind::Table);
+    for shape in tables.filter_map(|(_, is)| after.shapes.get(&is.name)) {
+        for column in shape.columns.iter().filter(|column| column.is_virtual()) {
+            let (name, table) = (quoted(&column.name), quoted(&shape.name));
+            let sql = format!("SELECT count({name}) FROM main.{table} NOT INDEXED");
+            db.query_i64(&sql, &[]).map_err(|error| match error.kind() {
+                Kind::Invalid if error.code() != "SQLITE_INTERRUPT" => {
+                    let message = format!(
+                        "the column {name} cannot be computed for a row of {table}: {}",
+                        error.message()
+                    );
+                    Error::invalid("GENERATED_COLUMN_FAILS", message)
+                        .hint("correct those rows first, or guard the expression with CASE")
+                }
+                _ => error,
+            })?;
+        }
     }
     Ok(())
 }
