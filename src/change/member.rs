@@ -3,6 +3,8 @@
 //! Epochs are compared by promotions first and by starts second, so a leader that restarts never outranks a
 //! promotion. One number carries both: epoch 2,000,003 is the third restart after the second promotion, or *term* 2.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Digest, Epoch, Lineage, Position, Tag, Version};
@@ -24,6 +26,12 @@ pub fn rank(position: Position) -> (Epoch, Version) {
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub struct MemberId(pub u64);
+
+impl fmt::Display for MemberId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Contact {

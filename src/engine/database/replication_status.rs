@@ -66,7 +66,7 @@ impl Database {
             let heard = state.heard.get(&contact.id).filter(|_| state.confirmations.is_some());
             FollowerStatus {
                 node: contact.name.clone(),
-                member: format!("{:016x}", contact.id.0),
+                member: contact.id.to_string(),
                 url: contact.url.clone(),
                 counts: *counts,
                 confirmed,
@@ -85,7 +85,7 @@ impl Database {
         };
         Some(ReplicationStatus {
             role: role.into(),
-            member: format!("{:016x}", state.file.id.0),
+            member: state.file.id.to_string(),
             leader,
             source: state.source.as_ref().map(|(url, _)| url.clone()),
             ship: ship.into(),
@@ -107,7 +107,7 @@ fn replaced(roster: &Roster) -> Option<String> {
         .enumerate()
         .find(|(i, old)| contacts().skip(i + 1).any(|new| new.url == old.url))?;
     Some(format!(
-        "follower {} has a new data directory, and its old one is still listed: `syncline cluster remove URL {:016x}` takes that off",
-        old.name, old.id.0
+        "follower {} has a new data directory, and its old one is still listed: `syncline cluster remove URL {}` takes that off",
+        old.name, old.id
     ))
 }

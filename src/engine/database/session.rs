@@ -222,7 +222,7 @@ impl Session {
             if stale > limit {
                 let message = format!("this copy may be {} ms old", stale.as_millis());
                 return Err(Error::new(Kind::Behind, "STALE", message)
-                    .hint("ask for more staleness, another node, or Syncline-ReadResult: writer"));
+                    .hint("ask for more staleness, another node, or Syncline-Read: writer"));
             }
         }
         if asked.linearizable && self.database.policy() <= Level::Disk {

@@ -131,7 +131,7 @@ impl Database {
             }
             let current = &state.file.record.roster;
             let mut contacts = current.followers.iter().map(|listed| &listed.contact);
-            let found = contacts.find(|it| it.name == follower || format!("{:016x}", it.id.0) == follower);
+            let found = contacts.find(|it| it.name == follower || it.id.to_string() == follower);
             let Some(id) = found.map(|contact| contact.id) else {
                 return Err(Error::invalid("FOLLOWER_UNKNOWN", format!("no follower {follower:?} is listed")).hint("`syncline cluster status` shows the list"));
             };
