@@ -1,6 +1,6 @@
 //! The golden vectors: bytes that must never change unless the format's number does.
 //!
-//! Whoever changes a hash, a digest or a frame by accident makes every copy and every log out there
+//! An accidental change of a hash, a digest or a frame makes every copy and every log out there
 //! unreadable. The vectors in `tests/vectors` were counted by hand and by `recount.py`, not by the
 //! code under test; the same script checks them again (`recount.py --check`).
 

@@ -385,7 +385,7 @@ const SCHEMA: &str = include_str!("support/every_kind.sql");
 
 /// What a whole database is: every row of every table, the schema's texts, the counters.
 #[test]
-fn a_sqlite_file_comes_in_whole_whoever_is_killed() {
+fn a_sqlite_file_comes_in_whole_whichever_process_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("source.db");
     Connection::open(&path).unwrap().execute_batch(SCHEMA).unwrap();

@@ -127,7 +127,7 @@ fn an_answer_that_cannot_be_written_is_said() {
 }
 
 #[test]
-fn whoever_reads_may_go() {
+fn a_closed_output_pipe_is_no_error() {
     let place = Place::new();
     for (line, exit) in ANSWERS {
         let output = place.run(line, closed(), Stdio::piped());

@@ -190,7 +190,7 @@ fn the_error_page_is_current() {
         assert!(codes.contains_key(&code), "{code} of {} is not listed", file.display());
     }
     for (code, used) in &codes {
-        assert!(!used.sentence.is_empty(), "nobody finds what {code} says: see codes::ELSEWHERE");
+        assert!(!used.sentence.is_empty(), "{code} has no message: see codes::ELSEWHERE");
     }
     current("docs/reference/errors.md", &errors_page(&codes));
 }

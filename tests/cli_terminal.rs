@@ -452,7 +452,7 @@ fn results_in_which_a_row_stands_alone_leave_as_they_come() {
 }
 
 #[test]
-fn an_export_ends_when_nobody_reads_it() {
+fn an_export_ends_when_its_pipe_closes() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path(), "w");
     sql(&node, "CREATE TABLE t (x)");

@@ -137,7 +137,7 @@ fn one_node_writes_and_two_read() {
     assert_eq!(ports.len(), 3, "each has a port of its own");
 }
 
-/// The user and the database in the URL are those that the server makes, and nobody else knows the password.
+/// The user and the database in the URL are those that the server makes, and no other service knows the password.
 #[test]
 fn the_server_makes_what_the_nodes_ask_for() {
     let compose = compose();

@@ -237,7 +237,7 @@ async fn an_answer_ends_after_as_many_rows_as_asked_for_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_nobody_reads_to_their_end_are_cut() {
+async fn long_values_are_cut() {
     let node = Node::start().await;
     let found = sql(&node, "SELECT hex(zeroblob(300000)), zeroblob(300000)").await;
     assert!(found.body.len() < 20_000, "{} bytes", found.body.len());

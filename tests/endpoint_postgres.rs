@@ -345,7 +345,7 @@ fn a_lost_session_loses_its_snapshot_and_nothing_else() {
 
 /// A request to stop that comes late must not stop the next question.
 #[test]
-fn whoever_stops_a_short_answer_can_ask_on() {
+fn a_session_survives_an_abandoned_short_answer() {
     let Some(mut side) = side(
         "CREATE TABLE t (id int PRIMARY KEY, v text); \
          INSERT INTO t SELECT i, repeat('x', 1000) FROM generate_series(1, 3000) i",

@@ -40,7 +40,7 @@ fn a_reader_follows_its_writer() {
 }
 
 #[test]
-fn interactive_transactions_see_their_own_writes_and_nobody_elses() {
+fn interactive_transactions_see_only_their_own_writes() {
     let dir = tempfile::tempdir().unwrap();
     let writer = Database::open(options(dir.path())).unwrap();
     let (mut one, mut two) = (writer.session(), writer.session());

@@ -1,4 +1,4 @@
-//! Callers that may block do the writer's work themselves where nobody else wants it: whoever does it,
+//! Callers that may block do the writer's work themselves while the writer is idle: on either thread,
 //! everything else must be as if the writer's own thread had.
 
 mod support;
@@ -95,7 +95,7 @@ fn a_callers_transaction_that_expired_is_over() {
     let writer = Database::open(options).unwrap();
     let mut session = writer.session().blocking();
     ok(&mut session, &[CREATE, "BEGIN IMMEDIATE", "INSERT INTO t (who) VALUES ('a')"]);
-    // It is over once somebody else gets the writer.
+    // It is over once another client gets the writer.
     ok(&mut writer.session(), &["INSERT INTO t (who) VALUES ('b')"]);
     let late = run(&mut session, &["INSERT INTO t (who) VALUES ('c')"]);
     assert_eq!(late, ["TRANSACTION_TIMEOUT"], "not a write of its own");
@@ -117,7 +117,7 @@ fn what_arrives_during_a_group_is_done_after_it() {
         thread::sleep(Duration::from_millis(40));
         let (done, closed) = std::sync::mpsc::channel();
         let writer = writer.clone();
-        // Not of the scope: if nobody does it, the test must end all the same.
+        // Not of the scope: if no thread does it, the test must end all the same.
         thread::spawn(move || {
             writer.close();
             done.send(())

@@ -191,7 +191,7 @@ fn commit_late(database: &Database, session: &mut Session, n: i64) -> Option<boo
     committed.is_err().then_some(false)
 }
 
-/// Under `memory` nobody waits for the sync that fails: the database stops all the same, and does not
+/// Under `memory` no client waits for the sync that fails: the database stops all the same, and does not
 /// try it again on the same file.
 #[test]
 fn a_failed_flush_stops_the_database() {

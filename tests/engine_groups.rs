@@ -205,7 +205,7 @@ fn a_statement_that_fails_fails_alone() {
 /// A batch that is one transaction and meets one of those failures in its middle: what SQLite would
 /// keep of it is kept, and its COMMIT is answered as SQLite would.
 #[test]
-fn a_batch_with_a_failing_step_concerns_nobody_else() {
+fn a_batch_with_a_failing_step_affects_no_other_client() {
     let pair = Pair::new(|o| DatabaseOptions { limits: limits(), ..o });
     for (round, (offender, code, rows)) in OFFENDERS.iter().enumerate() {
         if *code == "DISK_FULL" {
@@ -247,7 +247,7 @@ fn expected_of_batch(code: &'static str, offender: &str, rows: i64) -> (Vec<&'st
 /// A batch whose COMMIT is conditional leaves its transaction open: it gets the writer to itself, the
 /// others do not wait for it, and it can still be ended.
 #[test]
-fn a_batch_that_leaves_its_transaction_open_waits_for_nobody() {
+fn a_batch_that_leaves_its_transaction_open_waits_for_no_other_client() {
     let pair = Pair::new(|o| o);
     let mut open = program(&["BEGIN", "INSERT INTO t VALUES (60, 'open', 0)", "COMMIT"]);
     open.steps[2].condition = Some(Condition::Error(1));
@@ -370,7 +370,7 @@ fn small_limits() -> Limits {
     }
 }
 
-/// A client begins, writes and goes to lunch. While nobody waits it may take longer than when others do;
+/// A client begins, writes and goes to lunch. While no other client waits it may take longer than when others do;
 /// then the writer is taken from it, and its next statement says so.
 #[test]
 fn an_idle_transaction_is_ended_sooner_when_others_wait() {
@@ -389,7 +389,7 @@ fn an_idle_transaction_is_ended_sooner_when_others_wait() {
     assert!(idle.is_autocommit());
     assert_eq!(number(&mut other, "SELECT count(*) FROM t WHERE id = 70"), 0);
 
-    // The node's own work (here the mark, which is due all the time) hurries nobody.
+    // The node's own work (here the mark, which is due all the time) hurries no client.
     ok(&mut idle, &begin);
     thread::sleep(limits.contended_idle_transaction * 2);
     ok(&mut idle, &["COMMIT"]);
@@ -418,7 +418,7 @@ fn a_transaction_has_an_end() {
     pair.close();
 }
 
-/// Whoever waits longer than `busy_timeout` for the writer is told so; a request may say how long.
+/// A client that waits longer than `busy_timeout` for the writer is told so; a request may say how long.
 #[test]
 fn waiting_for_the_writer_has_an_end() {
     let pair = Pair::new(|o| {

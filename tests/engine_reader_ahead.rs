@@ -58,7 +58,7 @@ fn a_restore_within_the_marks_second_is_told_by_a_reader() {
         let note = writer.status().note;
         assert!(note.contains("\"r\"") && note.contains(&seen.to_string()), "{note}");
         writer.resolve(Keep::Backing).unwrap();
-        // It is decided: whoever has not followed yet does so, and that is no news. Nor later.
+        // It is decided: a reader that has not followed yet does so, and that is no news. Nor later.
         writer.register_reader("s", seen);
         assert_eq!(settled_state(&writer), State::Ok);
         writer.close();

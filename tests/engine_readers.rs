@@ -120,7 +120,7 @@ impl Disk for Unreachable {
     }
 }
 
-/// A full check is long due, and there is nobody to check against: a reason to wait, not to look all
+/// A full check is long due, and there is no source to check against: a reason to wait, not to look all
 /// the time.
 #[test]
 fn a_reader_that_may_not_read_its_backing_file_waits_for_it_in_patience() {

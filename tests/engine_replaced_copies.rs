@@ -213,7 +213,7 @@ fn what_the_writer_did_since_the_restore_is_not_held() {
     late.close();
 }
 
-/// The same, and the log of what the writer did since is gone, too. Nobody knows then which side changed a row that
+/// The same, and the log of what the writer did since is gone, too. It is unknown then which side changed a row that
 /// both have: it is held by itself, and a replay finds the newer one in its way.
 #[test]
 fn without_any_log_a_newer_row_is_not_overwritten() {

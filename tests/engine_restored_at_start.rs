@@ -87,7 +87,7 @@ fn a_restored_and_continued_database_is_noticed_at_the_start() {
     writer.close();
 }
 
-/// Nobody decides before the process is restarted: the node's copy was set aside and can still be kept.
+/// No operator decides before the process is restarted: the node's copy was set aside and can still be kept.
 #[test]
 fn the_nodes_copy_can_still_be_kept_after_a_restart() {
     for (working_copy, acknowledge) in [

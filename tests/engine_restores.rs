@@ -208,7 +208,7 @@ fn adopting_a_restore_needs_no_decision_and_loses_nothing() {
     writer.close();
 }
 
-/// Somebody deletes the file. An empty database in its place would be the worst answer.
+/// An operator deletes the file. An empty database in its place would be the worst answer.
 #[test]
 fn a_backing_file_that_is_gone_is_not_begun_anew() {
     for working_copy in [WorkingCopy::Disk, WorkingCopy::Memory] {
@@ -359,7 +359,7 @@ fn a_file_that_cannot_be_read_is_set_aside_when_the_nodes_copy_is_kept() {
     }
 }
 
-/// Somebody else's connection writes, and checkpoints our log into the file, as any SQLite program does
+/// Another program's connection writes, and checkpoints our log into the file, as any SQLite program does
 /// that finds a large log. The file changed under our hands, but to nothing that is not in the log.
 #[test]
 fn a_strangers_checkpoint_is_no_restore() {

@@ -1,4 +1,4 @@
-//! Rows that somebody changed behind Syncline's back, by a connection of plain SQLite: they are found,
+//! Rows that another program changed behind Syncline's back, by a connection of plain SQLite: they are found,
 //! reported, never undone unasked; and no copy takes them over as if they were the history.
 
 mod support;
@@ -19,7 +19,7 @@ const HERE: [&str; 4] = [
     "INSERT INTO other VALUES ('untouched')",
 ];
 
-/// A row changed, one gone, one that nobody wrote.
+/// A row changed, one gone, one that no client wrote.
 const DAMAGE: &str = "UPDATE t SET v = 'theirs' WHERE id = 1; DELETE FROM t WHERE id = 2; INSERT INTO t VALUES (9, 'x')";
 
 fn open(disk: &MemoryDisk) -> Database {
@@ -89,7 +89,7 @@ fn changed_rows_are_repaired_at_the_writer() {
     writer.close();
 }
 
-/// Whoever ran `verify` may be a script that nobody reads: what it found is in the status, and counted, until it is
+/// An unattended script may run `verify`: what it found is in the status, and counted, until it is
 /// mended. Writing goes on.
 #[test]
 fn what_verify_found_is_said_until_it_is_mended() {
@@ -112,7 +112,7 @@ fn what_verify_found_is_said_until_it_is_mended() {
     }
 }
 
-/// Nobody asks: a writer recounts the file that others can write, too.
+/// Without a request: a writer recounts the file that others can write, too.
 #[test]
 fn a_writer_finds_changed_rows_by_itself() {
     let disk = MemoryDisk::new();
@@ -188,7 +188,7 @@ fn changed_rows_of_a_readers_copy_are_repaired_there() {
     writer.close();
 }
 
-/// Nobody asks: the full check of the reader finds it.
+/// Without a request: the full check of the reader finds it.
 #[test]
 fn a_readers_full_check_finds_changed_rows_and_mends_them() {
     let disk = MemoryDisk::new();

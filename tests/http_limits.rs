@@ -75,7 +75,7 @@ fn told(stream: &mut TcpStream, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn ten_thousand_idle_connections_cost_little_and_shut_nobody_out() {
+fn ten_thousand_idle_connections_cost_little_and_shut_no_client_out() {
     // The node's process has the same hard limit as this one, and keeps some files for itself.
     let many = raised_file_limit().saturating_sub(800).min(10_000) as usize;
     if many < 10_000 {

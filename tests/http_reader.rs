@@ -315,7 +315,7 @@ async fn a_stream_can_ask_for_its_receipt() {
         let count = json!([execute("SELECT count(*) FROM t"), {"type": "close"}]);
         let other = if node.client == pair.writer.client { &pair.reader } else { &pair.writer };
         let seen = pipeline(other, &after, None, count).await;
-        assert_ne!(value(&seen, 0), "0", "whoever shows it sees the write, at any node");
+        assert_ne!(value(&seen, 0), "0", "a client with the receipt sees the write, at any node");
     }
 }
 

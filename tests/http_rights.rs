@@ -200,7 +200,7 @@ async fn cursor(node: &Running, token: &str, sql: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_reads_changes_nothing_by_no_way() {
+async fn the_read_scope_changes_nothing() {
     let pair = start().await;
     refused(&pair, "read", WRITES, &["AUTH_SCOPE", "SQLITE_READONLY"]).await;
     refused(&pair, "read", SCHEMA, &["AUTH_SCOPE", "SQLITE_READONLY"]).await;
@@ -210,7 +210,7 @@ async fn whoever_reads_changes_nothing_by_no_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_reads_reads() {
+async fn the_read_scope_reads() {
     let pair = start().await;
     for node in [&pair.writer, &pair.reader] {
         for (way, requests) in ways("SELECT x FROM t WHERE id = 1") {
@@ -230,7 +230,7 @@ async fn whoever_reads_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_writes_does_not_change_the_schema() {
+async fn the_write_scope_does_not_change_the_schema() {
     let pair = start().await;
     refused(&pair, "write", SCHEMA, &["AUTH_SCOPE", "SQLITE_READONLY"]).await;
     refused(&pair, "write", BLOCKED, &["BLOCKED"]).await;
@@ -278,7 +278,7 @@ async fn a_baton_is_good_for_its_caller_alone() {
 
 /// A caller without `read` learns nothing of what is there, not by an error either.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_may_not_read_learns_no_name() {
+async fn a_client_without_the_read_scope_learns_no_name() {
     let pair = start().await;
     let asked = json!({"requests": [{"type": "describe", "sql": "SELECT * FROM t"}, execute("SELECT * FROM missing")]});
     let answer = pipeline(&pair.writer, "node", &asked).await;
@@ -318,7 +318,7 @@ async fn statistics_need_ddl_and_the_path_of_the_file_is_not_told() {
 
 /// A caller that is gone before its answer is made has changed the schema all the same.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_the_schema_is_written_down_whoever_waits_for_its_answer() {
+async fn a_change_of_the_schema_is_audited_after_its_client_has_left() {
     let (pair, lines) = Lines::start().await;
     let made = async |name: &str| {
         let sql = format!("SELECT count(*) FROM sqlite_schema WHERE name = '{name}'");
@@ -357,7 +357,7 @@ async fn a_change_of_the_schema_is_written_down_whoever_waits_for_its_answer() {
 
 /// What was done was lost where callers are not asked who they are, which is where most begin.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_of_the_schema_is_written_down_though_nobody_is_asked_who_they_are() {
+async fn a_change_of_the_schema_is_audited_without_authentication() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let audit = Audit::to_file(file.path()).unwrap();
     let node = Node::with(|server| server.audit(audit.clone()), |_| {}).await;

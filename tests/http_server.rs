@@ -107,7 +107,7 @@ async fn a_sender_that_dribbles_its_head_is_cut_off() {
 }
 
 #[tokio::test]
-async fn idle_connections_shut_nobody_out() {
+async fn idle_connections_shut_no_client_out() {
     let limits = HttpLimits { connections: 20, ..HttpLimits::default() };
     let node = Running::start(limited(limits)).await;
     let mut idle = Vec::new();
@@ -135,7 +135,7 @@ fn tls(dir: &std::path::Path) -> Tls {
 /// Who connects and never says a word of TLS kept its socket for a minute after it had lost its place: such
 /// connections took all open files, and the end waited for each of them.
 #[tokio::test]
-async fn silence_before_tls_shuts_nobody_out_and_holds_up_no_end() {
+async fn silence_before_tls_shuts_no_client_out_and_holds_up_no_end() {
     let (dir, long) = (tempfile::tempdir().unwrap(), Duration::from_secs(600));
     let limits =
         HttpLimits { connections: 3, head_timeout: long, drain: long, ..HttpLimits::default() };
@@ -173,7 +173,7 @@ async fn the_end_closes_idle_connections_and_the_door() {
     node.ask_to_end();
     node.ended().await;
     assert!(is_closed(&mut fresh).await && is_closed(&mut used).await);
-    assert!(TcpStream::connect(&address).await.is_err(), "nobody listens any more");
+    assert!(TcpStream::connect(&address).await.is_err(), "no process listens any more");
 }
 
 #[tokio::test]

@@ -29,7 +29,7 @@ async fn a_crash_keeps_what_was_committed_and_drops_what_was_not() {
     session.query_drop("START TRANSACTION").await.unwrap();
     session.query_drop("INSERT INTO t VALUES (2)").await.unwrap();
     server.order("crash");
-    assert!(session.query_drop("COMMIT").await.is_err(), "nobody is there");
+    assert!(session.query_drop("COMMIT").await.is_err(), "the server is gone");
     server.order("start");
     let kept: Vec<i32> = connect(&url).await.query("SELECT i FROM t").await.unwrap();
     assert_eq!(kept, [1]);
@@ -47,7 +47,7 @@ async fn the_driver_encrypts_and_checks_whom_it_talks_to() {
     let url = server.database().replace("127.0.0.1", "localhost");
     let with = |tls| OptsBuilder::from_opts(Opts::from_url(&url).unwrap()).ssl_opts(Some(tls));
     let stranger = Conn::new(with(SslOpts::default())).await;
-    assert!(stranger.is_err(), "its certificate is signed by nobody");
+    assert!(stranger.is_err(), "its certificate is self-signed");
     let trusted = SslOpts::default().with_root_certs(vec![certificate.into()]);
     let mut session = Conn::new(with(trusted)).await.unwrap();
     let cipher: Option<(String, String)> =

@@ -1,4 +1,4 @@
-//! Who comes in to a running node: tokens that somebody signed, tokens of a file, and those who guess.
+//! Logins at a running node: signed tokens, tokens of a file, and guessed ones.
 
 mod cluster;
 #[path = "support/files.rs"]

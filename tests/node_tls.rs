@@ -179,7 +179,7 @@ fn a_certificate_is_exchanged_while_the_node_serves() {
     eventually("it looks by itself, too", || place.run(&health, &last.file).is_ok());
 
     last.certify_until(2020, &place.file("cert.pem"), &place.file("key.pem"));
-    eventually("nobody trusts one that is over", || {
+    eventually("an expired certificate is refused", || {
         place.run(&health, &last.file).is_err_and(|why| why.contains("xpired"))
     });
 }

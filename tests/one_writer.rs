@@ -145,7 +145,7 @@ fn a_writer_that_was_stopped_past_its_lease_writes_nothing_after_the_takeover() 
     }
 }
 
-/// It has written, and not committed: SQLite's lock is its own, and nobody can take that away. So the
+/// It has written, and not committed: SQLite's lock is its own, and no other process can take that away. So the
 /// takeover waits, gives up, and says whom to wake or to kill.
 #[test]
 fn a_writer_that_was_stopped_inside_a_group_is_named_by_the_takeover() {
@@ -161,7 +161,7 @@ fn a_writer_that_was_stopped_inside_a_group_is_named_by_the_takeover() {
     assert!(log.contains("HOLDER_STOPPED"), "{log}");
     assert!(log.contains(&format!("process {}", old.pid())), "the process is not named: {log}");
 
-    // Continued, it is the writer it was: nobody has taken anything from it.
+    // Continued, it is the writer it was: no node has taken anything from it.
     old.signal(libc::SIGCONT);
     stream(&old, Some(&mine), &["COMMIT"]);
     assert_eq!(rows(&old), ["unfinished"]);
@@ -202,7 +202,7 @@ fn a_reader_is_promoted_only_when_the_writer_is_dead() {
     assert_eq!(status, 200, "{promoted}");
     insert(&reader, "by the promoted one");
     assert_eq!(rows(&reader), ["by the old one", "forwarded", "by the promoted one"]);
-    // Started again it is what its configuration says, and nobody writes.
+    // Started again it is what its configuration says, and no node writes.
     let warns = |node: &Node| node.logged().contains("was the writer last");
     assert!(!warns(&reader));
     for how_it_ends in [libc::SIGTERM, libc::SIGKILL] {
@@ -215,7 +215,7 @@ fn a_reader_is_promoted_only_when_the_writer_is_dead() {
     }
 }
 
-/// Whoever wrote meanwhile has checkpointed, and (killed) left a write-ahead log beside a main file that
+/// The other writer has checkpointed, and (killed) left a write-ahead log beside a main file that
 /// the old writer never saw. That is no restore: taken for one, the log would be set aside, and every
 /// write in it lost.
 #[test]
@@ -251,7 +251,7 @@ fn a_writer_that_died_comes_back_by_the_rules() {
     }
 }
 
-/// Whoever closes a database as the last one takes its write-ahead log away. Another program is not the last one
+/// The last program to close a database takes its write-ahead log away. Another program is not the last one
 /// while a writer has it open: so SQLite's lock must still be there, whatever else the writer's process has read.
 /// (Looked at from outside: not every version of SQLite would take the log away.)
 #[test]
@@ -281,7 +281,7 @@ fn a_writer_keeps_its_lock_on_the_backing_file() {
     assert_eq!(rows(&writer), all);
 }
 
-/// SQLite writes on into a log that has no name any more, and nobody would ever read it: nothing of that may be
+/// SQLite writes on into a log that has no name any more, and no reader would ever read it: nothing of that may be
 /// acknowledged. What the log alone had is not lost.
 #[test]
 fn a_writer_whose_log_was_taken_away_acknowledges_nothing_more() {

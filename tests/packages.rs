@@ -174,7 +174,7 @@ fn the_package_holds_files_that_are_there() {
     assert!(root().join(license[0]).is_file());
 }
 
-/// A page or a script that is made, but not installed, is missed by whoever needs it only.
+/// A page or a script that is made, but not installed, is missed by its users only.
 #[test]
 fn the_package_forgets_no_page_and_no_completion() {
     let installed = installed();
@@ -187,7 +187,7 @@ fn the_package_forgets_no_page_and_no_completion() {
 }
 
 /// The unit comes from the folder of the maintainer's scripts, by its name; what it names must be installed, and
-/// an upgrade must not overwrite what somebody configured.
+/// an upgrade must not overwrite what an operator configured.
 #[test]
 fn the_package_installs_what_its_unit_starts() {
     let debian = debian();

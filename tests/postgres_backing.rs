@@ -327,7 +327,7 @@ fn a_cut_at_any_message_loses_nothing_and_does_nothing_twice() {
 
 /// If the server cannot be asked, the outcome is unknown; the next write finds out first.
 #[test]
-fn an_outcome_that_nobody_knows_is_called_unknown() {
+fn an_undetermined_outcome_is_called_unknown() {
     let Some(server) = Server::get() else { return };
     let thin = Thin::new(server);
     let (mut found, mut id) = ([0, 0], 0);

@@ -397,7 +397,7 @@ impl<E: Written> History<E> {
             }
             _ => {
                 let content = (self.chance.below(30) as i64, self.content());
-                self.log.push(format!("somebody writes {id} into B: {content:?}"));
+                self.log.push(format!("an application writes {id} into B: {content:?}"));
                 self.b.inner.write(&self.plan, id, Some(content));
             }
         }

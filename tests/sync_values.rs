@@ -355,7 +355,7 @@ fn a_price_that_was_added_up_is_no_difference() {
     let there = server.sql(url.rsplit('/').next().unwrap(), "SELECT price FROM goods ORDER BY id");
     assert_eq!(there, "4.45\n0.10\n-0.30\n");
     files.sql("a.db", "UPDATE goods SET price = 4.456 WHERE id = 1");
-    assert!(!compared(&a, &url).equal(), "digits that somebody wrote count");
+    assert!(!compared(&a, &url).equal(), "digits that a user wrote count");
 }
 
 /// What a column of B cannot hold whole was cut to fit, and then called equal.

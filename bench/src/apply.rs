@@ -2,7 +2,7 @@
 //!
 //! A reader in memory is stopped (by a signal, so that it keeps its copy) while the backlog is
 //! written, and then continued: it replays. One on disk is closed and opened again. The baselines
-//! are plain SQLite inserting the same rows in transactions of 1,000, in memory (where nobody could read
+//! are plain SQLite inserting the same rows in transactions of 1,000, in memory (where no client could read
 //! beside it: there is no write-ahead log) and in a file.
 //! The reader ends at the writer's position with its digest, or there is no figure.
 

@@ -64,7 +64,7 @@ impl Committer {
         Ok(Committer { client, one, many, last: 0 })
     }
 
-    /// Commits whatever comes, `size` rows at a time, until nobody can bring more.
+    /// Commits whatever comes, `size` rows at a time, until all senders are gone.
     async fn run(mut self, mut queue: mpsc::Receiver<Job>, size: usize) -> Result<()> {
         let mut group = Vec::with_capacity(size);
         while let Some(job) = queue.recv().await {
@@ -113,7 +113,7 @@ pub fn measure(url: &str, clients: usize, size: usize, duration: Duration) -> Re
             let mut inserter = Inserter { jobs: jobs.clone(), client: client as i64 };
             tasks.spawn(async move {
                 let mut latencies = Latencies::default();
-                // The last group is never full: whoever waits for it is stopped with the runtime.
+                // The last group is never full: its clients are stopped with the runtime.
                 while let Ok(answer) =
                     tokio::time::timeout_at(started + duration, timed(&mut inserter)).await
                 {

@@ -1,4 +1,4 @@
-//! The one row that every write benchmark inserts, whoever inserts it.
+//! The one row that every write benchmark inserts, baselines included.
 
 use std::sync::Arc;
 

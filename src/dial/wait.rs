@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_beside_goes_on_while_nobody_waits() {
+    fn what_runs_beside_goes_on_without_a_waiter() {
         let (done, seen) = mpsc::channel();
         let beside = beside(async move { done.send(7) });
         assert_eq!(seen.recv_timeout(Duration::from_secs(10)), Ok(7));

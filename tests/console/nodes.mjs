@@ -144,7 +144,7 @@ export function traffic(node) {
   };
 }
 
-/** Stands before a node and lets nobody ask it anything without a token: as a node with tokens does. */
+/** Stands before a node and refuses requests without a token: as a node with tokens does. */
 export async function door(node, token) {
   const asked = [];
   const server = createServer((incoming, answer) => {

@@ -48,7 +48,7 @@ fn a_server_that_is_not_reached_is_told_apart() {
 }
 
 #[test]
-fn a_certificate_that_nobody_knows_is_refused() {
+fn an_untrusted_certificate_is_refused() {
     let Some(server) = Server::get() else { return };
     let Some(certificate) = server.certificate() else { return };
     let url = server.database().replace("127.0.0.1", "localhost");
@@ -120,7 +120,7 @@ fn a_side_that_is_only_read_cannot_be_written() {
 }
 
 #[test]
-fn what_nobody_asked_about_is_a_statement_refused() {
+fn an_unclassified_error_is_a_refused_statement() {
     let Some((_, _, mut a)) = made("CREATE TABLE t (id int PRIMARY KEY)") else { return };
     let mut plan = plan(&mut a, "t");
     plan.filter = Some("no_such_column > 3".into());

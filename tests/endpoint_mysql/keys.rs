@@ -235,7 +235,7 @@ fn uuids_in_text_are_found_however_they_are_spelled() {
 }
 
 #[test]
-fn keys_that_collide_only_here_are_refused_and_reach_nobody_else() {
+fn keys_that_collide_only_here_are_refused_and_touch_no_other_row() {
     let sql = "CREATE TABLE folded (k varchar(9) PRIMARY KEY, v int) DEFAULT CHARSET utf8mb4;
         CREATE TABLE apart (k varchar(9) COLLATE utf8mb4_nopad_bin PRIMARY KEY);
         INSERT INTO folded VALUES ('a', 1)";

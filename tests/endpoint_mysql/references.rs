@@ -101,7 +101,7 @@ fn an_update_that_children_would_follow_is_refused() {
 
 /// Also between rows that others refer to, which do not notice; but not values that others refer to.
 #[test]
-fn unique_values_change_places_and_nobody_follows() {
+fn unique_values_change_places_without_cascading() {
     let Some((server, url, mut b)) = made(FAMILY) else { return };
     let plan = plan(&mut b, "parents");
     let swapped = [parent(&plan, 5, "f", 0), parent(&plan, 6, "e", 0)];

@@ -26,7 +26,7 @@ struct State {
     left: AtomicI64,
     /// Connections that were cut.
     cuts: AtomicU64,
-    /// Nobody gets through any more.
+    /// No connection gets through any more.
     closed: AtomicBool,
     /// What is not let pass waits, and the connection stays.
     holds: AtomicBool,

@@ -170,7 +170,7 @@ impl Server {
         self.url(USER, PASSWORD_IN_URL, &name)
     }
 
-    /// The URL of a database for somebody, whose password is given as a URL writes it.
+    /// The URL of a database for a user, whose password is given as a URL writes it.
     pub fn url(&self, user: &str, password: &str, database: &str) -> String {
         format!("mysql://{user}:{password}@{}/{database}", self.address())
     }
@@ -185,7 +185,7 @@ impl Server {
         self.run("mariadb-dump", &["--single-transaction", "--hex-blob", database], "")
     }
 
-    /// Runs SQL in a database, as somebody whom Syncline does not know; gives what the client prints:
+    /// Runs SQL in a database, outside Syncline; gives what the client prints:
     /// columns parted by tabs, without names.
     pub fn sql(&self, database: &str, sql: &str) -> String {
         self.run("mariadb", &["--batch", "--raw", "--skip-column-names", database], sql)

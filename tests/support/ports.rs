@@ -1,7 +1,7 @@
 //! Ports that stay free while a process is restarted on them.
 //!
 //! A port that the system hands out is handed out again, to another test or to an outgoing connection, while
-//! nobody listens on it. These lie below the range that the system chooses from, and a lock keeps other tests'
+//! no process listens on it. These lie below the range that the system chooses from, and a lock keeps other tests'
 //! processes off each until this one has ended.
 
 use std::fs::{self, File};

@@ -207,7 +207,7 @@ impl Server {
         command.args(["-qAtX", "-c", sql, database]).output().is_ok_and(|out| out.status.success())
     }
 
-    /// Runs SQL in a database, as somebody whom Syncline does not know; gives what psql prints.
+    /// Runs SQL in a database, outside Syncline; gives what psql prints.
     pub fn sql(&self, database: &str, sql: &str) -> String {
         self.run("psql", &["-qAtX", "-v", "ON_ERROR_STOP=1", "-c", sql, database], "")
     }

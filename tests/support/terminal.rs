@@ -102,7 +102,7 @@ fn pair() -> (OwnedFd, OwnedFd) {
         libc::openpty(&mut master, &mut slave, std::ptr::null_mut(), std::ptr::null_mut(), &size)
     };
     assert_eq!(made, 0, "no terminal can be made");
-    // SAFETY: both were just opened and are nobody else's.
+    // SAFETY: both were just opened and have no other owner.
     unsafe {
         for fd in [master, slave] {
             libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC);

@@ -212,7 +212,7 @@ mod tests {
 
     /// A hanging disk must not block the threads that record events, such as a database's writer.
     #[test]
-    fn a_disk_that_hangs_keeps_nobody_waiting() {
+    fn a_disk_that_hangs_delays_no_other_client() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("audit.jsonl");
         assert!(std::process::Command::new("mkfifo").arg(&path).status().unwrap().success());
@@ -224,7 +224,7 @@ mod tests {
             (0..3 * QUEUED_LINES).for_each(|_| say(&teller, &long));
             said.send(()).unwrap();
         });
-        all.recv_timeout(Duration::from_secs(20)).expect("nobody waits");
+        all.recv_timeout(Duration::from_secs(20)).expect("no request waits");
 
         let mut lines = BufReader::new(disk).lines().map(Result::unwrap);
         assert_eq!(lines.by_ref().take(QUEUED_LINES).count(), QUEUED_LINES, "it goes on");

@@ -362,7 +362,7 @@ mod tests {
             let kind = [("sec-fetch-mode", "navigate"), ("sec-fetch-dest", dest)];
             admit(Method::GET, &[&cross[..], &kind].concat())
         };
-        assert!(into("document").is_ok(), "a link that somebody follows");
+        assert!(into("document").is_ok(), "a link that a user follows");
         assert_eq!(into("iframe"), Err(403));
     }
 

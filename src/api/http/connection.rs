@@ -221,7 +221,7 @@ mod tests {
         connections.leave(&second);
 
         let busy = (first.busy(), third.busy());
-        assert!(admit().is_none(), "nobody idles, nobody goes");
+        assert!(admit().is_none(), "no connection is idle, so none is closed");
         drop(busy);
         assert!(admit().is_some());
         assert_eq!((connections.count(), leaving().len()), (3, 1));

@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn what_status_says_is_what_metrics_say() {
-        let recorder = recorder().expect("nobody else records in this test");
+        let recorder = recorder().expect("no other recorder exists in this test");
         metrics::histogram!("syncline_commit_seconds", "database" => "m").record(0.003);
         metrics::histogram!("syncline_group_size", "database" => "m").record(64.0);
         let reader = |node: &str| ReaderStatus {

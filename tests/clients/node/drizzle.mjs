@@ -97,7 +97,7 @@ await run({
     const call = db.transaction(async (tx) => {
       await tx.insert(people).values({ name: "undone" });
       assert.deepEqual(await named("undone", tx), ["undone"]);
-      assert.deepEqual(await named("undone"), [], "nobody else sees it");
+      assert.deepEqual(await named("undone"), [], "no other client sees it");
       tx.rollback();
     });
     await assert.rejects(call);

@@ -44,10 +44,8 @@ export async function refused(call, is) {
 }
 
 // What holds of tokens: `open` connects to an address with one, `read` and each of `writes` ask something then.
-export const tokenTests = ({ open, read, writes }) => ({
+export const tokenTests = ({ open, read, writes, reason = /401|AUTH_REQUIRED/ }) => ({
   async wrong_token() {
-    // One client passes on the message alone, without the status or the code.
-    const reason = /401|AUTH_REQUIRED|this token is not among/;
     await refused(() => read(open(url, "nonsense")), says(reason));
   },
 

@@ -84,7 +84,7 @@ await run({
     const call = db.transaction().execute(async (tx) => {
       await tx.insertInto(people).values({ name: "undone" }).execute();
       assert.deepEqual(await named("undone", tx), ["undone"]);
-      assert.deepEqual(await named("undone"), [], "nobody else sees it");
+      assert.deepEqual(await named("undone"), [], "no other client sees it");
       throw new Error("no");
     });
     await assert.rejects(call, /^Error: no$/);

@@ -57,7 +57,7 @@ await run({
     const call = db.transactionAsync(async (tx) => {
       await tx.run(`INSERT INTO ${people} (name) VALUES ('undone')`);
       assert.deepEqual(await named("undone", tx), ["undone"]);
-      assert.deepEqual(await named("undone", other), [], "nobody else sees it");
+      assert.deepEqual(await named("undone", other), [], "no other client sees it");
       throw new Error("no");
     });
     await assert.rejects(call(), /^Error: no$/);
@@ -148,6 +148,8 @@ await run({
   },
 
   ...tokenTests({
+    // This client passes on the message alone, without the status or the code.
+    reason: /401|AUTH_REQUIRED|this token is not among/,
     open,
     read: (by) => named("%", by),
     writes: [

@@ -71,7 +71,7 @@ def rollback():
     with db.transaction() as tx:
         tx.execute(f"INSERT INTO {T} (name) VALUES ('undone')")
         assert named("undone", tx) == [("undone",)]
-        assert named("undone") == [], "nobody else sees it"
+        assert named("undone") == [], "no other client sees it"
         tx.rollback()
     assert named("undone") == []
 

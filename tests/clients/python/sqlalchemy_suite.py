@@ -102,7 +102,7 @@ def rollback():
         session.add(Person(name="undone"))
         session.flush()
         assert named("undone", session) == ["undone"]
-        assert named("undone") == [], "nobody else sees it"
+        assert named("undone") == [], "no other client sees it"
         session.rollback()
     assert named("undone") == []
 

@@ -130,7 +130,7 @@ impl Suite {
         let tx = self.db.transaction().await?;
         self.insert(&tx, "undone").await?;
         assert_eq!(self.named(&tx, "undone").await?, 1);
-        assert_eq!(self.named(&self.db, "undone").await?, 0, "nobody else sees it");
+        assert_eq!(self.named(&self.db, "undone").await?, 0, "no other client sees it");
         tx.rollback().await?;
         assert_eq!(self.named(&self.db, "undone").await?, 0);
         Ok(())
