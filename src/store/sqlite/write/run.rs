@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::group::{Point, UnhookedChanges};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::{CaptureMode, CapturedTable};
 use crate::store::sqlite::client::Budget;
@@ -60,6 +60,12 @@ impl SqliteStore {
             stream.changed_before = self.db.total_changes();
         }
         let hook_error = self.capture.take_failure();
+        let ran = match ran {
+            Err(error) if error.code() == "SQLITE_CORRUPT" && error.kind() == Kind::Corrupt => {
+                return Err(StatementFailure::Transaction(self.confirm_damage(error)));
+            }
+            ran => ran,
+        };
         if self.db.is_autocommit() {
             let error = ran.err().or(hook_error);
             return Err(StatementFailure::Transaction(error.unwrap_or_else(transaction_ended)));
@@ -85,6 +91,28 @@ impl SqliteStore {
                 Err(self.after_failure(error, &point))
             }
         }
+    }
+
+    /// Rolls the group back, and returns `error` unless the file is intact.
+    ///
+    /// SQLite also reports corruption if a statement removes a row under one of its own cursors. That must not stop the
+    /// writer. In either case SQLite accepts no further write in the transaction.
+    fn confirm_damage(&mut self, error: Error) -> Error {
+        let mut is_intact = false;
+        let checked = self.rollback().and_then(|()| {
+            self.db.query("PRAGMA main.integrity_check(1)", &[], |row| {
+                is_intact = row.text(0)? == "ok";
+                Ok(())
+            })
+        });
+        if checked.is_err() || !is_intact {
+            return error;
+        }
+        Error::invalid(
+            "STATEMENT_DEFECT",
+            "SQLite reported corruption for this statement, but the database is intact: the transaction was undone",
+        )
+        .hint("rewrite the statement, for example without assigning a key that the same table refers to")
     }
 
     /// Finds out whether SQLite undid the statement or kept its rows (OR FAIL). The hook reports neither.
