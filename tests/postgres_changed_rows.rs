@@ -315,9 +315,14 @@ fn a_cut_while_adopting_leaves_nothing_half_done() {
         }
     }
     let around = is_done.saturating_sub(5)..is_done + 5;
-    let outcomes: Vec<_> = around.map(|messages| cut.adopt(messages)).collect();
-    assert!(outcomes.iter().any(|(heard, done, _)| *heard && *done), "settled: {outcomes:?}");
-    assert!(outcomes.iter().any(|(_, done, _)| !done), "taken back: {outcomes:?}");
+    // Background queries shift the count, so that one sweep can miss the COMMIT.
+    let mut outcomes = Vec::new();
+    let has_both = (0..5).any(|_| {
+        outcomes.extend(around.clone().map(|messages| cut.adopt(messages)));
+        outcomes.iter().any(|(heard, done, _)| *heard && *done)
+            && outcomes.iter().any(|(_, done, _)| !done)
+    });
+    assert!(has_both, "one must be recovered, and one taken back: {outcomes:?}");
     all_equal(server, &cut.url, &cut.writer, &[&cut.reader], &TABLES);
     cut.writer.close();
     cut.reader.close();

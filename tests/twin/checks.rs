@@ -1,5 +1,7 @@
 //! Whether all copies of a trial hold the same.
 
+use std::sync::atomic::Ordering;
+
 use syncline::engine::{Database, VerifyMode};
 
 use super::answers::Cell;
@@ -27,6 +29,7 @@ impl Trial {
         if let Some(server) = &self.server {
             server.difference(&catalogue, &here)?;
         }
+        self.plain.take_if(|plain| plain.draws_rowids.load(Ordering::Relaxed));
         let Some(plain) = &self.plain else { return Ok(()) };
         let Ok(there) = Contents::new(&readings, plain.ask(&questions)) else {
             // After PRAGMA case_sensitive_like, SQLite cannot read a schema that has LIKE in it.

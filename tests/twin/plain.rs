@@ -1,5 +1,8 @@
 //! Plain SQLite, which runs the same statements beside the writer.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use rusqlite::Connection;
 use rusqlite::types::Value;
 
@@ -46,12 +49,20 @@ impl Settings {
 pub struct Plain {
     db: Connection,
     settings: Settings,
+    /// Once a table has the largest rowid, SQLite draws the next ones at random.
+    pub draws_rowids: Arc<AtomicBool>,
 }
 
 impl Plain {
     pub fn new(before: &[String]) -> Plain {
-        let db = Connection::open_in_memory().expect("SQLite opens a database in memory");
-        let mut plain = Plain { db, settings: Settings::default() };
+        let mut db = Connection::open_in_memory().expect("SQLite opens a database in memory");
+        let draws_rowids = Arc::new(AtomicBool::new(false));
+        let seen = draws_rowids.clone();
+        let note_largest = move |_, _: &str, _: &str, rowid| {
+            seen.fetch_or(rowid == i64::MAX, Ordering::Relaxed);
+        };
+        db.update_hook(Some(note_largest)).expect("the connection is ours");
+        let mut plain = Plain { db, settings: Settings::default(), draws_rowids };
         plain.run("PRAGMA foreign_keys = ON").expect("it is known");
         before.iter().for_each(|sql| plain.run(sql).expect("what comes before is valid"));
         plain
