@@ -1,8 +1,7 @@
 # One writer and two readers over one PostgreSQL; docs/postgres.md says how to start it.
 #
-# Nobody outside this file's network reaches a node, except from this machine: the ports are published on the
-# loopback address. That is what `auth.mode = none` and `tls.mode = external` promise. Whoever publishes them
-# elsewhere puts a proxy in front, which ends TLS and asks who is there.
+# The nodes ask for no token (`auth.mode = none`, `tls.mode = external`), so their ports are published on the loopback
+# address only. Before you publish them elsewhere, put a proxy in front that terminates TLS and authenticates clients.
 
 services:
   postgres:

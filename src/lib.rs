@@ -11,11 +11,11 @@
 //!
 //! | question | module | asks | answered here with |
 //! | --- | --- | --- | --- |
-//! | ORDER | [`order`] | which write comes first? | `leader`: one writer counts, in an epoch it took |
-//! | ACKNOWLEDGE | [`acknowledge`] | when may we say "done"? | `memory`, `disk` |
-//! | SHIP | [`ship`] | how does a commit travel? | `shared`: readers follow the backing database |
+//! | ORDER | [`order`] | which write comes first? | `leader`: one writer counts, in an epoch it took; `manager`: a cluster grants the epoch |
+//! | ACKNOWLEDGE | [`acknowledge`] | when may we say "done"? | `memory`, `disk`, `followers(N)`, `all`, `quorum` |
+//! | SHIP | [`ship`] | how does a commit travel? | `shared`: readers follow the backing database; `stream`, `pull`, `push` between nodes |
 //! | MERGE | `merge` | what if two disagree? | `refuse`: a commit that does not fit is a fork |
-//! | HEAL | [`heal`] | how do we know, and how do we mend? | incremental, rewind, full |
+//! | HEAL | [`heal`] | how do we know, and how do we mend? | incremental, rewind, diff, full |
 //!
 //! # Two databases in step
 //!
@@ -65,8 +65,10 @@
 //!      client    config               HTTP to a node; a file, as written and as meant
 //!             api                     HTTP: SQL for clients, feed, status, administration
 //!           engine                    one database: writer or reader, sessions, groups
+//!           manager                   a cluster's register of epochs, and when a node asks for one
 //! order  acknowledge  ship  heal      the five questions (merge comes with several writers)
 //!            sync                     are two databases equal, and make them so: needs no node
+//!            raft                     the consensus group under the manager
 //!       store   endpoint              rows, log and position; what diff and sync need of any database
 //!            peer                     the HTTP client that reaches another node
 //!      change      dial               values, commits, positions, digests: pure; reaching a server
@@ -74,8 +76,8 @@
 //!            error                    sorted by what the caller does next
 //! ```
 //!
-//! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`sync`], [`store`], [`endpoint`], [`change`],
-//! [`peer`], [`dial`], [`buffers`], [`background`], [`error`].
+//! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`manager`], [`sync`], [`raft`], [`store`],
+//! [`endpoint`], [`change`], [`peer`], [`dial`], [`buffers`], [`background`], [`error`].
 //! Begin with [`change`], whose nouns all others use, then [`engine`].
 
 // The pages are read in the source as often as in the browser, and there private names are no riddle.
@@ -94,8 +96,11 @@ pub mod endpoint;
 pub mod engine;
 pub mod error;
 pub mod heal;
+#[doc(hidden)]
+pub mod manager;
 pub mod order;
 mod peer;
+mod raft;
 pub mod ship;
 pub mod store;
 pub mod sync;

@@ -136,3 +136,30 @@ fn explain_says_what_the_loss_of_the_leaders_disk_costs() {
         );
     }
 }
+
+#[test]
+fn explain_says_what_a_change_of_policy_changes_and_how_to_make_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = "[node]\nname = 'a'\n[cluster]\nmembers = 'a=http://a:1,b=http://b:1,c=http://c:1'\n[databases.main]\n";
+    let [single, quorum, disk] = [
+        ("single", String::new()),
+        ("quorum", cluster.into()),
+        ("disk", format!("{cluster}acknowledge = 'disk'")),
+    ]
+    .map(|(name, text)| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name).display().to_string()
+    });
+    expect(&["explain", "-c", &quorum], 0, &["manager", "majority of the members"]);
+    expect(
+        &["explain", "-c", &quorum, "--from", &single],
+        0,
+        &["- ORDER leader", "+ ORDER manager", "with [cluster]"],
+    );
+    expect(
+        &["explain", "-c", &disk, "--from", &quorum],
+        0,
+        &["no automatic failover", "--acknowledge 'disk'"],
+    );
+    expect(&["explain", "-c", &disk, "--from", &disk, "--json"], 0, &["\"ends\":[]"]);
+}

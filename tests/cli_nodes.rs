@@ -345,6 +345,16 @@ fn the_leader_demo_replaces_its_leader_and_ends_with_equal_copies() {
     }
 }
 
+#[test]
+fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
+    let out = ok(&["demo", "quorum", "--port", &free_ports(3).to_string(), "--for", "1s"]);
+    assert_eq!(out.matches("the next write waited").count(), 2, "{out}");
+    assert!(
+        out.contains("the longest pause was") && out.ends_with("all copies are equal\n"),
+        "{out}"
+    );
+}
+
 /// However the demo dies, its nodes end with it.
 #[test]
 fn the_demos_nodes_end_when_the_demo_is_killed() {
@@ -370,7 +380,7 @@ fn the_demos_nodes_end_when_the_demo_is_killed() {
 fn free_ports(range: u16) -> u16 {
     let free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
     let all = |port: &u16| (*port..port + 3).chain(port + 10..port + 13).all(free);
-    let start = 20_000 + range * 4_000 + (std::process::id() % 100) as u16 * 20;
+    let start = 20_000 + range * 3_000 + (std::process::id() % 100) as u16 * 20;
     (start..start + 2_000).step_by(20).find(all).expect("six free ports")
 }
 

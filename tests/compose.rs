@@ -277,3 +277,71 @@ fn the_image_is_built_from_what_is_there() {
         assert!(!image.split(' ').next().unwrap().contains('/'), "{image} is Docker's own");
     }
 }
+
+#[test]
+fn the_three_containers_of_the_cluster_list_each_other() {
+    let nodes =
+        nodes(&Yaml::load_from_str(file("packaging/cluster/compose.yaml").leak()).unwrap()[0]);
+    let members: BTreeMap<_, _> =
+        nodes.iter().map(|(name, _)| (name.clone(), format!("http://{name}:8080"))).collect();
+    for (name, service) in &nodes {
+        let config = config(name, service);
+        assert_eq!((&config.node.name, &config.cluster.unwrap().members), (name, &members));
+        assert_eq!(config.databases[0].acknowledge, Level::Quorum);
+        assert_eq!(
+            list(service, "volumes"),
+            [format!("{name}:{}", config.node.data_dir.display())]
+        );
+        assert!(
+            root()
+                .join("packaging/cluster")
+                .join(service["build"].as_str().unwrap())
+                .join("Dockerfile")
+                .exists()
+        );
+    }
+    assert_eq!(nodes.len(), 3);
+}
+
+#[test]
+fn each_pod_of_the_stateful_set_is_a_member_that_the_others_can_find() {
+    let objects = Yaml::load_from_str(file("packaging/cluster/kubernetes.yaml").leak()).unwrap();
+    let text = |yaml: &Yaml<'static>| yaml.as_str().unwrap().to_owned();
+    let (set, peers, clients) = (&objects[0]["spec"], &objects[1], &objects[2]);
+    assert_eq!(
+        (&set["serviceName"], text(&set["podManagementPolicy"])),
+        (&peers["metadata"]["name"], "Parallel".into())
+    );
+    assert_eq!(peers["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
+    assert!(
+        [peers, clients]
+            .iter()
+            .all(|service| service["spec"]["selector"] == set["template"]["metadata"]["labels"])
+    );
+    let (container, replicas) =
+        (&set["template"]["spec"]["containers"][0], set["replicas"].as_integer().unwrap());
+    for pod in (0..replicas).map(|i| format!("{}-{i}", text(&objects[0]["metadata"]["name"]))) {
+        let variables = container["env"]
+            .as_sequence()
+            .unwrap()
+            .iter()
+            .map(|it| (text(&it["name"]), text(&it["value"])));
+        let environment = variables.chain(instruction("ENV").split_once('=').map(owned)).collect();
+        let sources = Sources {
+            file: None,
+            environment,
+            flags: Vec::new(),
+            host: pod.clone(),
+            read: &|_| unreachable!(),
+        };
+        let Config { node, cluster, .. } =
+            Config::load(&sources).unwrap_or_else(|problems| panic!("{problems}"));
+        assert_eq!(cluster.unwrap().members.len() as i64, replicas);
+        assert_eq!(
+            node.advertise,
+            Some(format!("http://{pod}.{}:{}", text(&set["serviceName"]), node.listen.port))
+        );
+        assert_eq!(node.data_dir, PathBuf::from(text(&container["volumeMounts"][0]["mountPath"])));
+        assert!(node.hosts.contains(&text(&clients["metadata"]["name"])));
+    }
+}

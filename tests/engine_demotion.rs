@@ -90,6 +90,15 @@ fn the_rest_of_an_open_transaction_is_refused() {
             ok(&mut new, &["BEGIN IMMEDIATE"]);
         }
         assert_eq!(run(&mut old, &["INSERT INTO t VALUES (2)"]), ["TRANSACTION_TIMEOUT"]);
+        if !is_promoted_again {
+            assert_eq!(
+                run(&mut old, &["INSERT INTO t VALUES (3)"]),
+                ["TRANSACTION_TIMEOUT"],
+                "it is not sent on"
+            );
+            ok(&mut old, &["ROLLBACK"]);
+            assert_eq!(run(&mut old, &["INSERT INTO t VALUES (4)"]), ["NOT_WRITER"]);
+        }
         assert_eq!(count(&mut new, "t"), 0);
         drop(new);
         node.close();

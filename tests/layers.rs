@@ -284,6 +284,7 @@ const ENGINE: &[&[&str]] = &[
     &["database"],
     &["backing", "peers"],
     &["roles"],
+    &["cluster"],
 ];
 
 #[test]

@@ -74,7 +74,7 @@ impl Place {
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     }
 
-    fn start(&self, name: &str, database: &str) -> Node {
+    fn configure(&self, name: &str, database: &str) -> Node {
         let more = format!(
             "{database}\n[tls]\nmode = \"files\"\ncert = {:?}\nkey = {:?}\nca = {:?}\n\
              [auth]\nmode = \"tokens\"\ntokens_file = {:?}\nnode_token_file = {:?}\n",
@@ -84,7 +84,11 @@ impl Place {
             self.file("tokens"),
             self.file("node-token"),
         );
-        let mut node = Node::new(self.dir.path(), name, &more);
+        Node::new(self.dir.path(), name, &more)
+    }
+
+    fn start(&self, name: &str, database: &str) -> Node {
+        let mut node = self.configure(name, database);
         node.start();
         eventually("it serves", || {
             assert_eq!(node.ended(), None, "{}", node.logged());
@@ -194,4 +198,27 @@ fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
     place.run(&["promote", &format!("https://{}", follower.admin)], &place.authority.file).unwrap();
     place.sql(&leader, "INSERT INTO t VALUES (1)");
     assert_eq!(place.sql(&follower, "SELECT n FROM t"), "n\n1\n");
+}
+
+#[test]
+fn a_cluster_forms_over_tls_and_drops_its_channels_when_their_token_is_revoked() {
+    let place = Place::new();
+    let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));
+    let members = format!("a={},b={},c={}", url(&nodes[0]), url(&nodes[1]), url(&nodes[2]));
+    nodes.iter_mut().for_each(|node| {
+        node.start_with(&[
+            ("SYNCLINE__CLUSTER__MEMBERS", members.clone()),
+            ("SYNCLINE__CLUSTER__LEASE", "3s".into()),
+        ])
+    });
+    let run = |arguments: &[&str]| place.run(arguments, &place.authority.file);
+    eventually("all is well", || {
+        run(&["cluster", "status", &format!("https://{}", nodes[0].admin)]).is_ok()
+    });
+    nodes
+        .iter()
+        .zip(1..)
+        .for_each(|(node, n)| drop(place.sql(node, &format!("CREATE TABLE t{n} (n)"))));
+    run(&["token", "revoke", "nodes", "--file", place.file("tokens").to_str().unwrap()]).unwrap();
+    eventually("the nodes lose each other", || nodes[0].logged().contains("it answers 401"));
 }

@@ -164,6 +164,13 @@ fn what_nodes_answer_is_what_the_reference_lists() {
         Scrape::of(&writer).text.contains("syncline_follower_lag_commits{")
     });
     met.extend(described(&Scrape::of(&writer), &table));
+    let mut voters = ["x", "y", "z"].map(|name| Node::new(dir.path(), name, ""));
+    let [x, y, z] = voters.each_ref().map(|node| node.listen);
+    let members =
+        [("SYNCLINE__CLUSTER__MEMBERS", format!("x=http://{x},y=http://{y},z=http://{z}"))];
+    voters.iter_mut().for_each(|node| node.start_with(&members));
+    voters[0].wait_ready();
+    met.extend(described(&Scrape::of(&voters[0]), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
 }

@@ -76,20 +76,32 @@ _syncline() {
             syncline,verify)
                 cmd="syncline__subcmd__verify"
                 ;;
+            syncline__subcmd__cluster,add)
+                cmd="syncline__subcmd__cluster__subcmd__add"
+                ;;
             syncline__subcmd__cluster,help)
                 cmd="syncline__subcmd__cluster__subcmd__help"
                 ;;
             syncline__subcmd__cluster,remove)
                 cmd="syncline__subcmd__cluster__subcmd__remove"
                 ;;
+            syncline__subcmd__cluster,set)
+                cmd="syncline__subcmd__cluster__subcmd__set"
+                ;;
             syncline__subcmd__cluster,status)
                 cmd="syncline__subcmd__cluster__subcmd__status"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,add)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__add"
                 ;;
             syncline__subcmd__cluster__subcmd__help,help)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__help"
                 ;;
             syncline__subcmd__cluster__subcmd__help,remove)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__remove"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,set)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__set"
                 ;;
             syncline__subcmd__cluster__subcmd__help,status)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__status"
@@ -202,8 +214,14 @@ _syncline() {
             syncline__subcmd__help,verify)
                 cmd="syncline__subcmd__help__subcmd__verify"
                 ;;
+            syncline__subcmd__help__subcmd__cluster,add)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__add"
+                ;;
             syncline__subcmd__help__subcmd__cluster,remove)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__remove"
+                ;;
+            syncline__subcmd__help__subcmd__cluster,set)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__set"
                 ;;
             syncline__subcmd__help__subcmd__cluster,status)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__status"
@@ -298,7 +316,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster)
-            opts="-h --help status remove help"
+            opts="-h --help status add remove set help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -311,9 +329,37 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
-        syncline__subcmd__cluster__subcmd__help)
-            opts="status remove help"
+        syncline__subcmd__cluster__subcmd__add)
+            opts="-h --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help)
+            opts="status add remove set help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -353,6 +399,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__set)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__cluster__subcmd__help__subcmd__status)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
@@ -375,6 +435,28 @@ _syncline() {
             fi
             case "${prev}" in
                 --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__set)
+            opts="-h --database --acknowledge --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --acknowledge)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -518,7 +600,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help readers leader"
+            opts="-h --port --for --no-traffic --help readers leader quorum"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -578,7 +660,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__explain)
-            opts="-c -h --config --json --help"
+            opts="-c -h --config --from --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -589,6 +671,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --from)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -850,7 +936,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster)
-            opts="status remove"
+            opts="status add remove set"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -863,7 +949,35 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__cluster__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__set)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

@@ -74,6 +74,7 @@ reader\t'To read; other nodes write'"
 complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Also checks that their rows are no older than this, such as 5s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand health" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s c -l config -d 'The configuration; without it, what `serve` does without one' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand explain" -l from -d 'An earlier configuration: says what changes from it, and how to get there' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -s h -l help -d 'Print help'
@@ -127,21 +128,29 @@ complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer or leader; must be the one asked' -r
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer or leader. Outside a cluster it must be the one asked' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status remove help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from add" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Removes it although it is the last follower that counts'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Outside a cluster: removes it although it is the last follower that counts'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l acknowledge -d '`disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
@@ -236,8 +245,10 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "show" -d 'Shows an entry with its changes'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from held" -f -a "discard" -d 'Deletes an entry'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "status" -d 'Shows the leader and its followers. Only the leader knows how far each one is'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a follower off the leader\'s list. Stop the follower first, or it joins again'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Creates a token and prints it once'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Revokes a token'

@@ -168,3 +168,37 @@ groups:
           summary: "{{ $labels.instance }} has nearly no file descriptors left"
           description: "Raise LimitNOFILE (or ulimit -n), or find out who holds so many connections."
           runbook: docs/operating.md#requests-fail
+  - name: syncline-cluster
+    rules:
+      - alert: SynclineClusterNoLeader
+        expr: max by (job, database) (syncline_cluster_leader_up) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.database }} has no confirmed leader"
+          description: "Writes are refused. `syncline cluster status` says which members it waits for."
+          runbook: docs/operating.md#a-cluster-needs-attention
+      - alert: SynclineClusterManagerAway
+        expr: max by (job) (syncline_cluster_manager_up) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster's manager has no majority"
+          description: "Leaders go on, but none can be replaced or restarted. Start the voters that are down."
+          runbook: docs/operating.md#a-cluster-needs-attention
+      - alert: SynclineClusterVoterDown
+        expr: min by (job, voter) (syncline_cluster_voter_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The voter {{ $labels.voter }} does not answer"
+          description: "The next failure may stop writes. Start it, or remove it if it is gone for good."
+          runbook: docs/operating.md#a-cluster-needs-attention
+      - alert: SynclineClusterFlapping
+        expr: max by (job, database) (changes(syncline_cluster_epoch[15m])) > 8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.database }} keeps changing its epoch"
+          description: "Nodes stall or lose each other for longer than cluster.lease. Find the cause, or raise the lease."
+          runbook: docs/operating.md#a-cluster-needs-attention

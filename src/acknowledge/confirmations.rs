@@ -22,10 +22,16 @@ pub fn is_confirmation(leader: &NodeView, follower: &NodeView, chain: Option<Cha
 
 /// How many followers `level` waits for.
 pub fn needed(level: Level, roster: &Roster) -> usize {
+    needed_of(level, roster.followers.len())
+}
+
+/// The same among so many `followers`. A level that names other copies never settles for the leader's alone.
+pub fn needed_of(level: Level, followers: usize) -> usize {
     match level {
         Level::Memory | Level::Disk => 0,
         Level::Followers(count) => count as usize,
-        Level::All | Level::Quorum => roster.followers.len().max(1),
+        Level::All => followers.max(1),
+        Level::Quorum => followers.div_ceil(2).max(1),
     }
 }
 

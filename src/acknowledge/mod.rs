@@ -14,7 +14,7 @@
 //! `confirmations` decides what followers have confirmed, `roster` which followers count, and `receipt` what became of
 //! a write.
 //!
-//! Left out: `quorum` is parsed and refused. It needs a cluster manager.
+//! `quorum` needs a cluster, whose manager fixes the members of each epoch.
 
 #[doc(hidden)]
 pub mod confirmations;

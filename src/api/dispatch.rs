@@ -31,7 +31,7 @@ use super::http::reply::{self, ApiResult, Body, Response};
 use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
 use super::node::Node;
 use super::request_log::RequestLog;
-use super::{admin, console, feed, health, hrana, metrics, replicate, wake};
+use super::{admin, cluster, console, feed, health, hrana, metrics, replicate, wake};
 use crate::error::{Error, Result};
 
 /// Answers one request, even if its handler panics.
@@ -190,7 +190,7 @@ async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest)
         Route::Pipeline => {
             let database = node.database(matched.database, &call.principal)?;
             database.wait_until_serving().await;
-            replicate::ensure_leads(&call.head.headers, database)?;
+            replicate::ensure_leads(&call.head.headers, database).await?;
             hrana::answer(node, database, call).await
         }
         _ => Box::pin(dispatch_cold(node, matched, call)).await,
@@ -238,6 +238,9 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Promote => admin::promote(node, database()?, call).await,
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
+        Route::Channel => cluster::open_channel(node, call),
+        Route::ClusterStatus => cluster::status(node).await,
+        Route::ClusterChange => cluster::change(node, call).await,
         Route::Console => console::answer(&call.head, item),
         Route::History => node.histories.answer(database()?, &call.head.uri),
         Route::Compare => {

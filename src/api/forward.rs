@@ -2,7 +2,7 @@
 //!
 //! If no connection could be made, nothing was sent: `WRITER_UNAVAILABLE`, and the client may retry. If it broke
 //! later, the writer may have run the request: `OUTCOME_UNKNOWN`, and the client retries with its idempotency key. A
-//! header marks forwarded requests and only the writer accepts them, so they cannot loop.
+//! header names each node that has forwarded a request, so requests cannot loop.
 
 use std::time::Duration;
 
@@ -26,6 +26,9 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(660);
 /// How often a writer is looked for while none is known.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
+/// The same in a cluster, where a hand-over takes less than that.
+const CLUSTER_RETRY_EVERY: Duration = Duration::from_millis(10);
+const MOST_HOPS: usize = 4;
 
 /// The headers that go with a request.
 const PASSED_ON: [HeaderName; 8] = [
@@ -81,7 +84,9 @@ impl Forwarder {
         if let Some(authorization) = principal.authorization() {
             to.insert(AUTHORIZATION, authorization.clone());
         }
-        to.insert(FORWARDED, self.node.clone());
+        for node in headers.get_all(FORWARDED).iter().chain([&self.node]) {
+            to.append(FORWARDED, node.clone());
+        }
         let timeout = Timeout::Total(timeout.unwrap_or(DEFAULT_TIMEOUT));
         let response = match self.client.send(request, timeout).await {
             Ok(response) => self.buffer(url, response).await,
@@ -125,6 +130,9 @@ pub(super) async fn find_writer(database: &Database, until: Instant) -> Result<S
 
 /// Gives a writer that is being started a moment.
 pub(super) async fn pause_for_writer(database: &Database) {
+    if database.shared().membership.is_managed() {
+        return tokio::time::sleep(CLUSTER_RETRY_EVERY).await;
+    }
     database.wake();
     tokio::time::sleep(RETRY_EVERY).await;
 }
@@ -148,13 +156,23 @@ pub(super) fn writer(database: &Database) -> Result<String> {
     let url = database.writer_url().or_else(own).ok_or_else(|| {
         Error::unavailable("WRITER_UNAVAILABLE", "this node knows of no live writer")
             .hint("start the writer, or `syncline promote` a reader")
+    });
+    let url = url.map_err(|error| match database.shared().membership.is_managed() {
+        true => error
+            .hint("nothing was written; `syncline cluster status` says what the cluster waits for"),
+        false => error,
     })?;
     Ok(url.trim_end_matches('/').to_owned())
 }
 
-/// A request is forwarded at most once.
+/// A request is forwarded at most once, unless it was waiting at a leader that handed over.
 pub(super) fn ensure_not_forwarded(headers: &HeaderMap, database: &Database) -> Result<()> {
     let Some(from) = headers.get(FORWARDED) else { return Ok(()) };
+    if database.shared().membership.has_own_disk()
+        && headers.get_all(FORWARDED).iter().count() < MOST_HOPS
+    {
+        return Ok(());
+    }
     let writer = database.writer_url();
     let writer = writer.as_deref().unwrap_or("not known here");
     Err(Error::unavailable(
@@ -170,7 +188,10 @@ fn unreachable(url: &str, error: Lost) -> Error {
         .source(error)
 }
 
-fn outcome_unknown(url: &str, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+pub(super) fn outcome_unknown(
+    url: &str,
+    error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+) -> Error {
     Error::new(
         Kind::Unknown,
         "OUTCOME_UNKNOWN",

@@ -36,6 +36,7 @@
 mod accept;
 mod admin;
 mod auth;
+mod cluster;
 mod console;
 mod dispatch;
 mod feed;
@@ -64,6 +65,7 @@ pub use auth::token_file::TokenFile;
 pub use auth::tokens::{Entry, Tokens, hash_of};
 pub use gateway::{Gateway, Opener};
 pub use http::limits::HttpLimits;
+pub(crate) use http::open_files::raised_limit;
 pub use http::routes::routes;
 pub use http::tls::Tls;
 pub use metrics::{metrics_reference, record_metrics};

@@ -19,7 +19,7 @@ use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::tls::Tls;
-use crate::engine::Database;
+use crate::engine::{Cluster, Database};
 use crate::error::{Error, Result};
 
 pub(super) struct Node {
@@ -47,6 +47,7 @@ pub(super) struct Node {
     pub gateway: Option<Gateway>,
     /// The databases as endpoints, by name.
     pub endpoints: HashMap<String, Gateway>,
+    pub cluster: Option<Cluster>,
     pub audit: Audit,
     /// Set if this process terminates TLS.
     pub tls: Option<Tls>,

@@ -10,7 +10,7 @@ use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::engine::{Database, Role};
 use crate::error::{Error, Result};
-use crate::ship::message::LARGEST_REQUEST;
+use crate::ship::message::{Carrier, LARGEST_REQUEST};
 
 pub(super) async fn answer(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     // Under `readers`, the scope `replicate` must not be able to stop the writer. These messages could: they seal it,
@@ -20,15 +20,16 @@ pub(super) async fn answer(node: &Node, database: &Database, call: ApiRequest) -
         return Err(call.principal.denied(Scopes::ADMIN, Some(name)));
     }
     let body = read(&node.limits, &call.head.headers, call.body, LARGEST_REQUEST).await?;
-    let response = database.answer_peer(&body.bytes).await?;
+    let response = database.answer_peer(&body.bytes, Carrier::Link).await?;
     Ok(reply::full(StatusCode::OK, "application/octet-stream", response))
 }
 
 /// Refuses a forwarded request at a follower before any of it runs, so that its sender retries at the next leader.
-pub(super) fn ensure_leads(headers: &HeaderMap, database: &Database) -> Result<()> {
+pub(super) async fn ensure_leads(headers: &HeaderMap, database: &Database) -> Result<()> {
     if !headers.contains_key(FORWARDED)
         || database.role() == Role::Writer
         || database.replication_status().is_none()
+        || (database.admit(None).await.is_ok() && database.role() == Role::Writer)
     {
         return Ok(());
     }

@@ -31,7 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::dial::Peers;
-use crate::engine::Database;
+use crate::engine::{Cluster, Database};
 use crate::error::{Error, Result};
 
 /// Snapshots that are sent at a time: each holds a read transaction.
@@ -52,6 +52,7 @@ pub struct Server {
     logins: Logins,
     peers: Peers,
     peer_listener: Option<TcpListener>,
+    cluster: Option<Cluster>,
     audit: Audit,
 }
 
@@ -72,6 +73,7 @@ impl Server {
             logins: Logins::None,
             peers: Peers::default(),
             peer_listener: None,
+            cluster: None,
             audit: Audit::default(),
         }
     }
@@ -142,6 +144,12 @@ impl Server {
         self
     }
 
+    /// Answers the other nodes of this cluster. At shutdown, the databases that this node leads are handed over first.
+    pub fn cluster(mut self, cluster: Option<Cluster>) -> Self {
+        self.cluster = cluster;
+        self
+    }
+
     /// Sets the audit log.
     pub fn audit(mut self, audit: Audit) -> Self {
         self.audit = audit;
@@ -188,6 +196,7 @@ impl Server {
             feeds: FeedPermits::default(),
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
             gateway: self.gateway,
+            cluster: self.cluster,
             audit: self.audit,
             tls: self.tls,
             name,
@@ -227,6 +236,9 @@ impl Server {
             () = metrics::fold() => {}
         }
 
+        if let Some(cluster) = &node.cluster {
+            let _ = tokio::time::timeout(drain, cluster.hand_over_all()).await;
+        }
         futures_util::future::join_all(node.databases.values().map(Database::drain_writes)).await;
         stage.send_replace(ServerStage::Draining);
         node.connections.notify_all();

@@ -75,6 +75,8 @@ pub struct Roster {
     pub acknowledge: String,
     /// Whether the leader waits for a follower before it says "done".
     pub is_synchronous: bool,
+    /// Set if a cluster's manager granted the epoch: how many followers confirm a write. Such a roster never changes.
+    pub granted: Option<usize>,
 }
 
 /// What a node keeps beside its copy. It syncs every change, except a rise of `vouched`, before it speaks of it.

@@ -9,7 +9,7 @@ use super::runtime::block_on;
 use crate::client::{Client, NodeStatus};
 
 /// Long, because these commands recount or rebuild a whole database.
-const TIMEOUT: Duration = Duration::from_secs(3600);
+pub const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Connects to the node and selects the database.
 pub async fn connect(target: &DatabaseArgs) -> Result<(Client, String, NodeStatus), Failure> {
@@ -22,15 +22,22 @@ pub async fn connect_within(
 ) -> Result<(Client, String, NodeStatus), Failure> {
     let client = target.node.client(timeout)?;
     let status = client.status().await?;
-    let given = target.database.clone().or_else(|| client.endpoint().database.clone());
     let names: Vec<&str> = status.databases.iter().map(|db| db.name.as_str()).collect();
-    let name = match (&given, names.as_slice()) {
-        (Some(name), _) if names.contains(&name.as_str()) => name.clone(),
-        (Some(name), _) => return Err(no_such(name, &names)),
-        (None, [only]) => only.to_string(),
-        (None, _) => return Err(which(&names)),
-    };
+    let name = choose_database(&client, target, &names)?;
     Ok((client, name, status))
+}
+
+pub fn choose_database(
+    client: &Client,
+    target: &DatabaseArgs,
+    names: &[&str],
+) -> Result<String, Failure> {
+    match (target.database.as_ref().or(client.endpoint().database.as_ref()), names) {
+        (Some(name), _) if names.contains(&name.as_str()) => Ok(name.clone()),
+        (Some(name), _) => Err(no_such(name, names)),
+        (None, [only]) => Ok(only.to_string()),
+        (None, _) => Err(which(names)),
+    }
 }
 
 fn no_such(name: &str, names: &[&str]) -> Failure {
@@ -71,23 +78,21 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
 }
 
 /// Makes a reader the writer, or a follower the leader.
-pub fn promote(arguments: &PromoteArgs) -> Outcome {
-    block_on(async {
-        let (client, database, status) = connect(&arguments.target).await?;
-        if let Some(to) = arguments.to.as_ref().filter(|to| **to != status.node) {
-            return Err(other_node(&status.node, to));
-        }
-        if status.database(&database).is_some_and(|db| db.replication.is_some()) {
-            return promote_follower(&client, &status.node, &database, arguments.accept_loss).await;
-        }
-        let position = client.promote(&database, arguments.accept_loss).await?;
-        print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
-        note(
-            "  hint: until it is started again. To keep it so, set role = \"writer\" in its configuration, and \
+pub async fn promote(arguments: &PromoteArgs) -> Outcome {
+    let (client, database, status) = connect(&arguments.target).await?;
+    if let Some(to) = arguments.to.as_ref().filter(|to| **to != status.node) {
+        return Err(other_node(&status.node, to));
+    }
+    if status.database(&database).is_some_and(|db| db.replication.is_some()) {
+        return promote_follower(&client, &status.node, &database, arguments.accept_loss).await;
+    }
+    let position = client.promote(&database, arguments.accept_loss).await?;
+    print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
+    note(
+        "  hint: until it is started again. To keep it so, set role = \"writer\" in its configuration, and \
              \"reader\" in that of the old writer",
-        );
-        Ok(Exit::Yes)
-    })
+    );
+    Ok(Exit::Yes)
 }
 
 /// Tries without `accept_loss` first, because the refusal says what the operator accepts.

@@ -33,6 +33,8 @@ pub enum DemoPreset {
     Readers,
     /// A leader and two followers; the leader is killed and replaced, and comes back.
     Leader,
+    /// A cluster of three; the leader is killed twice under load, and writes go on.
+    Quorum,
 }
 
 #[derive(Debug, Args, Default)]
@@ -157,6 +159,9 @@ pub struct ExplainArgs {
     pub config: Option<PathBuf>,
     /// Only this database.
     pub database: Option<String>,
+    /// An earlier configuration: says what changes from it, and how to get there.
+    #[arg(long, value_name = "FILE")]
+    pub from: Option<PathBuf>,
     /// One JSON object a line.
     #[arg(long)]
     pub json: bool,
@@ -245,7 +250,7 @@ pub struct HeldOne {
 pub struct PromoteArgs {
     #[command(flatten)]
     pub target: DatabaseArgs,
-    /// The node that shall become the writer or leader; must be the one asked.
+    /// The node that shall become the writer or leader. Outside a cluster it must be the one asked.
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
     /// Proceeds although acknowledged writes may be lost.

@@ -25,13 +25,15 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
 /// The node's role for each database, on one line.
 fn summary(config: &Config) -> String {
     let database = |db: &Database| format!("{} of {}", role_name(db), db.name);
-    let databases: Vec<String> = config.databases.iter().map(database).collect();
+    let voter = config.cluster.iter().map(|_| "a voter of its cluster".into());
+    let databases: Vec<String> = voter.chain(config.databases.iter().map(database)).collect();
     format!("node {} is {}", config.node.name, databases.join(", "))
 }
 
 /// The configured role, by the name that the preset has for it.
 pub fn role_name(db: &Database) -> &'static str {
     match (db.replication().own_disk, db.role) {
+        _ if db.managed => "member",
         (true, Role::Writer) => "leader",
         (true, Role::Reader) => "follower",
         (false, role) => role.as_str(),

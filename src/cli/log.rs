@@ -35,7 +35,10 @@ const PAYLOAD_LOGGERS: [&str; 4] =
 
 /// Logs to standard error for as long as the process lives.
 pub(super) fn begin(format: LogFormat) {
-    let filter = EnvFilter::try_from_env("SYNCLINE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    // openraft logs several errors for each heartbeat to a node that is down, so it must be asked for by name.
+    let filter_for = |asked: &str| EnvFilter::try_new(format!("openraft=off,{asked}")).ok();
+    let asked = std::env::var("SYNCLINE_LOG").ok().and_then(|asked| filter_for(&asked));
+    let filter = asked.or_else(|| filter_for("info")).unwrap_or_default();
     let filter = filter.and(filter_fn(is_safe_to_log));
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match format {

@@ -63,7 +63,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Import(arguments) => import::run(&arguments),
         Command::Verify(arguments) => admin::verify(&arguments),
         Command::Held(arguments) => held::run(&arguments),
-        Command::Promote(arguments) => admin::promote(&arguments),
+        Command::Promote(arguments) => cluster::promote(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
         Command::Resolve(arguments) => admin::resolve(&arguments),
         Command::Adopt(arguments) => adopt::adopt(&arguments),

@@ -13,6 +13,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio::sync::oneshot;
 
@@ -21,9 +23,9 @@ use super::configure;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
 use super::{log, supervisor};
-use crate::api::{HttpLimits, Server, record_metrics};
+use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::config::{Address, Config, Flag, keys};
-use crate::engine::{BackingPlace, Database, DatabaseOptions};
+use crate::engine::{BackingPlace, Cluster, Database, DatabaseOptions};
 use crate::error::{Error, Kind};
 
 /// How long a node keeps answering after a fatal error, so that clients receive the reason. Also the drain timeout of
@@ -40,6 +42,10 @@ const STARTUP_WAIT: Duration = Duration::from_secs(1);
 /// thousand clients need a minute to reconnect.
 const BACKLOG: u32 = 4096;
 
+/// With huge pages the allocator takes about 2 MB for each thread, and each database has threads of its own.
+#[cfg(target_os = "linux")]
+const MOST_WITH_HUGE_PAGES: usize = 24;
+
 /// Runs a node until a signal or a fatal error stops it.
 pub fn run(arguments: &ServeArgs) -> Outcome {
     log::begin(arguments.log_format);
@@ -50,6 +56,11 @@ fn start(arguments: &ServeArgs) -> Outcome {
     // The files hold the data, so only the node's user may read them.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let config = configure::load(arguments.config.as_deref(), flags(arguments))?;
+    #[cfg(target_os = "linux")]
+    if config.databases.len() > MOST_WITH_HUGE_PAGES {
+        // SAFETY: it sets a flag of this process.
+        unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1_usize, 0_usize, 0_usize, 0_usize) };
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(node(&config, arguments));
     // A blocked thread (a reader of standard input) must not keep the process.
@@ -73,10 +84,12 @@ fn flags(arguments: &ServeArgs) -> Vec<Flag> {
 
 async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     record_metrics();
+    // Each database has several files open.
+    raised_limit();
     let listen = bind(&config.node.listen, "--listen").await?;
     let admin = bind_admin(config).await?;
     let has_peers = config.written.is_explicit(keys::PEER_LISTEN)
-        && config.databases.iter().any(|db| db.own_disk);
+        && (config.cluster.is_some() || config.databases.iter().any(|db| db.own_disk));
     let peers =
         if has_peers { Some(bind(&config.node.peer_listen, "--peer-listen").await?) } else { None };
     let advertise = match &config.node.advertise {
@@ -87,7 +100,11 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let server = || server(config, &security, &advertise);
     // Install the handlers before the node becomes visible, so that no signal is missed.
     let mut signals = Signals::listen(security.clone())?;
-    let mut opened = std::pin::pin!(open(config, &advertise, arguments.take_over));
+    let cluster = match config.cluster_options(&advertise) {
+        Some(options) => Some(Cluster::start(options).await.map_err(Failure::at_start)?),
+        None => None,
+    };
+    let mut opened = std::pin::pin!(open(config, cluster.clone(), &advertise, arguments.take_over));
     let mut opening = None;
     let databases = loop {
         tokio::select! {
@@ -108,7 +125,11 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
         opening.stop().await;
     }
     let served = (listen, admin, signals);
-    let outcome = serve(config, server().peer_listener(peers), served, &databases, arguments).await;
+    let server = server().peer_listener(peers).cluster(cluster.clone());
+    let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
+    if let Some(cluster) = &cluster {
+        cluster.stop().await;
+    }
     let closed =
         tokio::task::spawn_blocking(move || databases.iter().for_each(Database::close)).await;
     // Last, because closing a database can write audit events.
@@ -197,15 +218,27 @@ fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server
 
 /// Opens every database, one after the other, on a thread that may block; the first that fails
 /// closes those before it.
-async fn open(config: &Config, advertise: &str, take_over: bool) -> Result<Vec<Database>, Failure> {
-    let all: Vec<_> =
-        config.databases.iter().map(|db| db.options(config, advertise, take_over)).collect();
+async fn open(
+    config: &Config,
+    cluster: Option<Cluster>,
+    advertise: &str,
+    take_over: bool,
+) -> Result<Vec<Database>, Failure> {
+    let all: Vec<_> = config
+        .databases
+        .iter()
+        .map(|db| {
+            (db.options(config, advertise, take_over), cluster.clone().filter(|_| db.managed))
+        })
+        .collect();
     let data_dir = config.node.data_dir.clone();
     let opened = tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&data_dir).map_err(|e| data_dir_failed(&data_dir, &e))?;
         let mut opened: Vec<Database> = Vec::new();
-        for options in all {
-            match open_with_retry(&options) {
+        for (options, cluster) in all {
+            match cluster
+                .map_or_else(|| open_with_retry(&options), |cluster| cluster.open(options.clone()))
+            {
                 Ok(database) => opened.push(database),
                 Err(e) => {
                     opened.iter().for_each(Database::close);
@@ -256,7 +289,7 @@ async fn serve(
     config: &Config,
     mut server: Server,
     (listen, admin, mut signals): (TcpListener, TcpListener, Signals),
-    databases: &[Database],
+    (databases, cluster): (&[Database], Option<&Cluster>),
     arguments: &ServeArgs,
 ) -> Outcome {
     for (database, configured) in databases.iter().zip(&config.databases) {
@@ -279,7 +312,7 @@ async fn serve(
         let reason = tokio::select! {
             end = signals.end() => StopReason::Requested(end),
             () = stdin_ended(until_stdin_ends) => StopReason::Requested("the parent is gone"),
-            (code, why) = any_stopped(databases) => {
+            (code, why) = any_stopped(databases, cluster) => {
                 tokio::time::sleep(GRACE_PERIOD).await;
                 StopReason::Fatal(code, why)
             }
@@ -317,10 +350,12 @@ impl StopReason {
     }
 }
 
-/// The first database that must stop the process.
-async fn any_stopped(databases: &[Database]) -> (u8, String) {
-    let waits = databases.iter().map(|database| Box::pin(database.stopped()));
-    futures_util::future::select_all(waits).await.0
+/// The first database or voter that must stop the process.
+async fn any_stopped(databases: &[Database], cluster: Option<&Cluster>) -> (u8, String) {
+    let waits = databases.iter().map(|database| database.stopped().boxed());
+    let mut waits: FuturesUnordered<_> =
+        waits.chain(cluster.map(|cluster| cluster.stopped().boxed())).collect();
+    waits.next().await.expect("a node has a database or a voter")
 }
 
 /// Resolves when the parent process closes standard input; never unless `wanted`.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
-use crate::engine::ReplicationStatus;
+use crate::engine::{ClusterStatus, ReplicationStatus};
 
 /// `GET /v1/status`.
 #[derive(Debug, Clone, Deserialize)]
@@ -16,6 +16,9 @@ pub struct NodeStatus {
     pub node: String,
     /// Its databases.
     pub databases: Vec<DatabaseStatus>,
+    /// Whether it is in a cluster.
+    #[serde(default)]
+    pub cluster: bool,
 }
 
 impl NodeStatus {
@@ -203,6 +206,18 @@ impl Client {
         let body = json!({"accept_loss": accept_loss});
         let moved: NewPosition = self.post(&database_path(database, "promote"), body).await?;
         Ok(moved.position)
+    }
+
+    /// The cluster as the node sees it.
+    pub async fn cluster(&self) -> Result<ClusterStatus> {
+        self.get("/v1/cluster").await
+    }
+
+    pub(crate) async fn change_cluster(
+        &self,
+        change: serde_json::Value,
+    ) -> Result<serde_json::Value> {
+        self.post("/v1/cluster", change).await
     }
 
     /// Takes the follower with this member id off the leader's list.

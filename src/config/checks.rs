@@ -1,9 +1,9 @@
 //! Checks across keys: which values cannot be combined, why, and what to write instead.
 
-use super::keys;
 use super::raw::{Origin, Raw, RawConfig};
 use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
+use super::{cluster, keys};
 use crate::acknowledge::Level;
 use crate::api::RESERVED;
 use crate::dial::discreet;
@@ -140,10 +140,9 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     let default = keys::find(key)?.default?;
     let (what, hint) = match (key.rsplit('.').next()?, value.as_str()) {
         (_, value) if value == default => return None,
-        ("preset", "quorum") => ("consensus", LATER),
         ("preset", "writers") => ("many writers", LATER),
         ("preset", "relay") => ("datacenters through a queue", LATER),
-        ("order", "manager" | "raft" | "clock" | "source") => (value.as_str(), ONLY_LEADER),
+        ("order", "clock" | "source") => (value.as_str(), ONLY_LEADER),
         ("ship", "queue") => (value.as_str(), NO_QUEUE),
         ("merge", "last-writer" | "versions" | "rule") => (value.as_str(), ONLY_REFUSE),
         // Resolving reports unknown values.
@@ -153,7 +152,7 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     Some(Error::invalid("CONFIG_NOT_YET", message).hint(hint))
 }
 
-const LATER: &str = "write preset = \"readers\" for a shared backing database, or \"leader\" for followers with disks of their own";
+const LATER: &str = "write preset = \"readers\" for a shared backing database, \"leader\" for followers with disks of their own, or \"quorum\" for a cluster";
 const ONLY_LEADER: &str = "leave order out: one writer counts (`leader`)";
 const NO_QUEUE: &str =
     "leave ship out: readers follow the shared backing database, and followers their leader";
@@ -172,6 +171,7 @@ fn follower(written: &RawConfig, key: &str) -> Error {
 pub(super) fn relations(config: &Config) -> Vec<Error> {
     let mut found = check_exposed_addresses(config);
     found.extend(same_address(config));
+    found.extend(cluster::check(config));
     found.extend(missing_advertise(config));
     found.extend(two_defaults(config));
     for (i, database) in config.databases.iter().enumerate() {
@@ -303,13 +303,11 @@ fn peers(database: &Database) -> Option<Error> {
             "write preset = \"leader\", or remove `follow`",
         ),
         () if !database.own_disk => return None,
-        () if database.acknowledge == Level::Quorum => {
-            ("acknowledge = quorum needs a cluster manager", "write { followers = N } or \"all\"")
-        }
         () if database.backing.file().is_none() => (
             "under preset `leader` each node keeps a SQLite file",
             "remove `backing`, or write preset = \"readers\": its nodes can be followed too",
         ),
+        () if database.managed => return None,
         () if leads && database.working_copy == WorkingCopy::Memory => {
             ("a leader keeps its copy on disk", "remove `working_copy`")
         }

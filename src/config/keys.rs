@@ -3,7 +3,7 @@
 //! Parsing, defaults, the check for unknown keys, `config show` and `docs/reference/config.md` all derive from this
 //! table. In a path, `*` stands for the name of a database.
 
-use super::sections::{Database, Node};
+use super::sections::{ClusterSection, Database, Node};
 use super::typed::SettingReader;
 use crate::api::HttpLimits;
 use crate::engine;
@@ -35,6 +35,8 @@ pub enum Kind {
     Acknowledge,
     /// `sqlite:PATH` or `postgres://…`.
     Backing,
+    /// `{ a = "http://a:8080" }`; in the environment `a=http://a:8080,b=…`.
+    Members,
 }
 
 /// A key of the configuration.
@@ -90,8 +92,8 @@ declare_keys! {
         [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
         [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
         [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a free port and logs it."),
-        [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow` and `push_to` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader`."),
-        [.advertise] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: `http://` (with TLS by files `https://`) and `listen`."),
+        [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow`, `push_to` and `cluster.members` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader` or in a cluster."),
+        [.advertise ADVERTISE] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: this node's address in `cluster.members`, or else `http://` (with TLS by files `https://`) and `listen`."),
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
         [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
         [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
@@ -109,13 +111,19 @@ declare_keys! {
         [NODE_TOKEN] secret("auth.node_token", Text, "The token that this node sends to other nodes. It needs the scope `replicate`."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
+    fn cluster(read) -> ClusterSection {
+        [.members MEMBERS] key("cluster.members", Members, None, "The first voters of a cluster, three or more: each `node.name` with the address at which the others reach it. The same on every node. Later changes are made with `syncline cluster`."),
+        [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added."),
+        [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "After so long without a confirmed leader, another is chosen. The same on every node, and at least 100ms."),
+    } with {}
+
     fn http_limits(read) -> HttpLimits {
         [.body REQUEST_LIMIT] key("limits.request", Size, Some("8MiB"), "The largest request body."),
         [.buffers] key("limits.buffers", Size, Some("256MiB"), "All large bodies, results and answers that are under way, together."),
         [.connections] key("limits.connections", Count, Some("4096"), "Open connections."),
         [.streams] key("limits.streams", Count, Some("4096"), "Open streams: clients that hold a baton."),
         [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
-        [.forward_wait] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it."),
+        [.forward_wait FORWARD_WAIT] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it. In a cluster the default is five leases."),
         [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
     } with { ..HttpLimits::default() }
 
@@ -133,8 +141,8 @@ declare_keys! {
     } with { buffers: http.buffers.clone() }
 
     fn database(read) -> Database {
-        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. This version has `readers` and `leader`. With `follow` the default is `leader`."),
-        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`."),
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. This version has `readers`, `leader` and `quorum`. With `follow` the default is `leader`; in a cluster it is `quorum`."),
+        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`. In a cluster the manager decides it."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
         [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
         [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
@@ -163,7 +171,9 @@ declare_keys! {
         [.reader_expiry] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
     } with {
         name: read.database.into(),
-        own_disk: read.get::<String>(PRESET) == "leader",
+        own_disk: ["leader", "quorum"].contains(&read.get::<String>(PRESET).as_str()),
+        managed: read.written.is_managed(read.database),
+        names_preset: read.written.is_explicit(&PRESET.replace('*', read.database)),
         inherit_acknowledge: !read.written.is_explicit(&ACKNOWLEDGE.replace('*', read.database)),
     }
 }

@@ -13,6 +13,7 @@
 //! Left out: reloading. A changed file takes effect at the next start.
 
 mod checks;
+mod cluster;
 pub mod keys;
 mod raw;
 mod resolved;
@@ -28,7 +29,7 @@ use crate::error::Error;
 
 pub use raw::{Flag, Origin, Raw, RawConfig, Setting, Sources};
 pub use resolved::Config;
-pub use sections::{Address, Auth, Database, Limits, Node, Tls};
+pub use sections::{Address, Auth, ClusterSection, Database, Limits, Node, Tls};
 pub use server::server_place;
 pub use show::reference;
 

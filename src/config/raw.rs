@@ -12,6 +12,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys;
+use crate::dial::discreet;
 use crate::dial::http::Target;
 use crate::error::Error;
 
@@ -54,6 +55,8 @@ pub enum Raw {
     Followers(i64),
     /// Anything else, by the name of its type.
     Other(&'static str),
+    /// `{ a = "…", b = "…" }`.
+    Table(Vec<(String, String)>),
 }
 
 impl fmt::Display for Raw {
@@ -64,6 +67,13 @@ impl fmt::Display for Raw {
             Raw::Bool(b) => b.fmt(f),
             Raw::List(items) => write!(f, "{items:?}"),
             Raw::Followers(n) => write!(f, "{{ followers = {n} }}"),
+            Raw::Table(entries) => {
+                let entries: Vec<_> = entries
+                    .iter()
+                    .map(|(name, text)| format!("{name:?} = {:?}", discreet(text)))
+                    .collect();
+                write!(f, "{{ {} }}", entries.join(", "))
+            }
             Raw::Other(kind) => write!(f, "<{kind}>"),
         }
     }
@@ -135,7 +145,7 @@ impl RawConfig {
             );
         }
         written.read_secret_files(sources, problems);
-        if written.databases.is_empty() {
+        if written.databases.is_empty() && !written.has_cluster() {
             written.databases.push("main".into());
         }
         written
@@ -154,6 +164,19 @@ impl RawConfig {
     /// Whether the file, the environment or a flag sets the key.
     pub(crate) fn is_explicit(&self, key: &str) -> bool {
         self.get(key).is_some_and(|setting| setting.origin != Origin::Default)
+    }
+
+    pub(super) fn has_cluster(&self) -> bool {
+        self.is_explicit(keys::MEMBERS) || self.is_explicit(keys::JOIN)
+    }
+
+    /// Whether the cluster chooses this database's leader.
+    pub(super) fn is_managed(&self, database: &str) -> bool {
+        self.has_cluster()
+            && matches!(
+                self.text(&keys::PRESET.replace('*', database)),
+                None | Some("leader" | "quorum")
+            )
     }
 
     /// The text at a key, if it is one.
@@ -180,7 +203,8 @@ impl RawConfig {
     }
 
     fn add_file(&mut self, name: &str, text: &str, problems: &mut Vec<Error>) {
-        let line = |at: usize| text[..at.min(text.len())].matches('\n').count() + 1;
+        let ends: Vec<_> = text.match_indices('\n').map(|(at, _)| at).collect();
+        let line = |at: usize| ends.partition_point(|end| *end < at) + 1;
         match DeTable::parse(text) {
             Ok(table) => {
                 self.add_table(table.get_ref(), "", &|at| (name.into(), line(at)), problems)
@@ -283,13 +307,23 @@ fn raw(value: &Spanned<DeValue<'_>>) -> Raw {
         DeValue::Integer(n) => integer(n).map_or(Raw::Other("number out of range"), Raw::Integer),
         DeValue::Boolean(b) => Raw::Bool(*b),
         DeValue::Array(items) => list(items).map_or(Raw::Other("array"), Raw::List),
-        DeValue::Table(table) => followers(table).map_or(Raw::Other("table"), Raw::Followers),
+        DeValue::Table(table) => followers(table)
+            .map(Raw::Followers)
+            .or_else(|| texts(table).map(Raw::Table))
+            .unwrap_or(Raw::Other("table")),
         other => Raw::Other(other.type_str()),
     }
 }
 
 fn list(items: &toml::de::DeArray<'_>) -> Option<Vec<String>> {
     items.iter().map(|item| item.get_ref().as_str().map(String::from)).collect()
+}
+
+fn texts(table: &DeTable<'_>) -> Option<Vec<(String, String)>> {
+    table
+        .iter()
+        .map(|(key, value)| Some((key.get_ref().to_string(), value.get_ref().as_str()?.into())))
+        .collect()
 }
 
 fn integer(n: &toml::de::DeInteger<'_>) -> Option<i64> {

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::keys;
 use super::raw::RawConfig;
 use super::raw::{Origin, Raw};
-use super::sections::{Auth, Database, Limits, Node, Secret, Tls};
+use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Tls};
 use super::typed::SettingReader;
+use super::{keys, units};
 use crate::api::Jwt;
 use crate::dial::Peers;
 use crate::dial::http::Target;
-use crate::engine::{DatabaseOptions, Replication, Role};
+use crate::engine::{ClusterOptions, DatabaseOptions, Replication, Role};
 use crate::error::Error;
 
 /// A resolved configuration, with all defaults applied and all checks passed.
@@ -24,12 +24,32 @@ pub struct Config {
     pub auth: Auth,
     /// The token and trusted certificates for requests to other nodes.
     pub peers: Peers,
+    /// `[cluster]`, if it names members or a node to join.
+    pub cluster: Option<ClusterSection>,
     /// `[limits]`
     pub limits: Limits,
     /// `[databases.*]`, in the order in which they were written.
     pub databases: Vec<Database>,
     /// The raw settings, including defaults.
     pub written: RawConfig,
+}
+
+impl Config {
+    /// The options of this node's part in its cluster. `advertise` is known only once the node listens.
+    pub fn cluster_options(&self, advertise: &str) -> Option<ClusterOptions> {
+        let ClusterSection { members, join, lease } = self.cluster.clone()?;
+        let own = || Target::read(advertise).map_or(advertise.into(), |target| target.origin());
+        let (node, data_dir) = (self.node.name.clone(), self.node.data_dir.clone());
+        Some(ClusterOptions {
+            url: members.get(&node).cloned().unwrap_or_else(own),
+            node,
+            data_dir,
+            members,
+            join,
+            lease,
+            peers: self.peers.clone(),
+        })
+    }
 }
 
 impl Database {
@@ -44,6 +64,7 @@ impl Database {
             ship: self.ship,
             push_to: origins(&self.push_to),
             on_timeout: self.on_timeout,
+            returns_to_readers: self.names_preset && !self.own_disk && self.role == Role::Writer,
             inherit_acknowledge: self.inherit_acknowledge
                 && self.own_disk
                 && self.role == Role::Reader,
@@ -85,8 +106,22 @@ impl Database {
 pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     let names = written.databases().to_vec();
     names.iter().for_each(|name| fill_leader_defaults(written, name, host));
+    if written.has_cluster() {
+        // A forwarded write outlasts a failover.
+        let lease = written
+            .text(keys::CLUSTER_LEASE)
+            .or(keys::find(keys::CLUSTER_LEASE).and_then(|key| key.default));
+        if let Some(lease) = lease.and_then(units::duration).filter(|lease| !lease.is_zero()) {
+            written.set_default(
+                keys::FORWARD_WAIT.into(),
+                units::show_duration(lease.saturating_mul(5)),
+            );
+        }
+    }
     for (key, path) in keys::expand(&names) {
-        if let Some(default) = key.default {
+        if let Some(default) =
+            key.default.filter(|_| key.path != keys::CLUSTER_LEASE || written.has_cluster())
+        {
             written.set_default(path, default.into());
         }
     }
@@ -100,7 +135,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     }
 }
 
-/// The defaults that differ under the preset `leader`, which `follow` implies.
+/// The defaults that differ under the preset `leader`, which `follow` implies, and in a cluster.
 fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
     let path = |key: &str| key.replace('*', name);
     let is_empty = |raw: &Raw| {
@@ -116,7 +151,15 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
         written.set_default(path(keys::PRESET), "leader".into());
         written.set_default(path(keys::ROLE), "follower".into());
     }
-    if written.text(&path(keys::PRESET)) == Some("leader") {
+    if written.is_managed(name) {
+        written.set_default(path(keys::PRESET), "quorum".into());
+        written.set_default(path(keys::ORDER), "manager".into());
+        written.set_default(path(keys::ROLE), "follower".into());
+    }
+    if written.text(&path(keys::PRESET)) == Some("quorum") {
+        written.set_default(path(keys::ACKNOWLEDGE), "quorum".into());
+    }
+    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum")) {
         written.set_default(path(keys::SHIP), "stream".into());
         written.set_default(path(keys::ACKNOWLEDGE), "followers(1)".into());
         written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
@@ -127,7 +170,14 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
 pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let mut read =
         SettingReader { written: &written, problems, database: "", data_dir: Path::new("") };
-    let node = keys::node(&mut read);
+    let mut node = keys::node(&mut read);
+    let cluster = written.has_cluster().then(|| keys::cluster(&mut read));
+    if let Some(url) = cluster.as_ref().and_then(|cluster| cluster.members.get(&node.name)) {
+        node.hosts.extend(Target::read(url).map(|target| target.host));
+        if !written.is_explicit(keys::ADVERTISE) && !written.is_explicit(keys::PEER_LISTEN) {
+            node.advertise = Some(url.clone());
+        }
+    }
     let (tls, auth) = (tls(&mut read), auth(&mut read));
     let token = written.text(keys::NODE_TOKEN).filter(|token| !token.is_empty());
     let peers = Peers::new(token.map(String::from), read.get(keys::TLS_CA));
@@ -143,7 +193,7 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
         }
         databases.push(keys::database(&mut read));
     }
-    Config { node, tls, auth, peers, limits, databases, written }
+    Config { node, tls, auth, peers, cluster, limits, databases, written }
 }
 
 fn tls(read: &mut SettingReader<'_>) -> Tls {

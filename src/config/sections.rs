@@ -1,5 +1,6 @@
 //! The resolved form of each section of the configuration.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,6 +32,17 @@ pub struct Node {
     pub origins: Vec<String>,
     /// The audit log file.
     pub audit_log: Option<PathBuf>,
+}
+
+/// The `[cluster]` section.
+#[derive(Debug, Clone)]
+pub struct ClusterSection {
+    /// The addresses of the first voters, by name.
+    pub members: BTreeMap<String, String>,
+    /// A node of a running cluster.
+    pub join: Option<String>,
+    /// After so long without a confirmed leader, another is chosen.
+    pub lease: Duration,
 }
 
 /// Where TLS is terminated.
@@ -160,8 +172,12 @@ pub struct Database {
     pub lease: Duration,
     /// Read connections.
     pub read_connections: usize,
-    /// Whether its preset is `leader`.
+    /// Whether its preset is `leader` or `quorum`.
     pub own_disk: bool,
+    /// Whether a cluster chooses its leader.
+    pub managed: bool,
+    /// Whether `preset` is more than the default.
+    pub names_preset: bool,
     /// The nodes to follow.
     pub follow: Vec<String>,
     /// How a follower gets its commits.

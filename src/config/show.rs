@@ -94,6 +94,7 @@ fn kind(kind: Kind) -> String {
             words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
         }
         Kind::List => "list of texts".into(),
+        Kind::Members => "`{ NAME = \"URL\" }`".into(),
         Kind::Acknowledge => "level".into(),
         Kind::Backing => "`sqlite:PATH`".into(),
     }

@@ -237,7 +237,7 @@ fn what_cannot_work_is_refused_with_a_reason_and_a_way_out() {
         ("[databases.main]\nfollow = ['a:8080']", &["CONFIG_INVALID", "http://"]),
         ("[databases.main]\nfollow = ['http://a/other']", &["CONFIG_INVALID", "same name"]),
         ("[databases.main]\nship = 'pull'", &["CONFIG_CONFLICT", "leader"]),
-        ("[databases.main]\npreset = 'quorum'", &["CONFIG_NOT_YET", "consensus"]),
+        ("[databases.main]\npreset = 'quorum'", &["CONFIG_CONFLICT", "consensus"]),
         ("[databases.main]\npreset = 'writers'", &["CONFIG_NOT_YET"]),
         ("[databases.main]\npreset = 'relay'", &["CONFIG_NOT_YET"]),
         ("[databases.main]\npreset = 'reader'", &["CONFIG_INVALID", "readers, leader"]),
@@ -245,7 +245,7 @@ fn what_cannot_work_is_refused_with_a_reason_and_a_way_out() {
         ("[databases.main]\ntopology = 'ring'", &["CONFIG_CONFLICT", "shared", "pull"]),
         ("[databases.main]\nmerge = 'last-writer'", &["CONFIG_CONFLICT", "nothing to merge"]),
         ("[databases.main]\nship = 'queue'", &["CONFIG_NOT_YET", "shared backing"]),
-        ("[databases.main]\norder = 'raft'", &["CONFIG_NOT_YET", "leader"]),
+        ("[databases.main]\norder = 'raft'", &["CONFIG_CONFLICT", "leader"]),
         ("[databases.main]\nacknowledge = { followers = 1 }", &["CONFIG_CONFLICT", "followers(1)"]),
         ("[databases.main]\nacknowledge = { follower = 1 }", &["CONFIG_INVALID", "followers = 1"]),
         ("[databases.main]\nacknowledge = 'all'", &["CONFIG_CONFLICT", "disk"]),
@@ -329,4 +329,33 @@ fn a_gateway_is_open_to_others_only_behind_tls_and_tokens_or_by_decision() {
     assert!(problems("[auth]\nmode = 'tokens'").contains("auth.tokens_file is missing"));
     assert!(problems("[auth]\nmode = 'jwt'").contains("auth.jwt_key is missing"));
     assert!(problems(&format!("{tls}ca = 'x'")).contains("CONFIG_NOT_YET"));
+}
+
+const CLUSTER: &str =
+    "[cluster]\nmembers = { here = 'http://a:1/', b = 'http://b:1', c = 'http://c:1' }\n";
+
+#[test]
+fn a_cluster_sets_the_defaults_and_is_shown_as_it_loads() {
+    assert!(load(CLUSTER).databases.is_empty(), "it only votes");
+    let config = load(&load(&format!("{CLUSTER}[databases.main]")).written.show());
+    assert_eq!(config.cluster.unwrap().members["here"], "http://a:1");
+    assert!(config.databases[0].managed && config.databases[0].acknowledge == Level::Quorum);
+    assert_eq!(config.limits.http.forward_wait, Duration::from_secs(5));
+}
+
+#[test]
+fn a_cluster_that_cannot_work_is_refused() {
+    for (file, reason) in [
+        (CLUSTER.replace(", c = 'http://c:1'", ""), "needs three voters"),
+        (CLUSTER.replace("here", "a"), "does not list this node"),
+        (CLUSTER.replace("//c", "//b"), "the same address"),
+        (CLUSTER.replace("http://c", "c"), "cluster.members cannot be"),
+        ("[cluster]\nlease = '1s'".into(), "neither members nor join"),
+        (format!("{CLUSTER}lease = '1ms'"), "between 100ms"),
+        (format!("{CLUSTER}join = 'http://b:1'"), "both members and join"),
+        (format!("{CLUSTER}[databases.main]\nfollow = ['http://b:1']"), "which node leads"),
+        (format!("{CLUSTER}[databases.main]\nbacking = 'sqlite:/shared.db'"), "share no file"),
+    ] {
+        assert!(wrong(&file).contains(reason), "{}", wrong(&file));
+    }
 }

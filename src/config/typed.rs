@@ -1,5 +1,6 @@
 //! Parses raw values into their types.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -171,6 +172,26 @@ impl FromSetting for Option<String> {
                 let target = Target::read(url).ok()?;
                 let is_place = target.port > 0 && target.path.is_empty() && !url.contains('?');
                 is_place.then(|| Some(url.to_string()))
+            }
+            _ => None,
+        })
+    }
+}
+
+/// Nodes' addresses by name.
+impl FromSetting for BTreeMap<String, String> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        let member = |(name, url): (&str, &str)| {
+            let target = Target::read(url.trim())
+                .ok()
+                .filter(|it| it.port > 0 && it.path.is_empty() && it.ca.is_none())?;
+            Some((name.trim().to_owned(), target.origin()))
+        };
+        let hint = "write { a = \"http://HOST:PORT\", b = …, c = … }, with a name in quotes if it has a dot";
+        read.value(key, hint, |raw| match raw {
+            Raw::Table(entries) => entries.iter().map(|(name, url)| member((name, url))).collect(),
+            Raw::Text(text) => {
+                split_list(text).iter().map(|entry| member(entry.split_once('=')?)).collect()
             }
             _ => None,
         })

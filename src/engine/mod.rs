@@ -3,6 +3,7 @@
 //! A folder names only those below it (`tests/layers.rs` checks that):
 //!
 //! ```text
+//!        cluster           a node's databases under a manager: who asks for an epoch, and when
 //!         roles            open, promote, demote: puts a system together from the parts below
 //!    backing   peers       the systems: a shared backing database; nodes with disks of their own
 //!        database          the handle: sessions, history, status, held commits, verify
@@ -15,9 +16,10 @@
 //! A promotion hands the reader's replica to a writer, and a demotion hands it back. A system of replication plugs
 //! in at two traits: `write::Leader` makes commits durable, and `follow::Upstream` gives a source to follow.
 //!
-//! Left out for now: a cluster manager, several writers.
+//! Left out for now: several writers.
 
 mod backing;
+mod cluster;
 mod database;
 mod follow;
 mod options;
@@ -34,6 +36,10 @@ pub use crate::heal::recount::VerifyReport;
 pub use crate::ship::registry::ReaderStatus;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
+};
+pub use cluster::{
+    Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
+    ClusterStatus,
 };
 pub use database::Database;
 pub use database::Keep;

@@ -125,6 +125,8 @@ pub struct Replication {
     pub on_timeout: OnTimeout,
     /// When promoted, keep the former leader's acknowledge level instead of this node's own.
     pub inherit_acknowledge: bool,
+    /// The preset `readers` was asked for by name, so a recorded leader becomes its writer again.
+    pub returns_to_readers: bool,
 }
 
 /// Limits on what one client may use.

@@ -19,6 +19,7 @@ use super::{backing, peers};
 use crate::change::Position;
 use crate::error::Result;
 use crate::heal::recount::VerifyReport;
+use crate::ship::channel::Channels;
 use crate::ship::registry::Registry;
 
 impl Database {
@@ -26,13 +27,27 @@ impl Database {
     ///
     /// Fails with `HOLDER_ALIVE` if another writer holds it, naming that one.
     pub fn open(options: DatabaseOptions) -> Result<Database> {
+        Database::open_among(options, None)
+    }
+
+    /// With `channels`, the database opens as a member of a cluster.
+    pub(super) fn open_among(
+        options: DatabaseOptions,
+        channels: Option<Channels>,
+    ) -> Result<Database> {
         let created = options.disk.create_dir_all(&options.data_dir);
         created.map_err(io_failed("the data directory cannot be made"))?;
         backing::check_file_system(&options)?;
-        let database =
-            Database::lock(&options)?.ok_or_else(|| backing::data_dir_in_use(&options))?;
+        let database = Database::lock(&options, channels)?
+            .ok_or_else(|| backing::data_dir_in_use(&options))?;
         let shared = database.shared();
+        if options.replication.returns_to_readers && peers::may_return_to_readers(shared) {
+            let returned =
+                backing::forget_mark(&options).and_then(|()| peers::return_to_readers(shared));
+            returned.inspect_err(|_| database.close())?;
+        }
         let started = match options.role {
+            _ if shared.membership.is_managed() => peers::open_as_member(&database),
             _ if shared.membership.has_own_disk() => peers::open(&database),
             Role::Writer => backing::open_writer(shared).and_then(|writer| {
                 database.lead(writer);

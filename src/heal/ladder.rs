@@ -1,6 +1,6 @@
 //! Chooses the rung, and finds the fork of two histories.
 
-use crate::change::{Chain, Position, Version};
+use crate::change::{Chain, Lineage, Position, Version};
 use crate::error::Result;
 use crate::store::Standing;
 
@@ -47,9 +47,8 @@ impl Side<'_> {
 /// Decides the next step of a copy. Steps are taken one at a time: after a rewind, decide again.
 pub fn next_step(mine: &mut Side<'_>, theirs: &mut Side<'_>) -> Result<Rung> {
     let (me, them) = (mine.position(), theirs.position());
-    if me.version <= them.version && (theirs.chain_at)(me.version)? == Some(me.chain) {
-        let in_step = me == them && mine.standing.lineage == theirs.standing.lineage;
-        return Ok(if in_step { Rung::InStep } else { Rung::Incremental });
+    if let Some(rung) = step_ahead(me, &mine.standing.lineage, theirs)? {
+        return Ok(rung);
     }
     let (lineage, other) = (&mine.standing.lineage, &theirs.standing.lineage);
     let highest = lineage.fork(me.version, other, them.version);
@@ -62,6 +61,18 @@ pub fn next_step(mine: &mut Side<'_>, theirs: &mut Side<'_>) -> Result<Rung> {
         Some(_) => Ok(Rung::Full("the source's log has a gap")),
         None => Ok(Rung::Full("the copies share no history that a log still has")),
     }
+}
+
+/// The next step of a copy at `me`, if the source's history goes on from there.
+pub(crate) fn step_ahead(
+    me: Position,
+    lineage: &Lineage,
+    theirs: &mut Side<'_>,
+) -> Result<Option<Rung>> {
+    let them = theirs.position();
+    let goes_on = me.version <= them.version && (theirs.chain_at)(me.version)? == Some(me.chain);
+    let in_step = me == them && *lineage == theirs.standing.lineage;
+    Ok(goes_on.then_some(if in_step { Rung::InStep } else { Rung::Incremental }))
 }
 
 /// What a copy has that another one lacks.

@@ -42,4 +42,5 @@ pub(crate) mod recount;
 pub(crate) mod restore;
 pub(crate) mod schedule;
 
+pub(crate) use ladder::step_ahead;
 pub use ladder::{Only, RUNGS, Rung, Side, next_step, only_in};

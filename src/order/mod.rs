@@ -3,13 +3,16 @@
 //! | answer | who gives the version |
 //! | --- | --- |
 //! | [`leader`] | the one writer counts, in an epoch it took in the backing database |
+//! | `manager` | the leader counts, in an epoch that a cluster's consensus group gave it: see `grant` |
 //!
 //! `fence` decides what a later epoch means for the writer and the commits of an earlier one. Among nodes with
 //! disks of their own, `promotion` decides who may lead, and `succession` whose history a node follows.
 //!
-//! Left out for now: a cluster manager, consensus, hybrid clocks, and databases that others write to.
+//! Left out for now: hybrid clocks, and databases that others write to.
 
 pub(crate) mod fence;
+#[doc(hidden)]
+pub mod grant;
 pub mod leader;
 #[doc(hidden)]
 pub mod promotion;

@@ -37,7 +37,7 @@ pub fn seal(node: &NodeView, promise: &Promise) -> Option<NodeRecord> {
 }
 
 /// The lineage of a copy that is catching up, and the roster of a restored one, can be ahead of its position.
-fn highest_term(node: &NodeView) -> u64 {
+pub(super) fn highest_term(node: &NodeView) -> u64 {
     let known = node.lineage.last().map_or(0, |entry| term_of(entry.epoch));
     let promised = node.promised().map_or(0, |promised| promised.term);
     promised.max(known).max(term_of(node.record.roster.epoch))
@@ -60,6 +60,8 @@ pub enum Doubt {
     NoFollowers,
     /// The leader did not answer, and it acknowledged without waiting for a follower.
     Asynchronous,
+    /// A cluster's manager granted the last epoch, and may grant another.
+    Cluster,
     /// This node was promoted separately, and its writes would be undone.
     Split(Contact),
 }
@@ -95,7 +97,7 @@ pub fn plan(answers: &[NodeView]) -> PromotionPlan<'_> {
 /// A leader that hands over to a follower that counts takes its place, or only dead followers might be left to count.
 /// That is safe because every later promotion asks the candidate, or finds a newer roster.
 fn inherited(answers: &[NodeView], roster: &Roster) -> Roster {
-    let mut inherited = roster.clone();
+    let mut inherited = Roster { granted: None, ..roster.clone() };
     let hands_over = answers.iter().any(|node| node.contact.id == roster.leader.id);
     if hands_over && roster.counts(answers[0].contact.id) {
         inherited.followers.push(ListedFollower { contact: roster.leader.clone(), counts: true });
@@ -104,6 +106,9 @@ fn inherited(answers: &[NodeView], roster: &Roster) -> Roster {
 }
 
 fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<Doubt> {
+    if roster.granted.is_some() {
+        return Some(Doubt::Cluster);
+    }
     let is_split = |node: &&NodeView| furthest.promotion_of(node.term()) != node.promotion();
     if let Some(node) = answers.iter().find(is_split) {
         return Some(Doubt::Split(node.contact.clone()));

@@ -36,7 +36,9 @@ pub fn judge(mine: &NodeView, theirs: &NodeView) -> Succession {
     let was_promised = mine.promised().is_some_and(|promised| {
         promised.term > mine.term() && theirs.promotion_of(promised.term) == Some(promised)
     });
-    if !descends(theirs, mine) && !descends(mine, theirs) && !was_promised {
+    // A manager orders all epochs, also those that were tried and left out of the history.
+    let is_ordered = was_promised || theirs.record.roster.granted.is_some();
+    if !descends(theirs, mine) && !descends(mine, theirs) && !is_ordered {
         Succession::Split
     } else if !mine.promise_allows(theirs) {
         Succession::Sealed

@@ -22,6 +22,7 @@
 mod redirect;
 mod response;
 mod thread;
+pub(crate) mod websocket;
 
 use std::error::Error as _;
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
-//! Sends messages to the same database on other nodes: `POST /v1/databases/DB/replicate`.
+//! Sends messages to the same database on other nodes: `POST /v1/databases/DB/replicate`, or within a cluster the
+//! shared `channel`.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -8,9 +8,10 @@ use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde::de::DeserializeOwned;
 
-use super::message::{LARGEST_RESPONSE, PeerRequest, decode, encode};
+use super::channel::Channels;
+use super::message::{LARGEST_RESPONSE, PeerRequest, decode, encode, refused, unreachable};
 use crate::dial::Peers;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::peer::{self, PeerClient, Timeout};
 
 #[derive(Clone)]
@@ -18,11 +19,13 @@ pub(crate) struct Link {
     client: PeerClient,
     peers: Peers,
     database: String,
+    pub channels: Option<Channels>,
 }
 
 impl Link {
-    pub fn new(database: &str, peers: &Peers) -> Link {
+    pub fn new(database: &str, peers: &Peers, channels: Option<Channels>) -> Link {
         Link {
+            channels,
             client: PeerClient::new(peers.clone()),
             peers: peers.clone(),
             database: database.into(),
@@ -36,6 +39,16 @@ impl Link {
         request: &PeerRequest,
         silence: Duration,
     ) -> Result<T> {
+        let is_bulk = matches!(
+            request,
+            PeerRequest::Log(..) | PeerRequest::Transfer(_) | PeerRequest::Pages(_)
+        );
+        if let Some(channels) = self.channels.as_ref().filter(|_| !is_bulk) {
+            return decode(
+                &channels.call(url, &self.database, &encode(request), silence).await?,
+                LARGEST_RESPONSE,
+            );
+        }
         let lost = |lost| unreachable(url, lost);
         let route =
             format!("{}/v1/databases/{}/replicate", url.trim_end_matches('/'), self.database);
@@ -68,14 +81,4 @@ impl Link {
 fn message_of(body: &Bytes) -> Option<String> {
     let error: serde_json::Value = serde_json::from_slice(body).ok()?;
     error["message"].as_str().map(str::to_owned)
-}
-
-pub(crate) fn unreachable(url: &str, why: impl Display) -> Error {
-    Error::unavailable("PEER_UNREACHABLE", format!("{url} cannot be reached: {why}"))
-        .hint("check that the node runs at this address; if the leader is gone, `syncline promote` a follower")
-}
-
-pub(crate) fn refused(url: &str, why: impl Display) -> Error {
-    Error::unavailable("PEER_REFUSED", format!("{url} refused the request: {why}"))
-        .hint("`syncline status` at that node says more")
 }

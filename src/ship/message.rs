@@ -4,6 +4,7 @@
 //! protocol u8 │ compressed u8 │ checksum u64 │ payload: postcard, perhaps in zstd
 //! ```
 
+use std::fmt::Display;
 use std::io::Read;
 use std::time::Duration;
 
@@ -12,11 +13,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::pages::BlockRequest;
 use crate::change::member::{Contact, MemberId, NodeView, Promise};
 use crate::change::{Chain, Epoch, Version};
 use crate::error::{Error, Result};
 
 const PROTOCOL: u8 = 1;
+const HEADER: usize = 10;
 /// Compressing a smaller payload costs more time than it saves.
 const COMPRESS_FROM: usize = 1024;
 pub(crate) const LARGEST_REQUEST: usize = 64 << 20;
@@ -24,9 +27,20 @@ pub(crate) const LARGEST_REQUEST: usize = 64 << 20;
 pub(crate) const LARGEST_RESPONSE: usize = 1 << 30;
 /// A node holds a request for no longer than this.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(500);
+/// … or this, over a cluster's channel, which has a beat of its own.
+pub(crate) const IDLE_FETCH: Duration = Duration::from_secs(60);
 
 /// A leader's beat. Its number starts anew in each epoch.
 pub(crate) type Beat = (Epoch, u64);
+
+/// How a request arrived.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Carrier {
+    /// On a connection of its own.
+    Link,
+    /// From another node of this cluster, on the connection that all their databases share.
+    Channel,
+}
 
 /// Each variant names the type of its response.
 #[derive(Serialize, Deserialize)]
@@ -45,6 +59,10 @@ pub(crate) enum PeerRequest {
     Transfer(Bytes),
     /// `Option<(u64, Bytes)>`. Delivers the response to one request of a [`tunnel`](super::tunnel), and collects the next.
     Push(Option<(u64, Result<Bytes, String>)>),
+    /// `Ballot`: step 1 of a granted epoch.
+    Canvass,
+    /// `Option<Block>`.
+    Pages(BlockRequest),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,13 +95,29 @@ pub(crate) struct Stand {
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
-    let plain = postcard::to_stdvec(message).expect("a message is plain data");
-    let packed =
-        (plain.len() >= COMPRESS_FROM).then(|| zstd::bulk::compress(&plain, 1).ok()).flatten();
-    let payload = packed.as_ref().unwrap_or(&plain);
-    [&[PROTOCOL, packed.is_some().into()][..], &xxh3_64(payload).to_be_bytes(), payload]
-        .concat()
-        .into()
+    let plain = serialize(message);
+    let packed = (plain.len() >= HEADER + COMPRESS_FROM)
+        .then(|| zstd::bulk::compress(&plain[HEADER..], 1).ok());
+    match packed.flatten() {
+        Some(packed) => with_header([&plain[..HEADER], &packed].concat(), true),
+        None => with_header(plain, false),
+    }
+}
+
+pub(crate) fn encode_uncompressed(message: &impl Serialize) -> Bytes {
+    with_header(serialize(message), false)
+}
+
+/// Leaves room for the header.
+fn serialize(message: &impl Serialize) -> Vec<u8> {
+    postcard::to_io(message, vec![0; HEADER]).expect("a message is plain data")
+}
+
+fn with_header(mut frame: Vec<u8>, is_compressed: bool) -> Bytes {
+    let checksum = xxh3_64(&frame[HEADER..]).to_be_bytes();
+    (frame[0], frame[1]) = (PROTOCOL, is_compressed.into());
+    frame[2..HEADER].copy_from_slice(&checksum);
+    frame.into()
 }
 
 /// Reads a message whose payload has at most `most` bytes, also when it is decompressed.
@@ -95,7 +129,8 @@ pub(crate) fn decode<T: DeserializeOwned>(frame: &[u8], most: usize) -> Result<T
         )
         .hint("check that the address is that of a Syncline node of the same version")
     };
-    let Some(([PROTOCOL, compressed, checksum @ ..], payload)) = frame.split_first_chunk::<10>()
+    let Some(([PROTOCOL, compressed, checksum @ ..], payload)) =
+        frame.split_first_chunk::<HEADER>()
     else {
         return Err(invalid("its protocol is unknown"));
     };
@@ -113,6 +148,16 @@ pub(crate) fn decode<T: DeserializeOwned>(frame: &[u8], most: usize) -> Result<T
         return Err(invalid("it is too large"));
     }
     postcard::from_bytes(plain).map_err(|error| invalid(&error.to_string()))
+}
+
+pub(crate) fn unreachable(url: &str, why: impl Display) -> Error {
+    Error::unavailable("PEER_UNREACHABLE", format!("{url} cannot be reached: {why}"))
+        .hint("check that the node runs at this address; if the leader is gone, `syncline promote` a follower")
+}
+
+pub(crate) fn refused(url: &str, why: impl Display) -> Error {
+    Error::unavailable("PEER_REFUSED", format!("{url} refused the request: {why}"))
+        .hint("`syncline status` at that node says more")
 }
 
 #[cfg(test)]

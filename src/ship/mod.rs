@@ -17,15 +17,18 @@
 //! in its `registry`.
 //!
 //! Followers send each `message` over a `link`. A leader answers from its `tail` while it is still syncing, and a
-//! follower that the log no longer reaches gets a `transfer`.
+//! follower that the log no longer reaches gets a `transfer`; a large first copy comes as `pages`. The databases of a
+//! cluster share a `channel`.
 //!
 //! # What is left out
 //!
 //! `queue`: datacenters joined by a message broker.
 
+pub(crate) mod channel;
 pub(crate) mod link;
 pub(crate) mod message;
 mod news;
+pub(crate) mod pages;
 pub(crate) mod registry;
 pub(crate) mod report_signature;
 pub(crate) mod tail;

@@ -25,6 +25,8 @@ pub struct Node {
     pub listen: SocketAddr,
     /// Where operators do.
     pub admin: SocketAddr,
+    /// Another version to run in place of this one.
+    pub program: Option<std::ffi::OsString>,
 }
 
 impl Drop for Node {
@@ -46,7 +48,7 @@ impl Node {
              [databases.main]\ndefault = true\n{database}"
         );
         std::fs::write(folder.join("syncline.toml"), config).unwrap();
-        Node { child: None, folder, listen, admin }
+        Node { child: None, folder, listen, admin, program: None }
     }
 
     /// A figure of `/proc/PID/status`, in KiB.
@@ -76,17 +78,18 @@ impl Node {
     pub fn spawn(&mut self, arguments: &[&str], environment: &[(&str, String)]) {
         assert!(self.child.is_none(), "it runs already");
         let log = std::fs::File::options().create(true).append(true).open(self.log()).unwrap();
-        let child = Command::new(env!("CARGO_BIN_EXE_syncline"))
-            .arg("serve")
-            .arg("-c")
-            .arg(self.folder.join("syncline.toml"))
-            .args(arguments)
-            .envs(environment.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .spawn()
-            .unwrap();
+        let child =
+            Command::new(self.program.clone().unwrap_or(env!("CARGO_BIN_EXE_syncline").into()))
+                .arg("serve")
+                .arg("-c")
+                .arg(self.folder.join("syncline.toml"))
+                .args(arguments)
+                .envs(environment.iter().map(|(name, value)| (name, value)))
+                .stdin(Stdio::null())
+                .stdout(log.try_clone().unwrap())
+                .stderr(log)
+                .spawn()
+                .unwrap();
         self.child = Some(child);
     }
 

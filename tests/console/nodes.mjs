@@ -93,6 +93,19 @@ class Node {
   }
 }
 
+/** A cluster in `folder`: a and b have the database, c only votes. */
+export async function startCluster(program, folder) {
+  const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, "").prepare()));
+  const cluster = `\n[cluster]\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
+  for (const node of nodes) {
+    const file = join(node.folder, "syncline.toml");
+    const config = readFileSync(file, "utf8");
+    writeFileSync(file, (node.name === "c" ? config.split("[databases")[0] : config) + cluster);
+    await node.start();
+  }
+  return nodes;
+}
+
 /** A writer and a reader in a folder that goes with them. */
 export class Pair {
   static async start(program) {

@@ -8,7 +8,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { Chromium } from "./chromium.mjs";
 import { contrast, names, overflow } from "./looks.mjs";
-import { Pair, door, traffic, until } from "./nodes.mjs";
+import { Pair, startCluster, door, traffic, until } from "./nodes.mjs";
 
 const [program, chromium, folder] = process.argv.slice(2);
 const NARROW = { width: 360, height: 740 };
@@ -254,6 +254,27 @@ async function ofSilence(browser, { writer }) {
   });
 }
 
+async function ofACluster(browser, { folder }) {
+  const [a, b, c] = await startCluster(program, folder);
+  try {
+    await until("the cluster takes writes", () => a.run("CREATE TABLE IF NOT EXISTS t (n)"));
+    await test("a member shows the cluster and draws all members", { browser, url: a.admin }, async (page) => {
+      await page.until(shows("#cluster-copies", "leader at"));
+      await page.until(shows("#cluster-head", "(manager)"));
+      await page.until(`/leader;.*follower/.test(document.querySelector("#picture svg").ariaLabel)`);
+      await wellMade(page);
+      await picture(page, "cluster", WIDE, false);
+    });
+    await b.stop("SIGKILL");
+    await test("a voter without a database says what is wrong", { browser, url: c.admin }, async (page) => {
+      await page.until(shows("#cluster-problems", "b is down"));
+      await page.until(shows("#cluster-problems", "no writes"));
+    });
+  } finally {
+    await Promise.all([a, b, c].map((node) => node.stop("SIGKILL")));
+  }
+}
+
 const pair = await Pair.start(program);
 const browser = new Chromium(chromium);
 try {
@@ -268,6 +289,7 @@ try {
   await ofARestore(browser, pair);
   await ofAToken(browser, pair);
   await ofSilence(browser, pair);
+  await ofACluster(browser, pair);
 } catch (error) {
   failed += 1;
   console.log(`FAIL the console in a browser: ${error.stack}`);

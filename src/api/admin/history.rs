@@ -28,6 +28,8 @@ use crate::error::Error;
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 /// Samples that are kept of a database.
 const KEPT: usize = 600;
+/// Samples that are kept of all databases together.
+const KEPT_OF_ALL: usize = 100 * KEPT;
 
 /// What [`Sample::row`] gives, in order.
 const COLUMNS: [&str; 15] = [
@@ -118,14 +120,14 @@ struct Ring {
 }
 
 impl Ring {
-    fn take(&mut self, pulse: MetricsSnapshot) {
+    fn take(&mut self, kept: usize, snapshot: MetricsSnapshot) {
         if let Some(last) = &self.last {
-            self.samples.push_back(Sample::between(last, &pulse));
+            self.samples.push_back(Sample::between(last, &snapshot));
         }
-        if self.samples.len() > KEPT {
+        if self.samples.len() > kept {
             self.samples.pop_front();
         }
-        self.last = Some(pulse);
+        self.last = Some(snapshot);
     }
 
     fn after(&self, at: u64) -> Vec<Value> {
@@ -141,10 +143,16 @@ impl Histories {
         Histories(databases.keys().map(|name| (name.clone(), Mutex::default())).collect())
     }
 
+    fn kept(&self) -> usize {
+        (KEPT_OF_ALL / self.0.len().max(1)).clamp(1, KEPT)
+    }
+
     pub fn sample(&self, databases: &HashMap<String, Database>) {
         for (name, ring) in &self.0 {
             if let Some(database) = databases.get(name) {
-                ring.lock().unwrap_or_else(|e| e.into_inner()).take(database.metrics_snapshot());
+                ring.lock()
+                    .unwrap_or_else(|e| e.into_inner())
+                    .take(self.kept(), database.metrics_snapshot());
             }
         }
     }
@@ -161,7 +169,7 @@ impl Histories {
         let rows = ring.map(|ring| ring.lock().unwrap_or_else(|e| e.into_inner()).after(after));
         let history = json!({
             "every_ms": EVERY.as_millis() as u64,
-            "kept": KEPT,
+            "kept": self.kept(),
             "columns": COLUMNS,
             "rows": rows.unwrap_or_default(),
         });
@@ -175,7 +183,7 @@ mod tests {
     use crate::change::{Timestamp, Version};
     use crate::engine::{State, Times};
 
-    fn pulse(second: u64, healed: [u64; 4]) -> MetricsSnapshot {
+    fn snapshot(second: u64, healed: [u64; 4]) -> MetricsSnapshot {
         MetricsSnapshot {
             at: Timestamp(second * 1_000_000),
             state: State::Ok,
@@ -193,9 +201,9 @@ mod tests {
     #[test]
     fn a_sample_says_what_its_second_brought() {
         let mut ring = Ring::default();
-        ring.take(pulse(1, [7, 0, 0, 0]));
+        ring.take(KEPT, snapshot(1, [7, 0, 0, 0]));
         assert!(ring.samples.is_empty(), "nothing is known of the time before the first look");
-        ring.take(pulse(2, [9, 1, 0, 0]));
+        ring.take(KEPT, snapshot(2, [9, 1, 0, 0]));
         let expected = json!([2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0]);
         assert_eq!(ring.after(0), [expected]);
         assert_eq!(ring.samples[0].row().as_array().unwrap().len(), COLUMNS.len());
@@ -204,7 +212,7 @@ mod tests {
     #[test]
     fn no_more_is_kept_than_said_and_only_what_is_new_is_told() {
         let mut ring = Ring::default();
-        (0..KEPT as u64 + 50).for_each(|second| ring.take(pulse(second, [0; 4])));
+        (0..KEPT as u64 + 50).for_each(|second| ring.take(KEPT, snapshot(second, [0; 4])));
         assert_eq!(ring.samples.len(), KEPT);
         assert_eq!(ring.after(0)[0][0], 50_000, "the oldest ones have gone");
         assert_eq!(ring.after(647_000).len(), 2);

@@ -52,6 +52,7 @@ pub(super) async fn status(node: &Node, principal: &Principal) -> ApiResult {
             "version": env!("CARGO_PKG_VERSION"),
             "advertise": node.advertise,
             "default": default,
+            "cluster": node.cluster.is_some(),
             "databases": databases.iter().map(database_json).collect::<Vec<_>>(),
         }),
     ))
@@ -196,7 +197,10 @@ pub(super) async fn replay_here(node: &Node, database: &Database, call: ApiReque
 }
 
 /// Parses a JSON body; an empty one means the defaults.
-async fn read_options<T: DeserializeOwned + Default>(node: &Node, call: ApiRequest) -> Result<T> {
+pub(super) async fn read_options<T: DeserializeOwned + Default>(
+    node: &Node,
+    call: ApiRequest,
+) -> Result<T> {
     let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
     if body.bytes.is_empty() {
         return Ok(T::default());
@@ -267,6 +271,13 @@ pub(super) async fn remove_follower(
 /// `POST …/promote`.
 pub(super) async fn promote(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     let PromoteBody { accept_loss } = read_options(node, call).await?;
+    if let Some(cluster) =
+        node.cluster.as_ref().filter(|_| database.shared().membership.is_managed())
+    {
+        return position_response(
+            cluster.promote(&database.options().name, None, accept_loss).await?,
+        );
+    }
     position_response(on_database(database, move |db| db.promote(accept_loss)).await?)
 }
 

@@ -2,6 +2,7 @@
 
 import { Refusal, ask, of, token } from "./api.js";
 import { Chart, LONGEST, Strip, spanOf } from "./chart.js";
+import { showCluster } from "./cluster.js";
 import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
@@ -32,6 +33,7 @@ const now = () => seen.at + seen.ahead;
 async function look() {
   seen.status = await ask("/v1/status");
   seen.at = Date.now();
+  seen.cluster = seen.status.cluster ? await ask("/v1/cluster").catch(() => null) : null;
   const current = seen.status.databases.length ? database() : null;
   if (!current) return;
   await history(current.name);
@@ -154,8 +156,10 @@ function showAll() {
   if (!status) return;
   say(by("node"), status.node);
   mark(by("node"), "title", `${status.advertise} · Syncline ${status.version}`);
-  if (!status.databases.length) return sayOrHide(by("away"), "This node has no database.");
-  const current = database();
+  showCluster(seen.cluster);
+  mark(by("main"), "data-voter", String(!status.databases.length));
+  if (!status.databases.length) return seen.cluster ? show(by("main"), true) : sayOrHide(by("away"), "This node has no database.");
+  const current = { ...database(), managed: seen.cluster?.databases.find(({ name }) => name === database().name) };
   const samples = seen.histories.get(current.name) ?? [];
   const moves = samples.slice(-3).some((sample) => sample.applied > 0);
   const comparison = current.role === "reader" ? seen.comparisons.get(current.name) : undefined;

@@ -4,7 +4,7 @@ const LEVELS = { memory: 0, disk: 0 };
 
 /** How many followers a write waits for. */
 const needed = ({ acknowledge, replication }) =>
-  LEVELS[acknowledge] ?? Number(acknowledge.match(/\d+/)?.[0] ?? Math.max(1, replication.followers.length));
+  replication.needed ?? LEVELS[acknowledge] ?? Number(acknowledge.match(/\d+/)?.[0] ?? Math.max(1, replication.followers.length));
 
 /** How it is with a listed follower, as its leader sees it. */
 export function followerState({ counts, confirmed, silent_ms }, awayMs) {
@@ -23,7 +23,7 @@ export function replicationVerdict(database, awayMs) {
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
   if (state === "stale" || (state === "ok" && !replication.source)) {
     return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from what is here; writes are refused.",
-      todo: `Start the leader, or promote a follower: syncline promote URL --database ${name}` };
+      todo: replication.needed !== null ? "syncline cluster status URL" : `Start the leader, or promote a follower: syncline promote URL --database ${name}` };
   }
   const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
   return state === "ok" ? { level: "good", title: "In step", text } : null;
@@ -42,7 +42,7 @@ function ofLeader(database, awayMs) {
   }
   if (missing.length) {
     return { level: "warn", title: `No confirmation from ${missing.join(", ")}`, todo,
-      text: "Writes go on. If this leader fails while a listed follower is down, a promotion needs --accept-loss." };
+      text: database.replication.needed !== null ? "Writes go on." : "Writes go on. If this leader fails while a listed follower is down, a promotion needs --accept-loss." };
   }
   return { level: "good", title: "In step", text: `This node leads and acknowledges at ${acknowledge}. Followers that count: ${counting.join(", ") || "none"}.` };
 }

@@ -7,7 +7,7 @@
 //!           ├─ dom.js                elements whose text is never parsed as markup
 //!           ├─ words.js followers.js states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
-//!           └─ panels: copies.js tables.js held.js query.js
+//!           └─ panels: cluster.js copies.js tables.js held.js query.js
 //! ```
 //!
 //! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
@@ -50,6 +50,7 @@ const FILES: &[File] = &[
     ("api.js", SCRIPT, include_bytes!("api.js")),
     ("app.js", SCRIPT, include_bytes!("app.js")),
     ("chart.js", SCRIPT, include_bytes!("chart.js")),
+    ("cluster.js", SCRIPT, include_bytes!("cluster.js")),
     ("copies.js", SCRIPT, include_bytes!("copies.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
     ("followers.js", SCRIPT, include_bytes!("followers.js")),

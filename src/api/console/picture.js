@@ -1,5 +1,6 @@
 // The nodes of a database as a picture: who writes, where to, who follows, and how it is with each.
 
+import { copyLevel } from "./cluster.js";
 import { mark, svg } from "./dom.js";
 import { followerState } from "./followers.js";
 import { AWAY_MS, ago, followersOf, isAway, levelOf, number, place, readersOf } from "./words.js";
@@ -15,6 +16,7 @@ const cut = (text, length) => (text.length > length ? `${text.slice(0, length - 
 function nodesOf(database, node, comparison, now) {
   const mine = { name: node, sub: `version ${number(place(database.position).version)}`, here: true };
   const does = database.replication ? "leads" : "writes";
+  if (database.managed) return ofCluster(database.managed, node);
   if (database.role === "writer") {
     const all = [...followersOf(database).map(ofFollower), ...readersOf(database).map((reader) => ({ name: reader.node, ...ofReader(reader, now) }))];
     const readers = all.slice(0, MOST);
@@ -26,6 +28,17 @@ function nodesOf(database, node, comparison, now) {
     level: comparison?.error ? "away" : "good", verdict: comparison?.error ? "no answer" : does,
   };
   return { writer: writer || { name: "no writer known", sub: "", level: "away", verdict: "" }, readers: [{ ...mine, ...ofThis(database, comparison) }], hidden: 0 };
+}
+
+/** In a cluster every node knows all members. */
+function ofCluster({ leader, members }, node) {
+  const boxes = members.map((copy) => ({
+    name: copy.node, here: copy.node === node, sub: copy.version === null ? "" : `version ${number(copy.version)}`,
+    level: copy.state === "down" ? "away" : copyLevel(copy), verdict: copy.state,
+  }));
+  const writer = boxes.find(({ name }) => name === leader) ?? { name: "no leader", sub: "", level: "away", verdict: "" };
+  const others = boxes.filter((one) => one !== writer);
+  return { writer, readers: others.slice(0, MOST), hidden: Math.max(0, others.length - MOST) };
 }
 
 function ofFollower(follower) {

@@ -18,7 +18,8 @@ use super::json::Json;
 use super::request::Text;
 use super::stream::{Remote, SqlStream, StreamLocation};
 use crate::api::forward::{
-    WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started,
+    WriterResponse, ensure_not_forwarded, find_writer, outcome_unknown, pause_for_writer,
+    was_not_started,
 };
 use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
 use crate::api::http::reply::{self, Response};
@@ -109,7 +110,11 @@ impl RemainingRequests<'_> {
     async fn post(&self, url: &str, stream: &SqlStream, body: Bytes) -> Result<WriterResponse> {
         let path = format!("{url}/{}/v2/pipeline", self.database.options().name);
         let caller = (stream.principal(), self.headers);
-        self.node.forwarder.send(Method::POST, &path, caller, body, self.timeout).await
+        tokio::select! {
+            biased;
+            answered = self.node.forwarder.send(Method::POST, &path, caller, body, self.timeout) => answered,
+            () = self.database.leader_replaced(url) => Err(outcome_unknown(url, "another node leads now")),
+        }
     }
 
     /// The pipeline for the writer.

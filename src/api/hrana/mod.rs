@@ -45,7 +45,7 @@ mod streamed_batch;
 pub(super) use cursor::answer as answer_cursor;
 pub(super) use pipeline::answer;
 pub(super) use program::BASE64;
-pub(super) use socket::{answer as answer_socket, is_wanted as wants_socket};
+pub(super) use socket::{answer as answer_socket, is_wanted as wants_socket, switch_to_socket};
 pub(super) use stateless::answer as answer_stateless;
 pub(super) use statements::answer as answer_statements;
 pub(super) use stream::Streams;

@@ -218,7 +218,7 @@ impl PipelineRun<'_> {
     ) -> Result<Option<Box<Response>>> {
         self.out.raw(r#"{"results":["#);
         if belongs_to_writer(self.database, &self.options, stream) {
-            return self.forward(stream, 0).await;
+            return Box::pin(self.forward(stream, 0)).await;
         }
         for (i, request) in requests.into_iter().enumerate() {
             let mark = self.out.bytes.len();
@@ -231,7 +231,7 @@ impl PipelineRun<'_> {
                 }
                 Err(error) if error.code() == "NOT_WRITER" => {
                     self.out.bytes.truncate(mark);
-                    return self.forward(stream, i).await;
+                    return Box::pin(self.forward(stream, i)).await;
                 }
                 Err(error) => {
                     self.out.bytes.truncate(mark);
@@ -246,15 +246,15 @@ impl PipelineRun<'_> {
         Ok(None)
     }
 
+    /// Callers box this future. It is several times the size of theirs, which every request copies.
     async fn forward(
         &mut self,
         stream: &mut SqlStream,
         from: usize,
     ) -> Result<Option<Box<Response>>> {
         // This node may have stepped down since the request arrived.
-        self.database.wait_until_serving().await;
         if from == 0 {
-            ensure_leads(self.headers, self.database)?;
+            ensure_leads(self.headers, self.database).await?;
         }
         let requests = from_json::<RawPipeline<'_>>(self.body)?.requests;
         let requests = requests[from..].iter().map(|request| request.get()).collect();
@@ -270,7 +270,18 @@ impl PipelineRun<'_> {
             requests,
             timeout: self.options.timeout,
         };
-        match rest.run(stream, &mut self.out).await? {
+        let forwarded = rest.run(stream, &mut self.out).await;
+        if let Some(receipt) =
+            self.receipt.filter(|_| !matches!(forwarded, Ok(ForwardOutcome::Done(..))))
+        {
+            // This node committed the first requests before it stepped down, so the pipeline must not be repeated.
+            let message = format!(
+                "the pipeline was written up to {receipt}, but the next leader did not answer for its rest"
+            );
+            return Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message)
+                .hint("send writes that belong together as one transaction"));
+        }
+        match forwarded? {
             ForwardOutcome::Done(receipt, acknowledged) => {
                 self.acknowledged = acknowledged;
                 self.receipt = receipt.or(self.receipt);

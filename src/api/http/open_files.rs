@@ -19,7 +19,7 @@ fn beside(databases: usize, files: usize) -> usize {
     files.saturating_sub(RESERVE + databases * READ_FILES).max(files / 4)
 }
 
-fn raised_limit() -> Option<usize> {
+pub(crate) fn raised_limit() -> Option<usize> {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `limit` is a valid rlimit for the call to fill in.
     if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } != 0 {

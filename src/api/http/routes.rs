@@ -23,7 +23,7 @@ pub(crate) enum Listener {
     Clients,
     /// `admin_listen`.
     Operators,
-    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`].
+    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`] and [`Route::Channel`].
     Peers,
 }
 
@@ -90,6 +90,9 @@ pub(crate) enum Route {
     Promote,
     Resolve,
     RemoveFollower,
+    Channel,
+    ClusterStatus,
+    ClusterChange,
     Console,
     History,
     Compare,
@@ -107,6 +110,7 @@ impl Route {
             Route::Promote => Some("promote"),
             Route::Resolve => Some("resolve"),
             Route::RemoveFollower => Some("remove_follower"),
+            Route::ClusterChange => Some("cluster_change"),
             _ => None,
         }
     }
@@ -183,6 +187,9 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Post,    "/v1/databases/{db}/gateway",             Route::SessionBegin, REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/gateway/{item}",      Route::SessionCall,  REPLICATE),
     row(CLIENTS,   Delete,  "/v1/databases/{db}/gateway/{item}",      Route::SessionEnd,   REPLICATE),
+    row(CLIENTS,   Upgrade, "/v1/cluster/channel",                    Route::Channel,      Permission::Everywhere(Scopes::REPLICATE)),
+    row(OPERATORS, Get,     "/v1/cluster",                            Route::ClusterStatus, WATCH),
+    row(OPERATORS, Post,    "/v1/cluster",                            Route::ClusterChange, Permission::Everywhere(Scopes::ADMIN)),
     row(OPERATORS, Get,     "/metrics",                               Route::Metrics,      WATCH),
     row(OPERATORS, Get,     "/v1/status",                             Route::Status,       Permission::Token),
     row(OPERATORS, Get,     "/v1/databases/{db}/held",                Route::HeldList,     ADMIN),
@@ -260,7 +267,7 @@ pub(crate) fn find<'a>(
     let mut takes = RouteLookup::NotFound;
     let is_served = |row: &&RouteSpec| {
         row.listeners.contains(&listener)
-            || (listener, row.route) == (Listener::Peers, Route::Replicate)
+            || matches!((listener, row.route), (Listener::Peers, Route::Replicate | Route::Channel))
     };
     for row in ROUTES.iter().filter(is_served) {
         let Some((database, item)) = matches(row.path, path) else { continue };

@@ -44,6 +44,6 @@ fn led(status: &ReplicationStatus) -> impl Iterator<Item = &FollowerStatus> {
     status.followers.iter().filter(|_| status.role == "leader")
 }
 
-fn head(text: &mut String, name: &str) {
+pub(super) fn head(text: &mut String, name: &str) {
     let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} gauge", help(name));
 }

@@ -16,6 +16,7 @@
 //!
 //! Left out: histograms of each statement's time (a request's is there), and pushing to a gateway.
 
+mod cluster;
 mod followers;
 mod http;
 mod table;
@@ -92,10 +93,11 @@ pub fn record_metrics() {
 /// Folds samples into buckets while it is polled; they would pile up between scrapes.
 pub(super) async fn fold() {
     let Some(recorder) = recorder() else { return std::future::pending().await };
-    let mut tick = tokio::time::interval(FOLD_EVERY);
     loop {
-        tick.tick().await;
+        let began = Instant::now();
         recorder.prometheus.run_upkeep();
+        // Less often where there are thousands of histograms.
+        tokio::time::sleep((began.elapsed() * 1000).clamp(FOLD_EVERY, 10 * FOLD_EVERY)).await;
     }
 }
 
@@ -123,6 +125,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     let mut text = recorder.prometheus.render();
     render_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
     followers::render(&mut text, &replication);
+    node.cluster.iter().for_each(|it| cluster::render(&mut text, &it.known_status()));
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))
 }

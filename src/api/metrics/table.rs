@@ -55,6 +55,10 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_follower_lag_commits", Gauge, FOLLOWER, "Commits that this leader has beyond that; none before the first confirmation"),
     metric("syncline_degraded", Gauge, DB, "1 while this leader acknowledges at disk because too few followers confirm, else 0"),
     metric("syncline_history_disputed", Gauge, DB, "1 while another node has a conflicting history and an operator must choose one, else 0"),
+    metric("syncline_cluster_manager_up", Gauge, &[], "In a cluster: 1 while this node reaches the manager's leader and a majority of the voters, else 0"),
+    metric("syncline_cluster_voter_up", Gauge, &["voter"], "In a cluster: 1 if the voter has answered this node within the last lease, else 0"),
+    metric("syncline_cluster_leader_up", Gauge, DB, "In a cluster: 1 while enough members confirm the database's leader, else 0"),
+    metric("syncline_cluster_epoch", Gauge, DB, "In a cluster: the last complete epoch. It changes with every leader, member and level"),
     metric("syncline_commit_seconds", Histogram, DB, "Time from the beginning of a group of writes until it is durable"),
     metric("syncline_group_size", Histogram, DB, "Programs that shared one sync"),
     metric("syncline_sync_seconds", Histogram, DB, "Time that the commit of a group took, which is mostly its sync"),
@@ -91,6 +95,7 @@ const LABELS: &[(&str, &str)] = &[
     ("database", "the configured databases"),
     ("role", "`writer` (also a leader), `reader` (also a follower)"),
     ("follower", "names of listed followers, 32 at most"),
+    ("voter", "names of the cluster's voters"),
     ("member", "the id of that follower's data directory"),
     (
         "state",

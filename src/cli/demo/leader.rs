@@ -69,7 +69,7 @@ impl LeaderDemo {
         step(
             "2. a is killed (SIGKILL)",
             "The followers still serve reads. Writes fail until a restarts or an operator\n\
-             promotes a follower: there is no automatic failover.",
+             promotes a follower. `demo quorum` shows automatic failover.",
         )?;
         self.nodes.all[A].kill();
         tokio::time::sleep(self.pause).await;
@@ -181,10 +181,10 @@ fn render(nodes: &[DemoNode], seen: &[Option<DatabaseStatus>]) -> String {
     table::align(&["NODE", "ROLE", "FOLLOWS", "EPOCH", "VERSION", "DIGEST"], &rows)
 }
 
-fn step(title: &str, meaning: &str) -> Result<(), Failure> {
+pub fn step(title: &str, meaning: &str) -> Result<(), Failure> {
     Ok(print_line(format_args!("\n{title}\n   {}\n", meaning.replace('\n', "\n   ")))?)
 }
 
-fn failed(message: &str) -> Failure {
+pub fn failed(message: &str) -> Failure {
     Failure::new(Exit::No, "DEMO_FAILED", message, "")
 }

@@ -13,6 +13,7 @@
 mod flights;
 mod leader;
 mod nodes;
+mod quorum;
 mod view;
 
 use std::collections::VecDeque;
@@ -63,8 +64,10 @@ async fn interrupted() {
 }
 
 async fn show(arguments: &DemoArgs) -> Outcome {
-    if arguments.preset == DemoPreset::Leader {
-        return leader::show(arguments).await;
+    match arguments.preset {
+        DemoPreset::Leader => return leader::show(arguments).await,
+        DemoPreset::Quorum => return quorum::show(arguments).await,
+        DemoPreset::Readers => {}
     }
     let nodes = Nodes::start(arguments.port, arguments.preset).await?;
     print_line("three processes share one SQLite file: a writer and two readers")?;

@@ -50,6 +50,7 @@ impl Nodes {
                 [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")]
             }
             DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
+            DemoPreset::Quorum => [("a", "member"), ("b", "member"), ("c", "member")],
         };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
@@ -58,6 +59,12 @@ impl Nodes {
         let mut nodes = Nodes { all: all?, _folder: folder };
         for node in &mut nodes.all {
             node.start()?;
+            // A cluster has no copy to show before all of its nodes run.
+            if preset != DemoPreset::Quorum {
+                node.answers().await?;
+            }
+        }
+        for node in &mut nodes.all {
             node.answers().await?;
         }
         Ok(nodes)
@@ -181,6 +188,15 @@ impl DemoNode {
 fn source_settings(role: &str, backing: &Path, first_port: u16) -> String {
     let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
     match role {
+        "member" => {
+            let members = (first_port..)
+                .zip(["a", "b", "c"])
+                .map(|(port, name)| format!("{name} = \"http://127.0.0.1:{port}\""));
+            format!(
+                "preset = \"quorum\"\n\n[cluster]\nmembers = {{ {} }}",
+                members.collect::<Vec<_>>().join(", ")
+            )
+        }
         "leader" => "preset = \"leader\"".into(),
         "follower" => format!("preset = \"leader\"\nfollow = [\"http://127.0.0.1:{first_port}\"]"),
         "writer" => format!("backing = {backing}\nworking_copy = \"disk\""),
@@ -189,10 +205,11 @@ fn source_settings(role: &str, backing: &Path, first_port: u16) -> String {
 }
 
 fn configuration(name: &str, role: &str, port: u16, folder: &Path, source: &str) -> String {
+    let role = if role == "member" { String::new() } else { format!("role = \"{role}\"\n") };
     let (admin, folder) = (port + ADMIN, toml::Value::from(folder.display().to_string()));
     format!(
         "[node]\nname = \"{name}\"\ndata_dir = {folder}\nlisten = \"127.0.0.1:{port}\"\nadmin_listen = \"127.0.0.1:{admin}\"\n\n\
-         [databases.flights]\nrole = \"{role}\"\n{source}\n\n\
+         [databases.flights]\n{role}{source}\n\n\
          [databases.flights.heal]\ncheck_every = \"2s\"\nfull_every = \"10s\"\n"
     )
 }

@@ -26,7 +26,7 @@ fn degrades(db: &Database) -> bool {
     waits_for_followers(db) && db.replication().on_timeout == OnTimeout::Degrade
 }
 
-fn answers(db: &Database) -> Vec<PolicyAnswer> {
+pub fn answers(db: &Database) -> Vec<PolicyAnswer> {
     let answer = |question, answer: &str, means: &str| PolicyAnswer {
         question,
         answer: answer.into(),
@@ -36,7 +36,8 @@ fn answers(db: &Database) -> Vec<PolicyAnswer> {
         Level::Memory => "applied at the leader, before its sync".into(),
         Level::Disk => "synced at the leader".into(),
         Level::Followers(count) => format!("synced at the leader and at {count} of its followers"),
-        Level::All | Level::Quorum => "synced at the leader and at every listed follower".into(),
+        Level::All => "synced at the leader and at every listed follower".into(),
+        Level::Quorum => "synced at a majority of the members, the leader among them".into(),
     };
     let (ship, travels) = match db.replication().ship {
         Ship::Stream => {

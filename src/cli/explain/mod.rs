@@ -4,6 +4,8 @@
 //!
 //! Left out: the presets that are not in this version.
 
+mod change;
+mod cluster;
 mod explanation;
 mod leader;
 
@@ -12,7 +14,7 @@ use serde_json::json;
 use super::arguments::ExplainArgs;
 use super::configure;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::print;
+use super::output::{note, print};
 use crate::acknowledge::Level;
 use crate::config::units::{show_duration, show_size};
 use crate::config::{Config, Database};
@@ -22,9 +24,28 @@ use explanation::{Explanation, FailureCost, PolicyAnswer, unsynced};
 /// Explains every database of a configuration, or one.
 pub fn run(arguments: &ExplainArgs) -> Outcome {
     let config = configure::load(arguments.config.as_deref(), Vec::new())?;
+    if config.databases.is_empty() {
+        note("this node has no database: it only votes in its cluster");
+        return Ok(Exit::Yes);
+    }
+    let earlier = arguments
+        .from
+        .as_deref()
+        .map(|file| configure::load(Some(file), Vec::new()))
+        .transpose()?;
     for database in chosen(&config, arguments.database.as_deref())? {
         let explanation = explain(database);
-        print(&if arguments.json { lines(&explanation) } else { words(&explanation) })?;
+        print(&match earlier
+            .iter()
+            .flat_map(|earlier| &earlier.databases)
+            .find(|before| before.name == database.name)
+        {
+            Some(before) => {
+                change::render((before, explain(before)), (database, explanation), arguments.json)
+            }
+            None if arguments.json => lines(&explanation),
+            None => words(&explanation),
+        })?;
     }
     Ok(Exit::Yes)
 }
@@ -42,6 +63,9 @@ fn chosen<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Database
 }
 
 fn explain(db: &Database) -> Explanation {
+    if db.managed {
+        return cluster::explain(db);
+    }
     if db.replication().own_disk {
         return leader::explain(db);
     }

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::change::{Epoch, Lineage, Position};
 use crate::engine::options::DatabaseOptions;
-use crate::engine::replica::files::{beside, disk_full};
+use crate::engine::replica::files::{beside, disk_full, io_failed};
 use crate::error::{Error, Result};
 use crate::heal::restore::restore_evidence;
 use crate::order::fence::succeeds;
@@ -111,6 +111,14 @@ impl Mark {
 /// Where the last writer, whichever node it was, left its mark for the others.
 fn path_beside(file: &Path) -> PathBuf {
     beside(file, "-mark")
+}
+
+/// For a file that was written under another preset since the marks were made. They would take that for a restore.
+pub(crate) fn forget_mark(options: &DatabaseOptions) -> Result<()> {
+    let mut marks = std::iter::once(path(options)).chain(options.backing.file().map(path_beside));
+    marks
+        .try_for_each(|mark| options.disk.remove(&mark))
+        .map_err(io_failed("the mark cannot be removed"))
 }
 
 /// The last writer's mark: this node's own, or that of a successor.

@@ -33,6 +33,7 @@ mod upstream;
 pub(super) use epoch::data_dir_in_use;
 pub(super) use external_writes::verify;
 pub(super) use file::check_file_system;
+pub(super) use mark::forget_mark;
 pub(super) use open::{open_writer, promote};
 pub(super) use resolve::resolve;
 pub(super) use upstream::{listen, new_follower, warn_if_last_writer};

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use super::Database;
 use crate::acknowledge::Level;
-use crate::acknowledge::confirmations::Confirmed;
+use crate::acknowledge::confirmations::{Confirmations, Confirmed, needed, needed_of};
 use crate::change::Position;
+use crate::change::member::{Roster, term_of};
 use crate::dial::timer;
 use crate::engine::options::OnTimeout;
+use crate::engine::state::membership::MemberState;
 use crate::engine::state::task::closing;
 use crate::error::{Error, Kind, Result};
 use crate::ship::tail::Tail;
@@ -33,7 +35,9 @@ impl Database {
         let (lacks, hint) = match level {
             Level::Memory | Level::Disk => return Ok(()),
             _ if !has_followers() => ("followers", "write memory or disk"),
-            Level::Quorum => ("cluster manager", "write followers(N) or all"),
+            Level::Quorum if !membership.is_managed() => {
+                ("cluster manager", "write followers(N) or all")
+            }
             _ if membership.state().is_draining => return Err(closing()),
             _ => return Ok(()),
         };
@@ -53,17 +57,69 @@ impl Database {
         let level = asked.unwrap_or_else(|| self.policy());
         let may_degrade =
             asked.is_none() && self.options().replication.on_timeout == OnTimeout::Degrade;
-        if self.confirmed(receipt, 0, level, may_degrade, within).await
-            || (may_degrade
+        let degrades = || {
+            may_degrade
                 && within >= DEGRADE_AFTER.min(self.options().limits.busy_timeout)
-                && self.degrade(receipt))
-        {
+                && self.degrade(receipt)
+        };
+        let is_acknowledged = if self.shared().membership.is_managed() {
+            // In a cluster, degrading only asks for an epoch with w = 0, which the write then waits for.
+            let wait = || {
+                self.wait_for(within, |state| {
+                    self.is_acknowledged_in_cluster(state, receipt, asked)
+                })
+            };
+            wait().await || (degrades() && wait().await)
+        } else {
+            self.confirmed(receipt, 0, level, may_degrade, within).await || degrades()
+        };
+        if is_acknowledged {
             return Ok(());
         }
         let message =
             format!("the write {receipt} is on this node's disk, but was not confirmed at {level}");
         Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message)
             .hint("ask with this receipt, or repeat with the same Idempotency-Key; `syncline status` shows the followers"))
+    }
+
+    /// A write is acknowledged by the followers of a complete epoch that this node leads or has just led, or by being in
+    /// the history with which a later epoch became complete. None while either may still happen.
+    fn is_acknowledged_in_cluster(
+        &self,
+        state: &MemberState,
+        receipt: Position,
+        asked: Option<Level>,
+    ) -> Option<bool> {
+        if asked.is_some_and(|level| level <= Level::Disk) {
+            return Some(true);
+        }
+        let (complete, wanted) =
+            (state.cluster.complete.as_ref()?, Confirmed { version: receipt.version, beat: 0 });
+        let is_confirmed = |(confirmations, roster): (&Confirmations, &Roster)| {
+            let is_complete =
+                roster.epoch == receipt.epoch || term_of(roster.epoch) == complete.promotion.term;
+            let needed = asked.map(|level| needed(level, roster)).or(roster.granted);
+            is_complete
+                && needed
+                    .is_some_and(|needed| confirmations.names(roster, wanted).count() >= needed)
+        };
+        let current = state
+            .confirmations
+            .as_ref()
+            .map(|confirmations| (confirmations, &state.file.record.roster));
+        let retired = state.retired.as_ref().filter(|(epoch, ..)| *epoch == receipt.epoch);
+        if current
+            .into_iter()
+            .chain(retired.map(|(_, confirmations, roster)| (confirmations, roster)))
+            .any(is_confirmed)
+        {
+            return Some(self.has(receipt));
+        }
+        let is_enough = asked
+            .is_none_or(|level| needed_of(level, complete.members.len() - 1) <= complete.needed);
+        let is_inherited = complete.promotion.term > term_of(receipt.epoch)
+            && complete.promotion.term == term_of(self.position().epoch);
+        (is_inherited && is_enough).then(|| self.has(receipt))
     }
 
     fn degrade(&self, receipt: Position) -> bool {
@@ -82,11 +138,15 @@ impl Database {
     /// was still the leader, and they confirm all that the read can have seen, so no promotion undoes it.
     pub(super) async fn confirm_read(&self, before: Position, within: Duration) -> Result<()> {
         let (membership, level) = (&self.shared().membership, self.policy());
-        if level <= Level::Disk {
+        if level <= Level::Disk && !membership.is_managed() {
             return Ok(());
         }
+        let unconfirmed = || {
+            Error::unavailable("LEADER_UNCONFIRMED", "too few followers confirm that this node is still the leader")
+                .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers")
+        };
         // A read can see a commit a moment before the writer publishes its position.
-        self.confirm()?.get().await?;
+        self.confirm().map_err(|_| unconfirmed())?.get().await?;
         let (seen, beat) = {
             let mut state = membership.state();
             state.beat += 1;
@@ -96,12 +156,13 @@ impl Database {
         if seen.epoch == before.epoch && self.confirmed(seen, beat, level, false, within).await {
             return Ok(());
         }
-        Err(Error::unavailable("LEADER_UNCONFIRMED", "too few followers confirm that this node is still the leader")
-            .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers"))
+        Err(unconfirmed())
     }
 
     pub(crate) async fn last_writes_confirmed(&self) {
-        self.confirmed(self.position(), 0, self.policy(), true, DRAIN).await;
+        if self.shared().membership.state().can_confirm() {
+            self.confirmed(self.position(), 0, self.policy(), true, DRAIN).await;
+        }
     }
 
     /// Before the server closes its connections: refuses new writes that would wait for followers, and lets the accepted
@@ -109,7 +170,7 @@ impl Database {
     pub(crate) async fn drain_writes(&self) {
         self.set_draining(true);
         if self.policy() > Level::Disk
-            && let Ok(queue) = self.write_queue()
+            && let Ok(queue) = self.running_queue()
         {
             let written = async {
                 while queue.waiting() > 0 {
@@ -137,10 +198,8 @@ impl Database {
         if level <= Level::Disk {
             return true;
         }
-        let membership = &self.shared().membership;
         let wanted = Confirmed { version: position.version, beat };
-        let decided = || {
-            let state = membership.state();
+        let decided = |state: &MemberState| {
             let Some(confirmations) = &state.confirmations else {
                 let retired = state.retired.as_ref().filter(|(epoch, ..)| *epoch == position.epoch);
                 return Some(retired.is_some_and(|(_, confirmations, roster)| {
@@ -150,6 +209,17 @@ impl Database {
             let is_reached = confirmations.satisfy(level, &state.file.record.roster, wanted);
             (is_reached || (may_degrade && state.degraded)).then(|| self.has(position))
         };
+        self.wait_for(within, decided).await
+    }
+
+    /// Asks `decide` after every confirmation until it has an answer. False after `within`.
+    pub(in crate::engine) async fn wait_for(
+        &self,
+        within: Duration,
+        decide: impl Fn(&MemberState) -> Option<bool>,
+    ) -> bool {
+        let membership = &self.shared().membership;
+        let decided = || decide(&membership.state());
         let (mut changes, mut timeout) =
             (membership.confirmed.subscribe(), Box::pin(timer(within)));
         loop {
@@ -189,6 +259,7 @@ impl Database {
             let roster = state.file.record.roster.clone();
             state.retired = Some((roster.epoch, confirmations, roster));
         }
+        (state.cluster.is_cut_off, state.cluster.has_epoch_ended) = (false, false);
         (state.degraded, state.tail) = (false, Tail::default());
         membership.confirmed.send_replace(());
     }

@@ -58,7 +58,13 @@ impl Database {
         let checked = tokio::task::spawn_blocking(move || database.is_in_history(receipt));
         match checked.await.map_err(|_| closing())?? {
             true => Ok(()),
-            false => Err(undone(receipt)),
+            false if self.is_history_final() => Err(undone(receipt)),
+            false => Err(Error::new(
+                Kind::Behind,
+                "BEHIND",
+                format!("this copy lacks {receipt}, and a failover is under way"),
+            )
+            .hint("try again in a moment")),
         }
     }
 
@@ -72,7 +78,17 @@ impl Database {
     }
 
     fn is_superseded(&self, receipt: Position) -> bool {
-        is_superseded(&lock(&self.shared().lineage), receipt)
+        self.is_history_final() && is_superseded(&lock(&self.shared().lineage), receipt)
+    }
+
+    /// False while this copy follows an epoch that is only being tried: what it has undone for that may come back.
+    fn is_history_final(&self) -> bool {
+        let membership = &self.shared().membership;
+        !membership.is_managed() || {
+            let complete =
+                membership.state().cluster.complete.as_ref().map(|grant| grant.promotion.tag);
+            lock(&self.shared().lineage).last().map(|entry| entry.tag) == complete
+        }
     }
 
     /// Whether this copy has a write, as far as its epochs tell. Needs no storage.
@@ -104,6 +120,9 @@ impl Database {
             }
         }
         let in_history = receipt.version <= head && self.is_in_history(receipt)?;
+        if !in_history && !self.is_history_final() {
+            return Ok(ReceiptState::Pending);
+        }
         let may_arrive = self.role() == Role::Reader && !self.is_superseded(receipt);
         let durable = self.shared().durable();
         Ok(ReceiptFacts { head, durable, in_history, may_arrive, nodes }.state_of(receipt.version))

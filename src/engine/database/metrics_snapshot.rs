@@ -114,7 +114,7 @@ impl Database {
             log_bytes,
             log_age: oldest.map_or(Duration::ZERO, |oldest| now.since(oldest)),
             wal_bytes: shared.counters.wal_bytes.load(Relaxed),
-            waiting_writes: self.write_queue().map_or(0, |queue| queue.waiting()),
+            waiting_writes: self.running_queue().map_or(0, |queue| queue.waiting()),
             waiting_reads: self.readers().waiting(),
             writing: writing(shared),
             reading: self.readers().open_transactions(),

@@ -3,13 +3,14 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `session` | a client's stream: sends each program to the read pool or to the writer |
-//! | `acknowledge` | waits for followers |
+//! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | what an operator inspects and mends |
 //! | `status`, `replication_status`, `metrics_snapshot` | what a node reports |
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
 mod acknowledge;
+mod admission;
 mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
@@ -20,7 +21,7 @@ pub(super) mod status;
 pub(super) mod verify;
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::background::Background;
@@ -34,16 +35,14 @@ use crate::engine::read::pool::ReadPool;
 use crate::engine::replica::files::{directory_id, io_failed, random};
 use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::membership::Membership;
-use crate::engine::state::task::{TaskResult, closing, no_thread};
+use crate::engine::state::task::{TaskResult, closing};
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::{WriteQueue, WriterThread};
 use crate::error::{Error, Result};
 use crate::ship::Report;
+use crate::ship::channel::Channels;
 use crate::store::sqlite::ReadConnection;
-
-/// A request to a node that has no copy yet waits this long for it.
-const FIRST_COPY: Duration = Duration::from_secs(2);
 
 /// Which side of a restore to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +69,11 @@ impl WriterRole {
         Ok(WriterRole { queue, maintenance: Vec::new(), thread })
     }
 
+    /// Whether only this and the maintenance threads have the queue, and it is empty.
+    pub fn is_unused(&self) -> bool {
+        self.queue.is_unused(1 + self.maintenance.len())
+    }
+
     /// Answers the accepted writes, flushes, and gives up the epoch.
     pub fn close(mut self) -> Option<Box<dyn Leader>> {
         // Maintenance may be waiting for an idle transaction, which ends sooner if an urgent task waits too.
@@ -89,9 +93,15 @@ impl Drop for WriterRole {
     }
 }
 
+/// Starts the threads of a database that is asleep.
+pub(crate) type Resume = Box<dyn FnOnce(&Database) -> Result<()> + Send>;
+
 pub(crate) struct DatabaseInner {
     shared: Arc<Shared>,
     readers: ReadPool,
+    admitted: admission::Admission,
+    /// Locked after the role and before the threads.
+    pub asleep: Mutex<Option<Resume>>,
     pub writer: Mutex<Option<WriterRole>>,
     pub follower: Mutex<Option<FollowerThread>>,
     /// Keeps a second process out of the data directory; none once closed. Its mutex orders changes of role.
@@ -104,17 +114,22 @@ pub struct Database(pub(super) Arc<DatabaseInner>);
 
 impl Database {
     /// A database that has no role's threads yet; none if another process has the data directory.
-    pub(super) fn lock(options: &DatabaseOptions) -> Result<Option<Database>> {
+    pub(super) fn lock(
+        options: &DatabaseOptions,
+        channels: Option<Channels>,
+    ) -> Result<Option<Database>> {
         let locked = options.disk.lock(&options.data_file("lock"));
         let Some(guard) = locked.map_err(io_failed("the data directory cannot be locked"))? else {
             return Ok(None);
         };
-        let membership = Membership::load(options, MemberId(random()?))?;
+        let membership = Membership::load(options, MemberId(random()?), channels)?;
         let shared = Arc::new(Shared::new(options.clone(), directory_id(options)?, membership));
         held_store::load_count(&shared)?;
         Ok(Some(Database(Arc::new(DatabaseInner {
-            readers: ReadPool::start(shared.clone()).map_err(no_thread)?,
+            readers: ReadPool::new(shared.clone()),
             shared,
+            asleep: Mutex::default(),
+            admitted: Arc::default(),
             writer: Mutex::default(),
             follower: Mutex::default(),
             directory_lock: Mutex::new(Some(guard)),
@@ -129,7 +144,33 @@ impl Database {
         &self.0.readers
     }
 
+    /// Wakes a database that is asleep, and keeps it awake while the guard lives. Blocks on storage if it slept.
+    pub(super) fn awake(&self) -> MutexGuard<'_, Option<Resume>> {
+        let mut asleep = lock(&self.0.asleep);
+        if let Some(Err(error)) = asleep.take().map(|resume| resume(self)) {
+            self.shared().storage_failed(&error);
+        }
+        asleep
+    }
+
+    pub(super) fn is_asleep(&self) -> bool {
+        self.0.asleep.try_lock().is_ok_and(|asleep| asleep.is_some())
+    }
+
+    /// False if no follower was running. Other threads are not held up while it ends.
+    pub(super) fn stop_follower(&self) -> bool {
+        let follower = lock(&self.0.follower).take();
+        follower.is_some()
+    }
+
     pub(crate) fn write_queue(&self) -> Result<WriteQueue> {
+        let _awake = (self.shared().membership.is_managed() && self.role() == Role::Writer)
+            .then(|| self.awake());
+        self.running_queue()
+    }
+
+    /// Does not wake a leader that is asleep.
+    fn running_queue(&self) -> Result<WriteQueue> {
         let queue = lock(&self.0.writer).as_ref().map(|writer| writer.queue.clone());
         queue.ok_or_else(|| {
             Error::retry("NOT_WRITER", "this node is not the writer of this database")
@@ -209,12 +250,14 @@ impl Database {
         &self,
         work: impl FnOnce(&mut Follower) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        let awake = self.awake();
         let result = lock(&self.0.follower).as_ref().ok_or_else(closing)?.task(work);
+        drop(awake);
         result.wait()
     }
 
     /// Runs `work` on the thread that owns the replica. Blocks on storage.
-    fn with_replica<T: Send + 'static>(
+    pub(super) fn with_replica<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Replica) -> Result<T> + Send + 'static,
     ) -> Result<T> {
@@ -236,26 +279,11 @@ impl Database {
         self.shared().report()
     }
 
-    /// Waits a moment for a node that is changing its role, or that has no copy yet. Needs Tokio's timer.
-    pub(crate) async fn wait_until_serving(&self) {
-        let changing = &self.0.shared.membership.changing_role;
-        if *changing.borrow() {
-            let within = self.options().limits.busy_timeout;
-            let _ =
-                tokio::time::timeout(within, changing.subscribe().wait_for(|changing| !changing))
-                    .await;
-        }
-        if self.0.shared.serving.file().is_err() {
-            let mut positions = self.watch();
-            let loaded = positions.wait_for(|_| self.0.shared.serving.file().is_ok());
-            let _ = tokio::time::timeout(FIRST_COPY, loaded).await;
-        }
-    }
-
     /// Makes a reader poll its source now.
     pub fn wake(&self) {
-        if let Some(follower) = lock(&self.0.follower).as_ref() {
-            follower.waker()();
+        match lock(&self.0.follower).as_ref() {
+            Some(follower) => follower.waker()(),
+            None => self.shared().membership.alarm.notify_waiters(),
         }
     }
 
@@ -269,6 +297,7 @@ impl Database {
     /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
     pub fn close(&self) {
         let mut directory = lock(&self.0.directory_lock);
+        lock(&self.0.asleep).take();
         lock(&self.0.shared.membership.threads).clear();
         lock(&self.0.follower).take();
         lock(&self.0.writer).take().map(WriterRole::close);

@@ -27,6 +27,8 @@ pub struct ReplicationStatus {
     pub needs_decision: bool,
     /// What an operator should know, with the next step; empty if all is well.
     pub note: String,
+    /// In a cluster: how many followers confirm a write in this epoch.
+    pub needed: Option<usize>,
     /// The listed followers.
     pub followers: Vec<FollowerStatus>,
 }
@@ -90,6 +92,7 @@ impl Database {
             source: state.source.as_ref().map(|(url, _)| url.clone()),
             ship: ship.into(),
             degraded: state.degraded,
+            needed: state.file.record.roster.granted,
             needs_decision: state.disputed.is_some(),
             note: Some(state.note.clone())
                 .filter(|note| !note.is_empty())

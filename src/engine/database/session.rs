@@ -14,12 +14,15 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::Database;
+use super::admission::Admission;
 use crate::acknowledge::Level;
 use crate::change::{Position, RequestId, quoted};
 use crate::engine::options::Role;
 use crate::engine::read::pool::{ReadResult, ReadTransaction};
 use crate::engine::read::row_stream::Sink;
-use crate::engine::sql::program::{ClassifiedProgram, Condition, Outcome, Program, Step};
+use crate::engine::sql::program::{
+    ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome,
+};
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
 use crate::engine::sql::stream::Stream;
@@ -27,9 +30,10 @@ use crate::engine::sql::stream_state::StreamState;
 use crate::engine::state::task::closing;
 use crate::engine::write::idempotency::IdempotentRequest;
 use crate::engine::write::job::{JobOptions, JobResult, WriteJob};
+use crate::engine::write::leader::outcome_unknown;
 use crate::engine::write::writer::transaction_gone;
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::text::{self, Control};
+use crate::store::sqlite::text::{self, Control, StatementKind};
 use crate::store::sqlite::{Arguments, Description, Statement};
 
 /// Options of one request, from headers or from SQL functions.
@@ -50,6 +54,8 @@ enum SessionTransaction {
     /// A mutex only because a connection may not be looked at by two threads, and a session may.
     Reading(Mutex<Box<ReadTransaction>>),
     Writing(u64),
+    /// Rolled back by a change of role. Its remaining statements must not commit one by one at the next writer.
+    Lost,
 }
 
 /// A client's stream. Dropping it rolls its transaction back and frees the writer.
@@ -57,6 +63,7 @@ pub struct Session {
     database: Database,
     stream: Stream,
     open: Option<SessionTransaction>,
+    admission: Option<Admission>,
     may_block: bool,
     /// The level that was asked for when the last write transaction began.
     began_at: Option<Level>,
@@ -83,6 +90,7 @@ impl Database {
             database: self.clone(),
             stream: Stream::default(),
             open: None,
+            admission: None,
             may_block: false,
             began_at: None,
         }
@@ -127,6 +135,7 @@ impl Session {
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         let ran = self.run_somewhere(ClassifiedProgram::of(program), options, sink).await;
+        self.release_admission();
         self.database.shared().meters.ran(&ran);
         ran
     }
@@ -137,7 +146,11 @@ impl Session {
         options: &RequestOptions,
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
+        if matches!(program.kinds.first(), Some(StatementKind::Control(Control::Begin(_)))) {
+            self.open.take_if(|open| matches!(open, SessionTransaction::Lost));
+        }
         match &self.open {
+            Some(SessionTransaction::Lost) => self.refuse_lost(&program),
             Some(SessionTransaction::Writing(id)) => {
                 let id = *id;
                 self.write(program, options, Some(id)).await
@@ -148,6 +161,27 @@ impl Session {
         }
     }
 
+    fn release_admission(&mut self) {
+        if matches!(self.open, None | Some(SessionTransaction::Lost)) {
+            self.admission = None;
+        }
+    }
+
+    /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK succeeds.
+    fn refuse_lost(&mut self, program: &ClassifiedProgram) -> Result<Outcome> {
+        let ends =
+            program.has_control(|control| matches!(control, Control::Commit | Control::Rollback));
+        self.open = (!ends).then_some(SessionTransaction::Lost);
+        match program.kinds[..] {
+            [StatementKind::Control(Control::Rollback)] => Ok(Outcome {
+                steps: vec![StepOutcome::Done(Default::default())],
+                receipt: None,
+                share: Default::default(),
+            }),
+            _ => Err(writer_demoted()),
+        }
+    }
+
     async fn read(
         &mut self,
         program: ClassifiedProgram,
@@ -155,12 +189,15 @@ impl Session {
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         let asked = self.read_options(options);
-        let writer = self.database.role() == Role::Writer;
         let may_write = self.stream.rights > Rights::Read && program.may_write_later();
+        let is_repeatable = self.open.is_none();
         // An open transaction goes on where its snapshot is, which nothing makes newer.
         if self.open.is_none() {
-            if !writer && (asked.writer || asked.linearizable || may_write) {
-                return Err(self.not_writer());
+            if asked.writer || asked.linearizable || may_write {
+                self.admission = Some(self.database.admit(options.timeout).await?);
+                if self.database.role() != Role::Writer {
+                    return Err(self.not_writer());
+                }
             }
             self.prepare_read(&asked, options).await?;
         }
@@ -177,7 +214,8 @@ impl Session {
                 if let Some(before) = unconfirmed {
                     let within =
                         options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-                    self.database.confirm_read(before, within).await?;
+                    let confirmed = Box::pin(self.database.confirm_read(before, within)).await;
+                    confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
                 }
                 Ok(outcome)
             }
@@ -231,6 +269,14 @@ impl Session {
         Ok(())
     }
 
+    /// Sends a program that has had no effect on to the next leader, if it failed because this node steps down.
+    fn unless_stepping_down(&self, error: Error, is_repeatable: bool) -> Error {
+        let is_repeatable = is_repeatable
+            && self.open.is_none()
+            && matches!(error.code(), "CLOSING" | "LEADER_UNCONFIRMED");
+        if is_repeatable && self.database.is_stepping_down() { self.not_writer() } else { error }
+    }
+
     fn not_writer(&self) -> Error {
         let writer = self.database.writer_url().unwrap_or_else(|| "unknown".into());
         Error::new(
@@ -247,13 +293,13 @@ impl Session {
         options: &RequestOptions,
         transaction: Option<u64>,
     ) -> Result<Outcome> {
+        let is_repeatable = self.open.is_none();
+        if is_repeatable {
+            self.admission = None;
+            self.admission = Some(self.database.admit(options.timeout).await?);
+        }
         let Ok(queue) = self.database.write_queue() else {
-            // After a demotion, forwarding the rest of an open transaction would commit half of it.
-            return Err(if self.open.take().is_some() {
-                writer_demoted()
-            } else {
-                self.not_writer()
-            });
+            return if is_repeatable { Err(self.not_writer()) } else { self.refuse_lost(&program) };
         };
         check_request(&program, options)?;
         let caller = self.stream.caller.as_deref();
@@ -265,8 +311,10 @@ impl Session {
         let asked = by_header.or(self.stream.acknowledge);
         let level = asked.unwrap_or_else(|| self.database.policy());
         self.database.check_level(level)?;
-        let linearizable =
-            self.read_options(options).linearizable.then(|| self.database.position());
+        // In a cluster, even "nothing had to change" must not rest on commits that a failover undoes.
+        let is_strict = level > Level::Disk && self.database.shared().membership.is_managed();
+        let linearizable = (is_strict || self.read_options(options).linearizable)
+            .then(|| self.database.position());
         // The writer only syncs: followers are waited for below.
         let level = level.min(Level::Disk);
         if transaction.is_none() {
@@ -275,30 +323,46 @@ impl Session {
         let options = JobOptions { level, request, deadline: Instant::now() + deadline };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
-        if self.may_block { queue.run_here(job) } else { queue.run(job) }?;
-        let ran = answer.await.map_err(|_| closing())?.ran;
+        let ran = match if self.may_block { queue.run_here(job) } else { queue.run(job) } {
+            Ok(()) => answer.await.map_or_else(|_| Err(closing()), |reply| reply.ran),
+            Err(refused) => Err(refused),
+        };
         if let Err(error) = &ran
             && error.code() == "TRANSACTION_TIMEOUT"
         {
             self.open = None;
         }
-        let JobResult { mut outcome, stream, transaction } = ran?;
+        let JobResult { mut outcome, stream, transaction } =
+            ran.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         outcome.steps.drain(..passed);
         self.stream = stream;
         self.open = transaction.map(SessionTransaction::Writing);
         if let Some(receipt) = outcome.receipt {
-            // A transaction keeps the level that it began with, unless its end asks for more.
-            let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
-            if receipt.version > self.database.shared().durable()
-                && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
-            {
-                self.database.confirm()?.get().await?;
-            }
-            self.database.acknowledge(receipt, asked, deadline).await?;
+            self.acknowledge(receipt, by_header, deadline).await?;
         } else if let (Some(before), None) = (linearizable, transaction) {
-            self.database.confirm_read(before, deadline).await?;
+            let confirmed = Box::pin(self.database.confirm_read(before, deadline)).await;
+            confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         }
         Ok(outcome)
+    }
+
+    async fn acknowledge(
+        &mut self,
+        receipt: Position,
+        by_header: Option<Level>,
+        within: Duration,
+    ) -> Result<()> {
+        // A transaction keeps the level that it began with, unless its end asks for more.
+        let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
+        if receipt.version > self.database.shared().durable()
+            && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
+        {
+            let flushed = async { self.database.confirm()?.get().await };
+            flushed.await.map_err(|error| outcome_unknown(&error))?;
+        }
+        // The next epoch may be what acknowledges this write.
+        self.release_admission();
+        self.database.acknowledge(receipt, asked, within).await
     }
 
     /// A transaction that has read so far goes on at the writer: the same savepoints, and only if
@@ -395,7 +459,7 @@ impl Session {
 
 fn writer_demoted() -> Error {
     let message = "this node has stopped being the writer, and the transaction was rolled back";
-    Error::new(Kind::Conflict, "TRANSACTION_TIMEOUT", message).hint("begin it again")
+    Error::new(Kind::Conflict, "TRANSACTION_TIMEOUT", message).hint("roll back, and begin it again")
 }
 
 fn unconditional(sql: &str) -> Step {

@@ -81,7 +81,7 @@ impl Database {
             source_version: if role == Role::Writer { position.version } else { Version(source) },
             is_usable: has_copy && shared.state().is_usable(role),
             stale: has_copy.then(|| self.stale()),
-            acknowledge: self.policy(),
+            acknowledge: shared.membership.level(&shared.options),
             writer: self.writer_url(),
             tables,
             held: self.with_reader(|r| r.held_count()).unwrap_or(0)

@@ -1,15 +1,21 @@
 //! One poll of the source, and the health that follows from it.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use crate::background::Background;
+use crate::change::Version;
 use crate::engine::options::FullMode;
 use crate::engine::replica::catch_up::{CatchUp, HealError};
 use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::engine::state::health::{Health, State};
+use crate::engine::state::task::no_thread;
 use crate::error::{Error, Kind, Result};
+use crate::heal::recount::VerifyReport;
 use crate::heal::schedule::{FullCheckTimer, RebuildBackoff};
 use crate::store::Source;
 
@@ -25,6 +31,11 @@ pub(crate) trait Upstream: Send {
 
     /// Drops the connection after an error.
     fn disconnect(&mut self);
+
+    /// Puts a recounted copy of the connected source's file at `path`, if that is quicker than copying its rows.
+    fn copy_file(&mut self, _path: &Path) -> Result<bool> {
+        Ok(false)
+    }
 
     /// The pause between two polls, if the upstream sets it. It is zero where `connect` itself waits for news.
     fn pace(&self) -> Option<Duration> {
@@ -47,7 +58,9 @@ pub(crate) struct Follower {
     /// Set while the source's rows do not give its digest.
     damaged: Option<RebuildBackoff>,
     /// The next poll does not wait.
-    is_due: bool,
+    pub is_due: bool,
+    /// A recount that runs beside the polls, and where it leaves its result.
+    recount: Option<(Background, Receiver<Result<VerifyReport>>)>,
     pub ended: bool,
 }
 
@@ -69,6 +82,7 @@ impl Follower {
             trimmed: now,
             damaged: None,
             is_due: true,
+            recount: None,
             ended: false,
         })
     }
@@ -145,7 +159,7 @@ impl Follower {
         {
             return Ok(());
         }
-        let Some(replica) = &mut self.replica else { return self.rebuild("the first copy") };
+        let Some(replica) = &mut self.replica else { return self.load_first_copy() };
         let before = replica.store.position().version;
         let reached = replica.catch_up(source)?;
         if replica.store.position().version > before {
@@ -154,9 +168,27 @@ impl Follower {
         if let CatchUp::NeedsRebuild(why) = reached {
             return self.rebuild(&why);
         }
+        if let Some(counted) = self.recount.as_ref().and_then(|(_, result)| result.try_recv().ok())
+        {
+            self.recount = None;
+            let report = counted.map_err(HealError::Copy)?;
+            return self.conclude_recount(report.equal, report.position.version);
+        }
         // After a failed rebuild the check is always due: the copy's own rows may have been the reason for it.
         let is_due = Instant::now() >= self.full_check.due || self.damaged.is_some();
         if is_due { self.check_in_full() } else { Ok(()) }
+    }
+
+    fn load_first_copy(&mut self) -> Result<(), HealError> {
+        if self.shared.is_on_disk()
+            && self.shared.membership.has_own_disk()
+            && self.damaged.is_none()
+        {
+            Replica::load_file(&self.shared, &mut self.replica, |path| {
+                self.upstream.copy_file(path)
+            })?;
+        }
+        if self.replica.is_some() { Ok(()) } else { self.rebuild("the first copy") }
     }
 
     /// Recounts the copy's rows, and rebuilds it if they do not give its digest.
@@ -165,19 +197,48 @@ impl Follower {
         if self.shared.options.full == FullMode::Always {
             return self.rebuild("full = \"always\"");
         }
+        if self.shared.membership.has_own_disk() && self.damaged.is_none() {
+            return self.recount_beside().map_err(HealError::Copy);
+        }
         let replica = self.replica.as_mut().expect("a copy is loaded");
-        if !replica.rows_match_digest().map_err(HealError::Copy)? {
+        let (is_equal, version) = (
+            replica.rows_match_digest().map_err(HealError::Copy)?,
+            replica.store.position().version,
+        );
+        self.conclude_recount(is_equal, version)
+    }
+
+    /// Writes may be waiting for this follower's confirmations, so it goes on polling.
+    fn recount_beside(&mut self) -> Result<()> {
+        if self.recount.is_none() {
+            let (shared, (sender, result)) = (self.shared.clone(), channel());
+            let work = move |stop| {
+                let _ = sender.send(shared.serving.recount(&stop));
+                shared.membership.interrupt.notify_waiters();
+            };
+            self.recount =
+                Some((Background::spawn("syncline-recount", work).map_err(no_thread)?, result));
+        }
+        Ok(())
+    }
+
+    fn conclude_recount(&mut self, is_equal: bool, version: Version) -> Result<(), HealError> {
+        if !is_equal {
             self.shared.count_mismatch();
             return self.rebuild("a recount of its rows does not give its digest");
         }
         self.damaged = None;
-        replica.set_verified(replica.store.position().version).map_err(HealError::Copy)?;
+        let replica = self.replica.as_mut().expect("a copy is loaded");
+        replica
+            .set_verified(version.min(replica.store.position().version))
+            .map_err(HealError::Copy)?;
         self.shared.record_recount(None);
         Ok(())
     }
 
     /// Replaces the copy with a full copy of the source.
     pub fn rebuild(&mut self, why: &str) -> Result<(), HealError> {
+        self.recount = None;
         let (shared, began) = (&self.shared, Instant::now());
         let source = self.upstream.connect().map_err(HealError::reading)?;
         let standing = source.standing().map_err(HealError::reading)?;

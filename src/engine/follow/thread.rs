@@ -91,7 +91,8 @@ fn run(follower: &mut Follower, events: &Receiver<FollowerEvent>, woken: &Atomic
             Ok(FollowerEvent::Wake) => {
                 // Cleared first: a commit during this poll must cause another one.
                 woken.store(false, Ordering::Release);
-                drop(follower.poll());
+                // The poll waits for the queued tasks, whose interrupt is spent.
+                follower.is_due = true;
             }
             Err(RecvTimeoutError::Timeout) => drop(follower.poll()),
             Ok(FollowerEvent::Run(task)) => {

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::transitions::{depose, try_lock_role};
+use super::transitions::{depose, ensure_by_hand, try_lock_role};
 use crate::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
 use crate::acknowledge::{Level, roster};
 use crate::change::member::{ListedFollower, NodeView, Roster};
@@ -22,8 +22,11 @@ const CAUGHT_UP: u64 = 1_000;
 const LONGEST_CONTACT: usize = 1_000;
 
 pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -> Result<()> {
-    let (shared, version, level) =
-        (database.shared(), follower.position.version, database.policy());
+    let (shared, version, level) = (
+        database.shared(),
+        follower.position.version,
+        database.shared().membership.level(database.options()),
+    );
     let (me, mut chain) = {
         let state = shared.membership.state();
         if state.confirmations.is_none() {
@@ -31,7 +34,7 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -
         }
         (shared.view(&state), state.tail.chain_at(version))
     };
-    if deposed_by(&me, follower).is_some() {
+    if !shared.membership.is_managed() && deposed_by(&me, follower).is_some() {
         let witness = follower.clone();
         return database
             .blocking(move |database| {
@@ -99,6 +102,9 @@ fn count(
     }
     state.heard.insert(follower.contact.id, Instant::now());
     state.heard.retain(|id, _| current.lists(*id));
+    if current.granted.is_some() {
+        return None;
+    }
     let is_synchronous = needed(level, current) > 0 && !state.degraded;
     let revised = roster::after_confirmation(current, follower, durable);
     let changed = || {
@@ -125,6 +131,7 @@ impl Database {
     /// take its own old copy for complete if it were promoted.
     pub fn remove_follower(&self, follower: &str, accept_loss: bool) -> Result<()> {
         let shared = self.shared();
+        ensure_by_hand(shared)?;
         shared.membership.change(&shared.options, |state| {
             if state.confirmations.is_none() {
                 return Err(Error::invalid("NOT_WRITER", "only the leader changes the list of followers").hint("give the leader's admin address"));

@@ -4,11 +4,12 @@
 //! the next group begins a new one, and the group's clients hear that their outcome is unknown.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::acknowledge::confirmations::{Confirmations, needed};
 use crate::acknowledge::{Level, roster};
 use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
-use crate::change::{Epoch, Position, Tag, Version};
+use crate::change::{Captured, Epoch, Position, Tag, Version};
 use crate::engine::replica::files::{beside, copy_failed, random};
 use crate::engine::replica::{Replica, retention_cutoff};
 use crate::engine::state::health::State;
@@ -29,6 +30,8 @@ pub(super) struct OwnDiskLeader {
     /// The main file and the write-ahead log that are open.
     files: [Option<FileId>; 2],
     needs_epoch: bool,
+    /// The version and the time of the last trim that left nothing to do.
+    trimmed: Option<(Version, Instant)>,
 }
 
 /// Starts to count confirmations in the epoch that this node has just begun.
@@ -45,8 +48,15 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
             me.position.epoch,
             shared.durable(),
         );
-        record.roster.acknowledge = level.to_string();
-        record.roster.is_synchronous = needed(level, &record.roster) > 0;
+        if shared.membership.is_managed() {
+            let Roster { granted, acknowledge, .. } = &record.roster;
+            state.degraded = *granted == Some(0)
+                && acknowledge.parse().is_ok_and(|level: Level| level > Level::Disk);
+            state.degraded_at = shared.durable();
+        } else {
+            record.roster.acknowledge = level.to_string();
+            record.roster.is_synchronous = needed(level, &record.roster) > 0;
+        }
         (record.leads, record.vouched) = (true, shared.durable());
         state.confirmations = Some(Confirmations::default());
         (state.source, state.disputed, state.note) = (None, None, String::new());
@@ -62,10 +72,23 @@ impl OwnDiskLeader {
             replica,
             sync: Sync::Full,
             needs_epoch: true,
+            trimmed: None,
         };
         leader.begin_epoch(promotion)?;
         leader.replica.store.serve_clients()?;
         Ok(leader)
+    }
+
+    /// Goes on with the epoch that this process leads, after a sleep.
+    pub fn resume(replica: Replica) -> Result<OwnDiskLeader> {
+        replica.store.serve_clients()?;
+        Ok(OwnDiskLeader {
+            files: files_of(&replica)?,
+            replica,
+            sync: Sync::Full,
+            needs_epoch: false,
+            trimmed: None,
+        })
     }
 
     fn begin_epoch(&mut self, promotion: Option<(Promotion, Roster)>) -> Result<()> {
@@ -85,11 +108,28 @@ impl OwnDiskLeader {
         };
         let Position { epoch, version, .. } = store.begin_epoch(floor, tag)?;
         assert_eq!(epoch.0, floor.0 + 1, "the copy knows of a later epoch");
+        if self.replica.shared.membership.is_managed() {
+            self.write_opening_commit()?;
+        }
         self.replica.publish();
         open_roster(self.shared(), promotion.map(|(_, roster)| roster))?;
         self.needs_epoch = false;
         tracing::info!(database = %self.shared().options.name, epoch = epoch.0, version = version.0, "leading");
         Ok(())
+    }
+
+    /// An empty commit. A copy that undoes all writes of this epoch keeps it, and with it its rank.
+    fn write_opening_commit(&mut self) -> Result<()> {
+        let Replica { store, shared, .. } = &mut self.replica;
+        let (Position { version, chain, digest, .. }, lineage) =
+            (store.position(), store.lineage().clone());
+        let epoch = lineage.last().expect("an epoch has just begun");
+        let opening = Captured { at: shared.now(), body: Vec::new(), digest }.order(
+            epoch,
+            version.next(),
+            chain,
+        );
+        store.apply(&lineage, &[opening], &mut |_, _| unreachable!("it has no parts")).map(drop)
     }
 
     fn set_sync(&mut self, sync: Sync) -> Result<()> {
@@ -117,11 +157,20 @@ impl OwnDiskLeader {
         if store.group_commits().is_empty() {
             return store.commit();
         }
-        shared.membership.state().tail.push(store.group_commits());
+        let mut state = shared.membership.state();
+        state.tail.push(store.group_commits());
+        state.cluster.committing_since = state.tail.head().map(|_| Instant::now());
+        drop(state);
         shared.membership.news.send_replace(());
         self.needs_epoch = true;
-        let position =
-            store.commit().inspect_err(|_| shared.membership.state().tail = Tail::default())?;
+        let committed = store.commit();
+        let mut state = shared.membership.state();
+        state.cluster.committing_since = None;
+        let position = committed.inspect_err(|_| {
+            (state.tail, state.cluster.has_epoch_ended) =
+                (Tail::default(), shared.membership.is_managed())
+        })?;
+        drop(state);
         self.needs_epoch = false;
         self.ensure_same_files().map(|()| position)
     }
@@ -139,6 +188,7 @@ impl OwnDiskLeader {
                 store.trim(retention_cutoff(shared), shared.options.log_keep_size, keep)?;
             shared.log_trimmed_to(trimmed.oldest.unwrap_or(store.position().version.next()));
             if !trimmed.more {
+                self.trimmed = Some((store.position().version, Instant::now()));
                 break;
             }
         }
@@ -177,12 +227,24 @@ impl Leader for OwnDiskLeader {
 
     fn renew(&mut self) -> Result<()> {
         self.ensure_leader()?;
+        // Without new commits, only their age can make more of the log due.
+        let (head, pause) =
+            (self.replica.store.position().version, self.shared().options.log_keep_for / 100);
+        if self.trimmed.is_some_and(|(version, at)| version == head && at.elapsed() < pause) {
+            return Ok(());
+        }
         self.ensure_same_files().and_then(|()| self.trim()).map_err(|error| self.failed(error))
     }
 
     fn begin(&mut self, level: Level) -> Result<()> {
         self.ensure_leader()?;
-        if self.needs_epoch {
+        if self.needs_epoch && self.shared().membership.is_managed() {
+            return Err(Error::unavailable(
+                "LEADER_UNCONFIRMED",
+                "a failed commit has ended this leader's epoch",
+            )
+            .hint("nothing was written; try again"));
+        } else if self.needs_epoch {
             self.begin_epoch(None)?;
         }
         self.set_sync(if level == Level::Memory { Sync::Normal } else { Sync::Full })?;
@@ -246,6 +308,10 @@ impl Leader for OwnDiskLeader {
     fn close(&mut self) -> Result<()> {
         self.ensure_leader()?;
         self.flush()?;
+        // In a hand-over the copy stays open, and clients are waiting.
+        if *self.shared().membership.changing_role.borrow() {
+            return Ok(());
+        }
         self.replica.store.checkpoint_rest(true).map(drop)
     }
 }

@@ -1,4 +1,4 @@
-//! A leader and its followers, each with a disk of its own. Only `roles` names this folder.
+//! A leader and its followers, each with a disk of its own. Only `roles` and `cluster` name this folder.
 //!
 //! ```text
 //!   leader ── tail, log ──► serve ◄══ fetch: my position ══ upstream ◄── follower's thread
@@ -10,25 +10,33 @@
 //! | --- | --- |
 //! | `leader` | commits on this node's disk, shipped before their sync |
 //! | `serve`, `confirm` | answering other nodes; counting their confirmations and keeping the roster |
-//! | `upstream`, `remote_source` | choosing a node to follow; reading it as a source |
-//! | `transitions`, `promote` | starting, stepping down, being sealed; becoming the leader |
+//! | `upstream`, `remote_source`, `first_copy` | choosing a node to follow; reading it as a source, or as a file |
+//! | `open`, `transitions` | starting in the recorded role; stepping down, being sealed |
+//! | `promote`, `candidacy` | becoming the leader: by an operator's word; in an epoch that a cluster's manager grants |
+//! | `sleep` | an idle database without threads and open files |
 //! | `threads` | looking for a later promotion, confirming through a chain, pushing |
 //!
-//! The rules are in `order::promotion`, `order::succession` and `acknowledge`. Any node can be followed. A writer of
+//! The rules are in `order::promotion`, `order::grant`,
+//! `order::succession` and `acknowledge`. Any node can be followed. A writer of
 //! the preset `readers` that serves its own file also lists its followers, and joins this system when it hands over.
-//!
-//! Left out: automatic failover. An operator says who leads.
 
+mod candidacy;
 mod confirm;
+mod first_copy;
 mod leader;
+mod open;
 mod promote;
 mod remote_source;
 mod serve;
+mod sleep;
 mod threads;
 mod transitions;
 mod upstream;
 
+pub(super) use candidacy::Candidacy;
 pub(super) use leader::open_roster;
-pub(super) use promote::{open, promote, resolve};
+pub(super) use open::{may_return_to_readers, open, open_as_member, return_to_readers};
+pub(super) use promote::{promote, resolve};
+pub(super) use sleep::fall_asleep;
 pub(super) use threads::start_threads;
-pub(super) use transitions::{accept_followers, step_down};
+pub(super) use transitions::{accept_followers, step_down, try_lock_role};

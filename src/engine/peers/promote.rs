@@ -1,18 +1,18 @@
-//! Becoming the leader: at start, by promotion, or by an operator's decision between two histories.
+//! Becoming the leader: by promotion, or by an operator's decision between two histories.
 
 use std::time::Duration;
 
 use super::transitions::{
-    HELLO_TIMEOUT, ask, check_before_leading, follow, lead, seal, step_down, while_clients_wait,
+    HELLO_TIMEOUT, ask, ensure_by_hand, lead, seal, step_down, while_clients_wait,
 };
 use super::upstream::{become_new_member, known_urls};
 use crate::change::Tag;
-use crate::change::member::{MemberId, NodeView, Promise, Promotion, rank, term_of};
+use crate::change::member::{NodeView, Promise, Promotion, rank, term_of};
 use crate::engine::database::{Database, Keep};
 use crate::engine::follow::follower::{Follower, no_copy};
 use crate::engine::options::Role;
 use crate::engine::replica::Replica;
-use crate::engine::replica::files::{copy_failed, copy_path, current_number, make_current, random};
+use crate::engine::replica::files::{current_number, random};
 use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
@@ -20,7 +20,7 @@ use crate::order::promotion::{Doubt, contacts, plan};
 use crate::ship::message::PeerRequest;
 
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
-const SEAL_TIMEOUT: Duration = Duration::from_secs(40);
+pub(super) const SEAL_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A promotion asks no more nodes than this.
 const MOST_ASKED: usize = 256;
@@ -28,60 +28,7 @@ const MOST_ASKED: usize = 256;
 /// Polls without progress after which catching up is given up. An interrupt can end a poll early.
 const IDLE_POLLS: usize = 3;
 
-/// Opens a database in its recorded role. The configured role counts at the first start, and when it is changed to
-/// `leader`, which acts as a promotion.
-pub(crate) fn open(database: &Database) -> Result<()> {
-    let (shared, options) = (database.shared(), database.options());
-    let (file, wants_to_lead) =
-        (shared.membership.state().file.clone(), options.role == Role::Writer);
-    let leads = if file.own_disk { file.record.leads } else { wants_to_lead };
-    if options.backing.file().is_none() || (leads && !shared.is_on_disk()) {
-        return Err(not_on_disk());
-    }
-    let exists = |number| {
-        options
-            .disk
-            .identity(&copy_path(options, number))
-            .map(|id| id.is_some())
-            .map_err(copy_failed)
-    };
-    if !file.own_disk && leads && exists(0)? {
-        make_current(options, 0)?;
-    }
-    let number = current_number(options)?;
-    let has_copy = leads || (shared.is_on_disk() && exists(number)?);
-    let mut replica = has_copy.then(|| Replica::serve_copy(shared, number)).transpose()?;
-    // A commit can survive a killed process without having been synced, and this node is about to confirm it.
-    replica.as_mut().map_or(Ok(()), Replica::sync)?;
-    let (head, new_id) = (shared.position(), MemberId(random()?));
-    shared.membership.change(options, |state| {
-        let now = &mut state.file;
-        if head.version < now.record.vouched || (!has_copy && now.record.roster.lists(now.id)) {
-            // The copy was restored or removed, so this is no longer the member that confirmed its commits.
-            (now.id, now.record.vouched) = (new_id, Default::default());
-        }
-        now.configured_to_lead = wants_to_lead && (leads || now.configured_to_lead);
-        (now.own_disk, now.record.leads) = (true, leads);
-        Ok(())
-    })?;
-    if leads {
-        check_before_leading(database)?;
-    }
-    match replica {
-        Some(replica) if shared.own_view().record.leads => return lead(database, replica, None),
-        replica => follow(database, replica)?,
-    }
-    if wants_to_lead && !leads && !file.configured_to_lead {
-        promote(database, options.take_over)?;
-        shared.membership.change(options, |state| {
-            state.file.configured_to_lead = true;
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
-fn not_on_disk() -> Error {
+pub(super) fn not_on_disk() -> Error {
     Error::invalid("LEADER_NEEDS_DISK", "a leader keeps its copy in a SQLite file on its own disk")
         .hint("set working_copy = \"disk\" and leave backing out, or promote another follower")
 }
@@ -93,6 +40,7 @@ pub(crate) fn promote(database: &Database, accept_loss: bool) -> Result<()> {
 /// With `keep_own`, this copy's history wins even if another node is further.
 fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<()> {
     let shared = database.shared();
+    ensure_by_hand(shared)?;
     shared.serving.file().map_err(|_| no_copy())?;
     if !shared.is_on_disk() {
         return Err(not_on_disk());
@@ -123,23 +71,34 @@ fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<(
             shared.membership.state().file.other_urls =
                 missing.map(|listed| listed.contact.url).collect();
         }
-        let furthest = (plan.furthest != &sealed[0])
-            .then(|| PinnedSource::of(&plan.furthest.contact.url, plan.furthest));
-        let replica = database.with_follower(move |follower| {
-            furthest.map_or(Ok(()), |furthest| catch_up(follower, furthest))?;
-            let known = lock(&follower.shared.lineage).last().map(|entry| term_of(entry.epoch));
-            if known >= Some(promotion.term)
-                || follower.shared.own_view().promised() != Some(promotion)
-            {
-                return Err(broke_off("another node was promoted meanwhile"));
-            }
-            follower.ended = true;
-            follower.replica.take().ok_or_else(no_copy)
-        })?;
-        lock(&database.0.follower).take();
+        let replica = take_replica(database, promotion, plan.furthest)?;
         lead(database, replica, Some((promotion, roster)))
             .inspect_err(|error| shared.storage_failed(error))
     })
+}
+
+/// Catches up with the `furthest` sealed node, and ends this node's follower. If no node has a copy yet, it makes one.
+pub(super) fn take_replica(
+    database: &Database,
+    promotion: Promotion,
+    furthest: &NodeView,
+) -> Result<Replica> {
+    let is_other = furthest.contact.id != database.shared().own_view().contact.id;
+    let source = is_other.then(|| PinnedSource::of(&furthest.contact.url, furthest));
+    let replica = database.with_follower(move |follower| {
+        source.map_or(Ok(()), |source| catch_up(follower, source))?;
+        let shared = &follower.shared;
+        let known = lock(&shared.lineage).last().map(|entry| term_of(entry.epoch));
+        if known >= Some(promotion.term) || shared.own_view().promised() != Some(promotion) {
+            return Err(broke_off("another node was promoted meanwhile"));
+        }
+        let empty = || Replica::serve_copy(shared, current_number(&shared.options)?);
+        let replica = follower.replica.take().map_or_else(empty, Ok)?;
+        follower.ended = true;
+        Ok(replica)
+    })?;
+    database.stop_follower();
+    Ok(replica)
 }
 
 /// This node's view, and those of all durable copies of its database that it or they know of.
@@ -228,6 +187,7 @@ fn loss_possible(doubt: &Doubt) -> Error {
         }
         Doubt::NoFollowers => "the leader does not hand over, and this node knows of no listed follower".into(),
         Doubt::Asynchronous => "the leader does not hand over, and it acknowledged writes without waiting for a follower".into(),
+        Doubt::Cluster => "this copy belongs to a cluster, which may have gone on without it".into(),
         Doubt::Split(node) => format!("{} has the history of a separate promotion, whose writes would be undone and held", node.name),
     };
     Error::diverged("LOSS_POSSIBLE", format!("acknowledged writes may be lost: {why}"))
@@ -245,6 +205,9 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
         )
         .hint("`syncline status` shows how it is doing; the sides are node and peer"));
     };
+    if keep == Keep::Node {
+        ensure_by_hand(shared)?;
+    }
     if database.role() == Role::Writer {
         step_down(database)?;
     }

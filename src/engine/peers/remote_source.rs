@@ -14,8 +14,8 @@ use crate::engine::replica::files::random;
 use crate::engine::state::Shared;
 use crate::engine::state::task::closing;
 use crate::error::Result;
-use crate::ship::link::refused;
-use crate::ship::message::{LogRequest, PeerRequest, Stand};
+use crate::ship::message::refused;
+use crate::ship::message::{IDLE_FETCH, LogRequest, PeerRequest, Stand};
 use crate::ship::transfer::{Download, download};
 use crate::ship::tunnel::PUSHING_SOURCE;
 use crate::store::answers::StoredResponse;
@@ -35,8 +35,11 @@ pub(super) fn call<T: DeserializeOwned>(
     request: &PeerRequest,
 ) -> Result<T> {
     let membership = &shared.membership;
-    let silence =
-        if matches!(request, PeerRequest::Fetch { .. }) { FETCH_SILENCE } else { READ_SILENCE };
+    let silence = match request {
+        PeerRequest::Fetch { .. } if membership.is_managed() => IDLE_FETCH + FETCH_SILENCE,
+        PeerRequest::Fetch { .. } => FETCH_SILENCE,
+        _ => READ_SILENCE,
+    };
     let response = async {
         match url {
             PUSHING_SOURCE => membership.tunnel.call(random()?, request, READ_SILENCE).await,
@@ -53,10 +56,10 @@ pub(super) fn call<T: DeserializeOwned>(
 }
 
 /// The copy that serves reads, in one read transaction.
-pub(super) fn local_snapshot(shared: &Shared) -> Result<Box<dyn Source>> {
+pub(super) fn local_snapshot(shared: &Shared) -> Result<ReadConnection> {
     let (_, connection) = shared.serving.open(ReadConnection::open)?;
     connection.db.execute_batch("BEGIN")?;
-    Ok(Box::new(connection))
+    Ok(connection)
 }
 
 pub(super) struct RemoteSource {
@@ -86,13 +89,11 @@ impl RemoteSource {
         Ok(self.download.insert(snapshot))
     }
 
-    fn fetch_snapshot(&self) -> Result<Download> {
+    /// Shows the bytes done, and the total if it is not 0, in the status and now and then in the log.
+    pub fn progress(&self) -> impl FnMut(u64, u64) {
         let (shared, url) = (&self.shared, &self.url);
-        let mut send = |request: Vec<u8>| {
-            call::<Bytes>(shared, url, &PeerRequest::Transfer(request.into())).map(Vec::from)
-        };
         let mut logged = Instant::now();
-        let mut progress = |done: u64, total: u64| {
+        move |done: u64, total: u64| {
             let of = if total > 0 { format!(" of {}", total >> 20) } else { String::new() };
             let note = format!("loading a copy from {url}: {}{of} MiB", done >> 20);
             if logged.elapsed() >= PROGRESS_EVERY {
@@ -100,14 +101,21 @@ impl RemoteSource {
                 tracing::info!(database = %shared.options.name, "{note}");
             }
             shared.set_health(shared.state(), note);
+        }
+    }
+
+    fn fetch_snapshot(&self) -> Result<Download> {
+        let (shared, url) = (&self.shared, &self.url);
+        let mut send = |request: Vec<u8>| {
+            call::<Bytes>(shared, url, &PeerRequest::Transfer(request.into())).map(Vec::from)
         };
         let (mut local, spool) =
             (local_snapshot(shared).ok(), shared.options.data_file("download"));
         let snapshot = download(
             &mut send,
-            local.as_mut().map(|local| local.as_mut() as _),
+            local.as_mut().map(|local| local as _),
             &spool,
-            &mut progress,
+            &mut self.progress(),
         )?;
         // It must be of the history that was judged, and must not take back what this copy has confirmed.
         let (got, judged) = (&snapshot.standing, &self.stand.view);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::confirm::{hear, register};
 use super::remote_source::local_snapshot;
-use super::transitions::{seal, try_lock_role};
+use super::transitions::{ensure_by_hand, seal, try_lock_role};
 use crate::acknowledge::roster;
 use crate::change::Epoch;
 use crate::change::member::{Contact, NodeView};
@@ -14,18 +14,23 @@ use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::engine::state::membership::MemberState;
 use crate::error::{Error, Result};
+use crate::order::grant::Ballot;
 use crate::order::succession::{Succession, judge};
 use crate::ship::message::{
-    Beat, HEARTBEAT, LARGEST_REQUEST, LogRequest, PeerRequest, Stand, decode, encode,
+    Beat, Carrier, HEARTBEAT, IDLE_FETCH, LARGEST_REQUEST, LogRequest, PeerRequest, Stand, decode,
+    encode, encode_uncompressed,
 };
+use crate::ship::pages::BlockRequest;
 use crate::store::sqlite::{ReadConnection, in_snapshot};
 use crate::store::{Source, frames};
 
 /// Bytes of commits in one response.
 const BATCH: usize = 4 << 20;
+/// The same on a channel. The follower reads the rest over a link.
+const CHANNEL_BATCH: usize = 256 << 10;
 
 impl Database {
-    pub(crate) async fn answer_peer(&self, message: &[u8]) -> Result<Bytes> {
+    pub(crate) async fn answer_peer(&self, message: &[u8], carrier: Carrier) -> Result<Bytes> {
         let shared = self.shared();
         shared.ensure_not_failed()?;
         let request = decode(message, LARGEST_REQUEST)?;
@@ -35,7 +40,11 @@ impl Database {
             register(shared, view)?;
             hear(self, view, *beat).await?;
         }
+        if matches!(request, PeerRequest::Seal(_)) && carrier == Carrier::Link {
+            ensure_by_hand(shared)?;
+        }
         match request {
+            PeerRequest::Canvass => Ok(encode(&self.ballot())),
             PeerRequest::Hello => Ok(encode(&shared.own_view())),
             PeerRequest::Seal(promise) => self
                 .blocking(move |node| try_lock_role(node).and_then(|_role| seal(node, &promise)))
@@ -43,12 +52,15 @@ impl Database {
                 .map(|view| encode(&view)),
             PeerRequest::Fetch { view, beat, wait } => {
                 if wait {
-                    self.wait_for_news(&view, beat).await;
+                    self.wait_for_news(&view, beat, carrier).await;
                 }
-                match self.stand_from_memory(&view) {
+                let fits =
+                    |stand: &Stand| carrier == Carrier::Link || stand.frames.len() <= CHANNEL_BATCH;
+                match self.stand_from_memory(&view).filter(fits) {
                     Some(stand) => Ok(encode(&stand)),
                     None => {
-                        self.blocking(move |node| Ok(encode(&node.stand_from_log(&view)?))).await
+                        self.blocking(move |node| Ok(encode(&node.stand_from_log(&view, carrier)?)))
+                            .await
                     }
                 }
             }
@@ -59,13 +71,19 @@ impl Database {
             PeerRequest::Transfer(request) => {
                 self.blocking(move |node| node.transfer(&request)).await
             }
+            PeerRequest::Pages(request) => self.blocking(move |node| node.pages(&request)).await,
             PeerRequest::Push(response) => {
                 Ok(encode(&shared.membership.tunnel.exchange(response).await))
             }
         }
     }
 
-    async fn wait_for_news(&self, follower: &NodeView, beat: Beat) {
+    pub(super) fn ballot(&self) -> Ballot {
+        let state = self.shared().membership.state();
+        Ballot { view: self.shared().view(&state), misses_leader: state.cluster.misses_leader }
+    }
+
+    async fn wait_for_news(&self, follower: &NodeView, beat: Beat, carrier: Carrier) {
         let shared = self.shared();
         let (mut news, mut positions) = (shared.membership.news.subscribe(), self.watch());
         let led = shared.membership.state().confirmations.is_some();
@@ -86,7 +104,8 @@ impl Database {
                 }
             }
         };
-        let _ = tokio::time::timeout(HEARTBEAT, wait).await;
+        let is_idle = carrier == Carrier::Channel && led && follower.position == self.position();
+        let _ = tokio::time::timeout(if is_idle { IDLE_FETCH } else { HEARTBEAT }, wait).await;
     }
 
     fn stand(&self, state: &MemberState) -> Stand {
@@ -133,7 +152,8 @@ impl Database {
         })
     }
 
-    fn stand_from_log(&self, follower: &NodeView) -> Result<Stand> {
+    fn stand_from_log(&self, follower: &NodeView, carrier: Carrier) -> Result<Stand> {
+        let batch = if carrier == Carrier::Channel { CHANNEL_BATCH } else { BATCH };
         let mut stand = self.stand(&self.shared().membership.state());
         self.in_snapshot(|log| {
             let (stored, at) = (log.standing()?, follower.position);
@@ -146,7 +166,7 @@ impl Database {
             }
             stand.oldest = log.oldest()?;
             if stand.chain == Some(at.chain) && !follower.lineage.0.is_empty() {
-                stand.frames = frames::write(&log.after(at.version, BATCH)?).into();
+                stand.frames = frames::write(&log.after(at.version, batch)?).into();
             }
             Ok(stand)
         })
@@ -172,9 +192,16 @@ impl Database {
         self.with_reader(|reader| in_snapshot(reader.db, || work(reader)))
     }
 
+    fn pages(&self, request: &BlockRequest) -> Result<Bytes> {
+        let shared = self.shared();
+        Ok(encode_uncompressed(
+            &shared.membership.pages.answer(request, || local_snapshot(shared))?,
+        ))
+    }
+
     fn transfer(&self, request: &[u8]) -> Result<Bytes> {
         let shared = self.shared();
-        let open = || local_snapshot(shared);
+        let open = || Ok(Box::new(local_snapshot(shared)?) as _);
         Ok(encode(&Bytes::from(shared.membership.transfers.answer(
             request,
             &shared.options.data_dir,

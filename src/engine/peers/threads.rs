@@ -17,7 +17,7 @@ use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::task::no_thread;
 use crate::error::Result;
 use crate::order::succession::{Succession, deposed_by, judge};
-use crate::ship::message::{Beat, HEARTBEAT, PeerRequest};
+use crate::ship::message::{Beat, Carrier, HEARTBEAT, PeerRequest};
 
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
@@ -28,7 +28,8 @@ const PUSH_SILENCE: Duration = Duration::from_secs(60);
 
 pub(crate) fn start_threads(database: &Database) -> Result<()> {
     let membership = &database.shared().membership;
-    if membership.has_own_disk() || membership.state().confirmations.is_some() {
+    let has_peers = membership.has_own_disk() || membership.state().confirmations.is_some();
+    if has_peers && !membership.is_managed() {
         let mut liaison = Liaison { saved: Instant::now(), confirmed: None, beat: Beat::default() };
         repeat(database, "syncline-liaison", move |database| liaison.turn(database))?;
     }
@@ -78,8 +79,13 @@ fn push(
         if let Some((id, request)) =
             link.call::<Option<(u64, Bytes)>>(url, &delivery, PUSH_SILENCE).await?
         {
-            *response =
-                Some((id, database.answer_peer(&request).await.map_err(|error| error.to_string())));
+            *response = Some((
+                id,
+                database
+                    .answer_peer(&request, Carrier::Link)
+                    .await
+                    .map_err(|error| error.to_string()),
+            ));
         }
         Ok(())
     })

@@ -31,7 +31,7 @@ use crate::store::sqlite::Sync;
 pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The role lock, for work that another node causes. Waiting for it could deadlock two candidates.
-pub(super) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl Sized>> {
+pub(crate) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl Sized>> {
     let busy = |_| {
         Error::retry("ROLE_CHANGING", "this node is changing its role")
             .hint("try again in a moment")
@@ -39,6 +39,17 @@ pub(super) fn try_lock_role(database: &Database) -> Result<MutexGuard<'_, impl S
     Some(database.0.directory_lock.try_lock().map_err(busy)?)
         .filter(|directory| directory.is_some())
         .ok_or_else(closing)
+}
+
+pub(super) fn ensure_by_hand(shared: &Shared) -> Result<()> {
+    if !shared.membership.is_managed() {
+        return Ok(());
+    }
+    Err(Error::invalid(
+        "CLUSTER_MANAGED",
+        "a cluster's manager decides this database's leader and members",
+    )
+    .hint("use `syncline promote` or `syncline cluster` at a node of that cluster"))
 }
 
 /// Runs `work` while clients' requests wait.
@@ -72,8 +83,12 @@ pub(super) fn lead(
     replica: Replica,
     promotion: Option<(Promotion, Roster)>,
 ) -> Result<()> {
+    start_writer(database, OwnDiskLeader::new(replica, promotion)?)
+}
+
+pub(super) fn start_writer(database: &Database, leader: OwnDiskLeader) -> Result<()> {
     let shared = database.shared().clone();
-    let mut writer = WriterRole::start(Box::new(OwnDiskLeader::new(replica, promotion)?))?;
+    let mut writer = WriterRole::start(Box::new(leader))?;
     shared.set_health(State::Ok, "");
     shared.source.unreachable.store(false, Ordering::Relaxed);
     writer
@@ -89,6 +104,11 @@ pub(super) fn follow(database: &Database, replica: Option<Replica>) -> Result<()
     if replica.is_some() {
         shared.set_health(State::Stale, "looking for the leader");
     }
+    start_follower(database, replica)
+}
+
+pub(super) fn start_follower(database: &Database, replica: Option<Replica>) -> Result<()> {
+    let shared = database.shared();
     let upstream = Box::new(PeerUpstream { shared: shared.clone(), source: None });
     *lock(&database.0.follower) =
         Some(FollowerThread::start(Follower::new(shared.clone(), upstream, replica)?)?);
@@ -166,22 +186,13 @@ fn redirect(shared: &Shared, leader: &Contact) {
 pub(crate) fn step_down(database: &Database) -> Result<()> {
     let shared = database.shared();
     let stepped = while_clients_wait(shared, || {
-        let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
+        drop(database.awake());
+        database.finish_admitted_writes();
         let writer = lock(&database.0.writer).take();
         let leader = writer.map(|writer| writer.close().ok_or_else(closing)).transpose()?;
         shared.ensure_not_failed()?;
         complete(database.last_writes_confirmed());
-        if was_backed {
-            make_current(options, 0)?;
-        }
-        shared.membership.change(options, |state| {
-            (state.file.record.leads, state.file.own_disk) = (false, true);
-            state.file.configured_to_lead |= was_backed;
-            Ok(())
-        })?;
-        shared.set_role(Role::Reader);
-        database.stop_confirming();
-        shared.membership.news.send_replace(());
+        stop_leading(database)?;
         let Some(leader) = leader else { return Ok(()) };
         *lock(&shared.readers) = Registry::default();
         let replica = leader
@@ -189,11 +200,28 @@ pub(crate) fn step_down(database: &Database) -> Result<()> {
             .into_following()?
             .map_or_else(|| Replica::serve_copy(shared, 0), Ok)?;
         replica.store.set_sync(Sync::Full)?;
-        tracing::info!(database = %options.name, position = %shared.position(), "stepped down");
+        tracing::info!(database = %shared.options.name, position = %shared.position(), "stepped down");
         follow(database, Some(replica))
     });
     // Half a change of role serves no purpose, and a restart completes it.
     stepped.inspect_err(|error| shared.storage_failed(error))
+}
+
+pub(super) fn stop_leading(database: &Database) -> Result<()> {
+    let shared = database.shared();
+    let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
+    if was_backed {
+        make_current(options, 0)?;
+    }
+    shared.membership.change(options, |state| {
+        (state.file.record.leads, state.file.own_disk) = (false, true);
+        state.file.configured_to_lead |= was_backed;
+        Ok(())
+    })?;
+    shared.set_role(Role::Reader);
+    database.stop_confirming();
+    shared.membership.news.send_replace(());
+    Ok(())
 }
 
 /// Promises a candidate to confirm nothing older than its promotion, and then states this node's position.
@@ -209,8 +237,11 @@ pub(super) fn seal(database: &Database, promise: &Promise) -> Result<NodeView> {
     if sealed(&me)? == me.record {
         return Ok(me);
     }
-    // A follower in a chain keeps its source.
-    if shared.membership.state().source.as_ref().is_none_or(|(_, route)| route.len() == 1) {
+    if shared.membership.is_managed() {
+        // Clients' writes wait until the candidate says where it takes them.
+        lock(&shared.source.writer_url).take();
+    } else if shared.membership.state().source.as_ref().is_none_or(|(_, route)| route.len() == 1) {
+        // A follower in a chain keeps its source.
         redirect(shared, &promise.candidate);
     }
     if database.role() == Role::Writer {

@@ -2,21 +2,26 @@
 //!
 //! A follower stays with a source for as long as that has a route to the leader. Otherwise it tries the configured
 //! nodes in their order, and then every node that it knows of. A node without a route still gives what it has.
+//! A member of a cluster follows only the node that the manager or its own promise names.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use super::first_copy;
 use super::remote_source::{RemoteSource, call};
 use crate::acknowledge::roster;
 use crate::change::Timestamp;
 use crate::change::member::{MemberId, NodeRecord, NodeView, rank};
+use crate::engine::database::Database;
 use crate::engine::follow::follower::Upstream;
 use crate::engine::options::Ship;
 use crate::engine::replica::files::random;
 use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
+use crate::order::grant::{self, Grant};
 use crate::order::promotion::contacts;
 use crate::order::succession::{Succession, judge};
 use crate::ship::message::{PeerRequest, Stand};
@@ -92,6 +97,35 @@ impl PeerUpstream {
         Ok(source)
     }
 
+    fn fetch_from_assigned(&self) -> Result<RemoteSource> {
+        let membership = &self.shared.membership;
+        let assigned = {
+            let mut state = membership.state();
+            state.cluster.fetching_since = Some(Instant::now());
+            let source =
+                grant::source(state.cluster.complete.as_ref(), state.file.record.promises.last());
+            source.filter(|source| source.name != self.shared.options.node).cloned()
+        };
+        let fetched = assigned
+            .ok_or_else(|| no_leader("the cluster has yet to choose one".into()))
+            .and_then(|assigned| {
+                let source = self.try_source(&assigned.url, true)?;
+                let is_same = source.stand.view.contact.id == assigned.id;
+                is_same
+                    .then_some(source)
+                    .ok_or_else(|| no_leader(format!("{} has a new data directory", assigned.name)))
+            });
+        let mut state = membership.state();
+        state.cluster.fetching_since = None;
+        fetched.map_err(|error| match error.code() {
+            "CLOSING" | "HISTORY_DISPUTED" => error,
+            _ => {
+                (state.source, *lock(&self.shared.source.writer_url)) = (None, None);
+                error.hint("`syncline cluster status` says what the cluster waits for")
+            }
+        })
+    }
+
     fn choose(&self) -> Result<RemoteSource> {
         let (membership, ship) = (&self.shared.membership, self.shared.options.replication.ship);
         let (forced, current) = {
@@ -110,6 +144,9 @@ impl PeerUpstream {
             return is_intact
                 .then_some(source)
                 .ok_or_else(|| no_leader(format!("{url} has lost commits")));
+        }
+        if membership.is_managed() {
+            return self.fetch_from_assigned();
         }
         let mut failure: Option<Error> = None;
         let pushing = (ship == Ship::Push).then(|| PUSHING_SOURCE.to_owned());
@@ -137,6 +174,35 @@ impl PeerUpstream {
             failure = failure.filter(|_| error.code() != "HISTORY_DISPUTED").or(Some(error));
         }
         Err(failure.unwrap_or_else(|| no_leader("it knows of no other node".into())))
+    }
+}
+
+impl Database {
+    /// Takes note of an epoch that the manager has marked complete, and turns the follower to its leader.
+    pub(crate) fn learn_complete(&self, granted: &Grant) {
+        let membership = &self.shared().membership;
+        let mut state = membership.state();
+        if state
+            .cluster
+            .complete
+            .as_ref()
+            .is_some_and(|known| known.promotion.term >= granted.promotion.term)
+        {
+            return;
+        }
+        (state.cluster.complete, state.cluster.misses_leader) = (Some(granted.clone()), false);
+        let is_on_its_way = state
+            .file
+            .record
+            .promises
+            .last()
+            .is_some_and(|promise| promise.promotion.term >= granted.promotion.term);
+        drop(state);
+        if !is_on_its_way {
+            membership.interrupt.notify_one();
+        }
+        membership.confirmed.send_replace(());
+        self.wake();
     }
 }
 
@@ -187,6 +253,12 @@ impl Upstream for PeerUpstream {
 
     fn disconnect(&mut self) {
         self.source = None;
+    }
+
+    fn copy_file(&mut self, path: &Path) -> Result<bool> {
+        self.source
+            .as_ref()
+            .map_or(Ok(false), |source| first_copy::copy_file(&self.shared, source, path))
     }
 
     fn pace(&self) -> Option<Duration> {

@@ -122,8 +122,12 @@ struct PoolState {
     open: BTreeMap<u64, Instant>,
     slots_taken: u64,
     threads: Vec<Background>,
+    /// How many of the configured threads have started.
+    started: usize,
     /// So many threads are to end.
     surplus: usize,
+    /// A connection was given back since the last look for unused ones.
+    was_used: bool,
     closed: bool,
 }
 
@@ -143,15 +147,12 @@ pub(crate) struct ReadPool {
 }
 
 impl ReadPool {
-    /// Starts the threads.
-    pub fn start(shared: Arc<Shared>) -> std::io::Result<ReadPool> {
+    /// Its threads start with the first reads that need them, for a node may have thousands of idle databases.
+    pub fn new(shared: Arc<Shared>) -> ReadPool {
         let inner = Mutex::new(PoolState::default());
         let (arrived, limit) = (Condvar::new(), shared.options.limits.queue);
         let pool = Arc::new(Pool { inner, arrived, limit, long: AtomicU32::new(0) });
-        let readers = ReadPool { pool, shared };
-        let count = readers.shared.options.readers.max(1);
-        (0..count).try_for_each(|_| readers.add_thread(&mut lock(&readers.pool.inner)))?;
-        Ok(readers)
+        ReadPool { pool, shared }
     }
 
     fn add_thread(&self, inner: &mut PoolState) -> std::io::Result<()> {
@@ -225,6 +226,10 @@ impl ReadPool {
         if inner.closed || inner.work.len() >= self.pool.limit {
             return Err(busy());
         }
+        if inner.started < self.shared.options.readers.max(1) {
+            self.add_thread(&mut inner).map_err(|error| busy().source(error))?;
+            inner.started += 1;
+        }
         inner.work.push_back(task);
         drop(inner);
         self.pool.arrived.notify_one();
@@ -243,12 +248,27 @@ impl ReadPool {
         self.shared.serving.open(ReadConnection::open)
     }
 
+    /// Closes the idle connections and ends the threads, if no read has ended since the last call. Returns whether
+    /// there were any connections.
+    pub fn release_if_unused(&self) -> bool {
+        let mut inner = lock(&self.pool.inner);
+        let is_unused =
+            !std::mem::take(&mut inner.was_used) && !inner.idle.is_empty() && inner.work.is_empty();
+        if is_unused {
+            inner.idle.clear();
+            inner.surplus += std::mem::take(&mut inner.started);
+            self.pool.arrived.notify_all();
+        }
+        is_unused
+    }
+
     /// Gives a connection back.
     pub fn checkin(&self, generation: u64, reader: ReadConnection) {
         let current = self.shared.serving.file().is_ok_and(|place| place.generation == generation);
         let mut inner = lock(&self.pool.inner);
         if current && !inner.closed && inner.idle.len() < IDLE && reader.db.is_autocommit() {
             inner.idle.push((generation, reader));
+            inner.was_used = true;
         }
     }
 

@@ -10,10 +10,11 @@
 //! A reader uses it at every poll; a writer when it starts, is promoted, or has lost the answer to a COMMIT.
 
 use std::collections::HashSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::{copy_path, current_number, make_current, remove_database};
+use super::files::{clear_next_copy, copy_path, make_current, remove_database};
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
 use crate::change::Version;
@@ -82,8 +83,15 @@ impl Replica {
     }
 
     fn next_rung(&mut self, source: &mut dyn Source) -> Result<Rung, HealError> {
-        let theirs = LogView::of(source).map_err(HealError::reading)?;
+        let mut theirs = LogView::of(source).map_err(HealError::reading)?;
         self.shared.observe_source(&theirs.standing);
+        // Every synchronous write waits for this, so the usual case reads nothing from this copy.
+        let ahead = theirs.with_side(|theirs| {
+            heal::step_ahead(self.store.position(), self.store.lineage(), theirs)
+        });
+        if let Some(rung) = ahead.map_err(HealError::reading)? {
+            return Ok(rung);
+        }
         let mine = LogView::of(&mut self.store).map_err(HealError::Copy)?;
         mine.compare(theirs, heal::next_step).map_err(HealError::reading)
     }
@@ -153,21 +161,43 @@ impl Replica {
         fresh.replace(live).map_err(HealError::Copy)
     }
 
+    /// Serves the file that `copy` puts at the path that it is given, if it returns true. There must be no `live` copy.
+    pub fn load_file(
+        shared: &Arc<Shared>,
+        live: &mut Option<Replica>,
+        copy: impl FnOnce(&Path) -> Result<bool>,
+    ) -> Result<(), HealError> {
+        assert!(live.is_none(), "what only a live copy has would be lost");
+        let number = clear_next_copy(&shared.options).map_err(HealError::Copy)?;
+        if !copy(&copy_path(&shared.options, number)).map_err(HealError::reading)? {
+            return Ok(());
+        }
+        let mut fresh =
+            Replica::open(shared, Some(number), Encoding::default()).map_err(HealError::Copy)?;
+        // A backing file names its writer.
+        fresh.store.release().and_then(|()| fresh.replace(live)).map_err(HealError::Copy)
+    }
+
     /// An empty copy where the options want it.
     fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
         if !shared.is_on_disk() {
             return Replica::open(shared, None, encoding);
         }
-        let options = &shared.options;
-        let number = current_number(options)? + 1;
-        remove_database(options.disk.as_ref(), &copy_path(options, number));
-        Replica::open(shared, Some(number), encoding)
+        Replica::open(shared, Some(clear_next_copy(&shared.options)?), encoding)
     }
 
     /// Takes over what the `old` copy holds, and holds what only that copy has.
     fn inherit(&mut self, old: &mut SqliteStore, source: &mut dyn Source) -> Result<()> {
         let (shared, fresh) = (&self.shared, &mut self.store);
-        old.held()?.iter().try_for_each(|held| held_store::copy_held(held, old, fresh))?;
+        for held in old.held()? {
+            let at = held.commit.position();
+            let is_back = at.version <= fresh.position().version
+                && fresh.lineage().has(at)
+                && source.chain_at(at.version)? == Some(at.chain);
+            if !is_back {
+                held_store::copy_held(&held, old, fresh)?;
+            }
+        }
         let only = LogView::of(old)?.compare(LogView::of(source)?, heal::only_in)?;
         if only != Only::Nothing {
             *lock(&shared.undone) = Some(old.position());

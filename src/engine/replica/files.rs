@@ -64,6 +64,13 @@ pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).trim().parse().unwrap_or(0))
 }
 
+/// The number for a new copy, whose files do not exist.
+pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
+    let number = current_number(options)? + 1;
+    remove_database(options.disk.as_ref(), &copy_path(options, number));
+    Ok(number)
+}
+
 pub(crate) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
     let written =
         options.disk.write_atomic(&options.data_file("copy"), number.to_string().as_bytes());

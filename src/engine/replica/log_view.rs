@@ -18,14 +18,14 @@ impl LogView<'_> {
     }
 
     pub fn compare<T>(
-        self,
-        other: LogView<'_>,
+        mut self,
+        mut other: LogView<'_>,
         decide: fn(&mut Side<'_>, &mut Side<'_>) -> Result<T>,
     ) -> Result<T> {
         self.with_side(|mine| other.with_side(|theirs| decide(mine, theirs)))
     }
 
-    fn with_side<T>(self, work: impl FnOnce(&mut Side<'_>) -> T) -> T {
+    pub fn with_side<T>(&mut self, work: impl FnOnce(&mut Side<'_>) -> T) -> T {
         let chain_at = &mut |version| self.source.chain_at(version);
         work(&mut Side { standing: &self.standing, oldest: self.oldest, chain_at })
     }

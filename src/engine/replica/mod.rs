@@ -25,7 +25,7 @@ use crate::store::disk::Disk;
 use crate::store::sqlite::{SqliteStore, Sync};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Encoding, Source, Store};
-use files::{copy_path, current_copy};
+use files::{copy_path, current_copy, current_number};
 
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
@@ -89,6 +89,20 @@ impl Replica {
         // The copy was complete at the time of its last commit.
         shared.source.fresh_at.store(replica.store.standing()?.at.0, Ordering::Relaxed);
         Ok(replica)
+    }
+
+    /// Opens the copy that is being served, whose last owner has closed it.
+    pub fn resume(shared: &Arc<Shared>) -> Result<Replica> {
+        let replica =
+            Replica::open(shared, Some(current_number(&shared.options)?), Encoding::Utf8)?;
+        if replica.store.position() == shared.position() && shared.serving.file()?.is_in_place() {
+            return Ok(replica);
+        }
+        Err(Error::storage(
+            "COPY_REPLACED",
+            "the database's file was removed or replaced while the node was running",
+        )
+        .hint("restart the node; stop it before you put a backup in place"))
     }
 
     /// A full copy of `source` in memory. Fails with `SOURCE_DAMAGED` if its rows do not give its digest.

@@ -19,7 +19,10 @@ use crate::change::member::{MemberId, NodeRecord, NodeView, Roster};
 use crate::change::{Epoch, Position, Version};
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
+use crate::order::grant::Grant;
+use crate::ship::channel::Channels;
 use crate::ship::link::Link;
+use crate::ship::pages::PageServer;
 use crate::ship::tail::Tail;
 use crate::ship::transfer::TransferServer;
 use crate::ship::tunnel::Tunnel;
@@ -82,6 +85,31 @@ pub(crate) struct MemberState {
     pub disputed: Option<PinnedSource>,
     /// What an operator should know.
     pub note: String,
+    pub cluster: ClusterView,
+}
+
+impl MemberState {
+    /// Whether this node leads, and waiting for its followers has a point.
+    pub fn can_confirm(&self) -> bool {
+        self.confirmations.is_some() && !self.cluster.is_cut_off
+    }
+}
+
+/// What a database and its node's cluster tell each other. Without a cluster it stays empty.
+#[derive(Default)]
+pub(crate) struct ClusterView {
+    /// The last complete epoch that this node knows of.
+    pub complete: Option<Grant>,
+    /// What this node answers to a candidate.
+    pub misses_leader: bool,
+    /// This node leads, but too few members have confirmed it for a lease.
+    pub is_cut_off: bool,
+    /// A shipped COMMIT failed, so this leader needs another epoch.
+    pub has_epoch_ended: bool,
+    /// Since when this leader is syncing a group of ordinary size.
+    pub committing_since: Option<Instant>,
+    /// Since when this follower's fetch is open.
+    pub fetching_since: Option<Instant>,
 }
 
 pub(crate) struct Membership {
@@ -95,11 +123,14 @@ pub(crate) struct Membership {
     pub news: watch::Sender<()>,
     /// Ends the request that this node's follower is waiting in.
     pub interrupt: Notify,
+    /// Wakes a follower that is asleep.
+    pub alarm: Notify,
     /// True while the role changes; requests wait for its end.
     pub changing_role: watch::Sender<bool>,
     pub link: Link,
     pub tunnel: Tunnel,
     pub transfers: TransferServer,
+    pub pages: PageServer,
     pub threads: Mutex<Vec<StopGuard>>,
 }
 
@@ -115,7 +146,11 @@ fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTim
 
 impl Membership {
     /// `new_id` is for a directory that has no id, or that is not the one in which its id was drawn.
-    pub fn load(options: &DatabaseOptions, new_id: MemberId) -> Result<Membership> {
+    pub fn load(
+        options: &DatabaseOptions,
+        new_id: MemberId,
+        channels: Option<Channels>,
+    ) -> Result<Membership> {
         let bytes = options.disk.read(&options.data_file("member")).map_err(failed)?;
         let saved: Option<MemberFile> =
             bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose().map_err(failed)?;
@@ -131,10 +166,12 @@ impl Membership {
             confirmed: watch::Sender::default(),
             news: watch::Sender::default(),
             interrupt: Notify::new(),
+            alarm: Notify::new(),
             changing_role: watch::Sender::default(),
-            link: Link::new(&options.name, &options.peers),
+            link: Link::new(&options.name, &options.peers, channels),
             tunnel: Tunnel::default(),
             transfers: TransferServer::default(),
+            pages: PageServer::default(),
             threads: Mutex::default(),
         })
     }
@@ -143,8 +180,22 @@ impl Membership {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the database to the preset `readers`.
+    pub fn give_up_own_disk(&self, options: &DatabaseOptions) -> Result<()> {
+        self.own_disk.store(false, Ordering::Relaxed);
+        self.change(options, |state| {
+            state.file.own_disk = false;
+            Ok(())
+        })
+    }
+
     pub fn has_own_disk(&self) -> bool {
         self.own_disk.load(Ordering::Relaxed)
+    }
+
+    /// Whether a cluster's manager decides who leads.
+    pub fn is_managed(&self) -> bool {
+        self.link.channels.is_some()
     }
 
     /// Changes the state, and syncs the member file before another thread can see the change. Blocks on storage.
@@ -175,15 +226,17 @@ impl Membership {
         write(options, &mut file, &mut saved)
     }
 
-    /// The acknowledge level of writes that ask for none.
+    /// The database's acknowledge level.
+    pub fn level(&self, options: &DatabaseOptions) -> Level {
+        let is_recorded = self.is_managed() || options.replication.inherit_acknowledge;
+        let recorded = || self.state().file.record.roster.acknowledge.parse().ok();
+        is_recorded.then(recorded).flatten().unwrap_or(options.acknowledge)
+    }
+
+    /// The level of writes that ask for none. It is lower in an epoch that was granted as a degraded one.
     pub fn policy(&self, options: &DatabaseOptions) -> Level {
-        let inherited = || self.state().file.record.roster.acknowledge.parse().ok();
-        options
-            .replication
-            .inherit_acknowledge
-            .then(inherited)
-            .flatten()
-            .unwrap_or(options.acknowledge)
+        let is_alone = self.is_managed() && self.state().file.record.roster.granted == Some(0);
+        if is_alone { self.level(options).min(Level::Disk) } else { self.level(options) }
     }
 }
 

@@ -3,8 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock};
 
+use crate::background::StopSignal;
 use crate::error::{Error, Result};
+use crate::heal::recount::VerifyReport;
 use crate::store::disk::{Disk, FileId};
+use crate::store::sqlite::ReadConnection;
 
 /// Opens a connection of some kind to a file.
 type Connect<T> = fn(&Arc<dyn Disk>, &Path) -> Result<T>;
@@ -18,10 +21,14 @@ pub(crate) struct ServedFile {
 }
 
 impl ServedFile {
+    pub fn is_in_place(&self) -> bool {
+        self.disk.identity(&self.path).ok() == Some(self.identity)
+    }
+
     /// Refuses a file that was moved to the path: SQLite would read it through the old file's write-ahead log.
     fn open<T>(&self, connect: Connect<T>) -> Result<T> {
         let opened = connect(&self.disk, &self.path)?;
-        if self.disk.identity(&self.path).ok() == Some(self.identity) {
+        if self.is_in_place() {
             return Ok(opened);
         }
         Err(Error::unavailable("RESTORED", "the database file was replaced while it was open")
@@ -53,10 +60,20 @@ impl Serving {
         }
     }
 
+    /// Recounts every row on a connection of its own, unless `stop` interrupts it.
+    pub fn recount(&self, stop: &StopSignal) -> Result<VerifyReport> {
+        recount_on(self.open(ReadConnection::open)?.1, stop)
+    }
+
     pub fn switch_to(&self, disk: Arc<dyn Disk>, path: PathBuf) {
         let mut file = self.0.write().unwrap_or_else(|e| e.into_inner());
         let generation = file.as_ref().map_or(1, |file| file.generation + 1);
         let identity = disk.identity(&path).ok().flatten();
         *file = Some(Arc::new(ServedFile { disk, path, identity, generation }));
     }
+}
+
+pub(crate) fn recount_on(mut reader: ReadConnection, stop: &StopSignal) -> Result<VerifyReport> {
+    reader.ends_with(stop.0.clone())?;
+    reader.recount().map(VerifyReport::of)
 }

@@ -15,9 +15,9 @@ use super::write_queue::WriteQueue;
 use crate::background::{Background, StopSignal};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
+use crate::engine::state::serving::recount_on;
 use crate::engine::state::task::no_thread;
 use crate::error::{Kind, Result};
-use crate::heal::recount::VerifyReport;
 use crate::heal::schedule::recount_pause;
 use crate::store::sqlite::ReadConnection;
 
@@ -62,14 +62,11 @@ impl Recounter {
         if !self.is_ok() {
             return Ok(());
         }
-        let recount = |mut reader: ReadConnection| {
-            reader.ends_with(stop.0.clone())?;
-            reader.recount().map(VerifyReport::of)
-        };
-        let report = recount(self.shared.serving.open(ReadConnection::open)?.1)?;
+        let report = self.shared.serving.recount(stop)?;
         let difference = match &self.mirror {
             Some(path) if report.equal => {
-                recount(ReadConnection::open(&self.shared.options.disk, path)?)?.difference()
+                recount_on(ReadConnection::open(&self.shared.options.disk, path)?, stop)?
+                    .difference()
             }
             _ => report.difference(),
         };

@@ -49,6 +49,14 @@ impl WriteQueue {
         self.waiting.programs.load(Ordering::Relaxed)
     }
 
+    /// Whether nothing waits, and no more than so many handles to the queue exist.
+    pub fn is_unused(&self, handles: usize) -> bool {
+        // The writer's thread shares the `Arc`, and holds its lock while it works.
+        Arc::strong_count(&self.writer) <= handles + 1
+            && self.waiting.is_empty()
+            && self.writer.try_lock().is_ok()
+    }
+
     /// Sends a program to the writer; refused with `WRITER_BUSY` if too many wait.
     pub fn run(&self, job: Box<WriteJob>) -> Result<()> {
         if self.waiting.programs.fetch_add(1, Ordering::Relaxed) >= self.limit {

@@ -38,5 +38,6 @@ mod server;
 mod tests;
 mod tree;
 
+pub(crate) use format::io_failed;
 pub(crate) use receiver::{Download, download};
 pub(crate) use server::TransferServer;

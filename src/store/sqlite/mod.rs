@@ -175,6 +175,11 @@ impl SqliteStore {
         Ok(meta::state::position(self.db)?.verified)
     }
 
+    /// Leaves everything in the main file, so that it can be moved. Fails if another connection has it open.
+    pub(crate) fn close_without_log(self) -> Result<()> {
+        self.db.execute_batch("PRAGMA journal_mode = DELETE")
+    }
+
     pub(crate) fn set_sync(&self, sync: Sync) -> Result<()> {
         connection::set_sync(self.db, sync)
     }

@@ -53,9 +53,12 @@ pub(crate) fn first_row(
 pub(crate) fn table(db: Db, shape: &TableShape) -> Result<TableDigest> {
     let mut sum = TableDigest::empty(shape.fingerprint());
     let mut hasher = RowHasher::default();
-    each_row(db, shape, |rowid, values| {
-        hasher.start(rowid);
-        values.iter().for_each(|value| hasher.push(*value));
+    let by_rowid = shape.keyed_by_rowid();
+    db.query(&select_rows(shape), &[], |row| {
+        hasher.start(by_rowid.then(|| row.i64(0)));
+        for i in usize::from(by_rowid)..row.columns() {
+            hasher.push(row.value(i)?);
+        }
         sum.rows += 1;
         sum.digest += hasher.finish();
         Ok(())

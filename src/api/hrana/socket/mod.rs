@@ -119,6 +119,11 @@ fn negotiate(headers: &HeaderMap) -> Result<Option<HranaVersion>> {
     })
 }
 
+/// Accepts a WebSocket that carries another protocol.
+pub(in crate::api) fn switch_to_socket(head: &mut Parts) -> Result<(Response, OnUpgrade)> {
+    switch(head, None)
+}
+
 /// The response after which the connection is a WebSocket.
 fn switch(head: &mut Parts, agreed: Option<HranaVersion>) -> Result<(Response, OnUpgrade)> {
     let invalid = |what: &str| {

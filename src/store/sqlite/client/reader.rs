@@ -1,5 +1,6 @@
 //! A read-only connection for clients' queries.
 
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,6 +71,30 @@ impl ReadConnection {
     /// How many bytes the log keeps, and when its oldest commits were made.
     pub fn log_extent(&self) -> Result<(u64, Option<Timestamp>)> {
         log::extent(self.db)
+    }
+
+    fn pragma(&self, name: &str) -> Result<u64> {
+        Ok(self.db.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0) as u64)
+    }
+
+    /// The bytes of the file, and of its free pages.
+    pub fn file_extent(&self) -> Result<(u64, u64)> {
+        let page = self.pragma("page_size")?;
+        Ok((self.pragma("page_count")? * page, self.pragma("freelist_count")? * page))
+    }
+
+    /// Whole pages of the file, as the open transaction sees them.
+    pub fn file_bytes(&self, range: Range<u64>) -> Result<Vec<u8>> {
+        let (page, mut bytes) =
+            (self.pragma("page_size")?, Vec::with_capacity((range.end - range.start) as usize));
+        let sql = "WITH RECURSIVE wanted(n) AS (SELECT ?1 + 1 UNION ALL SELECT n + 1 FROM wanted WHERE n < ?2) \
+                   SELECT data FROM wanted CROSS JOIN sqlite_dbpage ON pgno = n";
+        self.db.query(
+            sql,
+            &[range.start, range.end].map(|offset| state::int(offset / page)),
+            |row| row.blob(0).map(|page| bytes.extend_from_slice(page)),
+        )?;
+        Ok(bytes)
     }
 
     pub fn held(&self) -> Result<Vec<HeldCommit>> {

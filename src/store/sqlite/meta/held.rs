@@ -20,7 +20,7 @@ pub struct HeldCommit {
     pub commit: Commit,
 }
 
-/// Keeps a commit with its parts.
+/// Keeps a commit with its parts. The opening commit of an epoch has nothing to keep.
 pub(crate) fn hold(
     db: Db,
     commit: &Commit,
@@ -28,6 +28,9 @@ pub(crate) fn hold(
     at: Timestamp,
     parts: Parts<'_>,
 ) -> Result<()> {
+    if commit.parts() == 0 && commit.body().is_empty() {
+        return Ok(());
+    }
     let sql = "INSERT INTO main._syncline_held (at, reason, bytes, frame) VALUES (?1, ?2, ?3, ?4)";
     let frame = commit.frame();
     let args = [int(at.0), ValueRef::Text(reason), int(frame.len() as u64), ValueRef::Blob(frame)];
@@ -100,9 +103,22 @@ impl SqliteStore {
         hold(self.db, commit, reason, at, parts)
     }
 
+    /// Deletes the held commits that are among `applied`. Replaying one would apply it twice.
+    pub(in crate::store::sqlite) fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
+        let is_back = |held: &&HeldCommit| {
+            let found = applied.binary_search_by_key(&held.commit.version(), Commit::version);
+            found.is_ok_and(|index| applied[index].chain() == held.commit.chain())
+        };
+        self.held()?.iter().filter(is_back).try_for_each(|held| self.delete_held(held.id))
+    }
+
     /// Deletes a held commit.
     pub fn discard(&mut self, id: i64) -> Result<()> {
         self.held_one(id)?;
+        self.delete_held(id)
+    }
+
+    fn delete_held(&mut self, id: i64) -> Result<()> {
         self.db.execute(
             "DELETE FROM main._syncline_held_part WHERE held = ?1",
             &[ValueRef::Integer(id)],

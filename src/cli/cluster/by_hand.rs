@@ -1,60 +1,20 @@
-//! `cluster`: shows and changes a leader's list of followers.
+//! Without a manager: a leader's list of followers.
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::admin::connect_within;
-use super::arguments::DatabaseArgs;
-use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, print, print_line, printable};
-use super::runtime::block_on;
-use super::{followers, status};
+use crate::cli::admin::connect_within;
+use crate::cli::arguments::DatabaseArgs;
+use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::output::{note, print, print_line, printable};
+use crate::cli::{followers, status};
 use crate::client::{DatabaseStatus, NodeStatus};
 use crate::engine::ReplicationStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(Debug, Args)]
-pub struct ClusterArgs {
-    #[command(subcommand)]
-    pub action: ClusterAction,
-}
-
-/// What to do with the list of followers.
-#[derive(Debug, Subcommand)]
-pub enum ClusterAction {
-    /// Shows the leader and its followers. Only the leader knows how far each one is.
-    Status {
-        #[command(flatten)]
-        target: DatabaseArgs,
-        /// One JSON object a line.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Takes a follower off the leader's list. Stop the follower first, or it joins again.
-    Remove {
-        #[command(flatten)]
-        target: DatabaseArgs,
-        /// The follower's name or member id, as `cluster status` shows them.
-        name: String,
-        /// Removes it although it is the last follower that counts.
-        #[arg(long)]
-        accept_loss: bool,
-    },
-}
-
-pub fn run(arguments: &ClusterArgs) -> Outcome {
-    match &arguments.action {
-        ClusterAction::Status { target, json } => block_on(show(target, *json)),
-        ClusterAction::Remove { target, name, accept_loss } => {
-            block_on(remove(target, name, *accept_loss))
-        }
-    }
-}
-
-async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
+pub async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let (_, name, node) = connect_within(target, TIMEOUT).await?;
     let (database, replication) = replicated(&node, &name)?;
     if as_json {
@@ -75,7 +35,7 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     Ok(status::verdict(std::slice::from_ref(database)))
 }
 
-async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
+pub async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
     let (client, database, node) = connect_within(target, TIMEOUT).await?;
     let listed = &replicated(&node, &database)?.1.followers;
     // A wiped node is listed twice under one name, its old directory first.

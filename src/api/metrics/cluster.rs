@@ -1,0 +1,34 @@
+//! A cluster as this node sees it. Voters come and go, so their series are rendered here and not kept by the recorder.
+
+use std::fmt::Write;
+
+use super::followers::head;
+use super::table::escaped;
+use crate::engine::{ClusterDatabase, ClusterStatus};
+
+pub(super) fn render(text: &mut String, status: &ClusterStatus) {
+    head(text, "syncline_cluster_manager_up");
+    let _ = writeln!(text, "syncline_cluster_manager_up {}", u8::from(status.manager.is_some()));
+    head(text, "syncline_cluster_voter_up");
+    for node in status.nodes.iter().filter(|node| node.voter) {
+        let _ = writeln!(
+            text,
+            "syncline_cluster_voter_up{{voter=\"{}\"}} {}",
+            escaped(&node.name),
+            u8::from(node.answers)
+        );
+    }
+    let mut of_database = |name, value: fn(&ClusterDatabase) -> u64| {
+        head(text, name);
+        for database in &status.databases {
+            let _ = writeln!(
+                text,
+                "{name}{{database=\"{}\"}} {}",
+                escaped(&database.name),
+                value(database)
+            );
+        }
+    };
+    of_database("syncline_cluster_leader_up", |it| it.leader.is_some().into());
+    of_database("syncline_cluster_epoch", |it| it.epoch);
+}

@@ -1,0 +1,208 @@
+//! `cluster`: shows and changes a cluster, or the list of followers of a leader that is in none.
+
+mod by_hand;
+pub mod view;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::admin::{self, choose_database};
+use super::arguments::{DatabaseArgs, NodeArgs, PromoteArgs};
+use super::exit::{Exit, Failure, Outcome};
+use super::output::{note, print, print_line, printable};
+use super::runtime::block_on;
+use crate::acknowledge::Level;
+use crate::client::Client;
+use crate::engine::ClusterStatus;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+pub struct ClusterArgs {
+    #[command(subcommand)]
+    pub action: ClusterAction,
+}
+
+/// What to do with a cluster.
+#[derive(Debug, Subcommand)]
+pub enum ClusterAction {
+    /// Shows nodes, leaders, and what is wrong. Outside a cluster: a leader's followers.
+    Status {
+        #[command(flatten)]
+        target: DatabaseArgs,
+        /// One JSON object a line.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Makes a running node a voter, and a member of the databases that it has.
+    Add {
+        #[command(flatten)]
+        target: NodeArgs,
+        /// Its `node.name`, and the address at which the other nodes reach it.
+        #[arg(value_name = "NAME=URL", value_parser = named_url)]
+        member: (String, String),
+    },
+    /// Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader's list.
+    Remove {
+        #[command(flatten)]
+        target: DatabaseArgs,
+        /// The node's name, or a follower's member id, as `cluster status` shows them.
+        name: String,
+        /// Outside a cluster: removes it although it is the last follower that counts.
+        #[arg(long)]
+        accept_loss: bool,
+    },
+    /// Changes a database's acknowledge level while it runs, behind a new epoch.
+    Set {
+        #[command(flatten)]
+        target: DatabaseArgs,
+        /// `disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them.
+        #[arg(long, value_name = "LEVEL")]
+        acknowledge: String,
+    },
+}
+
+fn named_url(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=')
+        .map(|(name, url)| (name.into(), url.into()))
+        .ok_or("write NAME=http://HOST:PORT")
+}
+
+pub fn run(arguments: &ClusterArgs) -> Outcome {
+    match &arguments.action {
+        ClusterAction::Status { target, json } => block_on(show(target, *json)),
+        ClusterAction::Add { target, member: (name, url) } => block_on(add(target, name, url)),
+        ClusterAction::Remove { target, name, accept_loss } => {
+            block_on(remove(target, name, *accept_loss))
+        }
+        ClusterAction::Set { target, acknowledge } => block_on(set(target, acknowledge)),
+    }
+}
+
+/// None for a node that is in no cluster.
+async fn cluster_at(client: &Client) -> Result<Option<ClusterStatus>, Failure> {
+    match client.cluster().await {
+        Ok(cluster) => Ok(Some(cluster)),
+        // An older node lacks the route, and a token for one database may not use it.
+        Err(refused) if client.status().await?.cluster => Err(refused.into()),
+        Err(_) => Ok(None),
+    }
+}
+
+fn database_in(
+    cluster: &ClusterStatus,
+    client: &Client,
+    target: &DatabaseArgs,
+) -> Result<String, Failure> {
+    choose_database(
+        client,
+        target,
+        &cluster.databases.iter().map(|database| database.name.as_str()).collect::<Vec<_>>(),
+    )
+}
+
+async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
+    let client = target.node.client(TIMEOUT)?;
+    let Some(mut cluster) = cluster_at(&client).await? else {
+        return by_hand::show(target, as_json).await;
+    };
+    if target.database.is_some() || client.endpoint().database.is_some() {
+        let name = database_in(&cluster, &client, target)?;
+        cluster.databases.retain(|database| database.name == name);
+        cluster
+            .problems
+            .retain(|problem| problem.databases.is_empty() || problem.databases.contains(&name));
+    }
+    if as_json {
+        let mut line = json!(cluster);
+        line["type"] = "cluster".into();
+        print_line(line)?;
+    } else {
+        print(&view::render(&cluster))?;
+    }
+    Ok(if cluster.problems.is_empty() { Exit::Yes } else { Exit::No })
+}
+
+async fn add(target: &NodeArgs, name: &str, url: &str) -> Outcome {
+    target
+        .client(TIMEOUT)?
+        .change_cluster(json!({"action": "add", "node": name, "url": url}))
+        .await?;
+    print_line(format_args!(
+        "{name} is a voter, and becomes a member of each of its databases when it has caught up"
+    ))?;
+    Ok(Exit::Yes)
+}
+
+async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
+    let client = target.node.client(TIMEOUT)?;
+    if cluster_at(&client).await?.is_none() {
+        return by_hand::remove(target, name, accept_loss).await;
+    }
+    if target.database.is_some() {
+        let hint =
+            "leave --database out; to drop one database from a node, restart the node without it";
+        return Err(Failure::new(
+            Exit::Usage,
+            "CLUSTER_MANAGED",
+            "a node leaves its cluster with all its databases",
+            hint,
+        ));
+    }
+    client.change_cluster(json!({"action": "remove", "node": name})).await?;
+    print_line(format_args!(
+        "{name} is no voter any more, and each database begins an epoch without it"
+    ))?;
+    note("  hint: stop it when `syncline cluster status` at another node no longer lists it");
+    Ok(Exit::Yes)
+}
+
+async fn set(target: &DatabaseArgs, level: &str) -> Outcome {
+    let level =
+        Some(level).filter(|level| *level != "configured").map(str::parse::<Level>).transpose()?;
+    let client = target.node.client(TIMEOUT)?;
+    let database = database_in(&client.cluster().await?, &client, target)?;
+    client.change_cluster(json!({"action": "set", "database": database, "acknowledge": level.map(|level| level.to_string())})).await?;
+    match level {
+        Some(level) => print_line(format_args!(
+            "{database} acknowledges at {level}; a write survives {}",
+            level.survives()
+        ))?,
+        None => print_line(format_args!(
+            "{database} returns to the level in its leader's configuration"
+        ))?,
+    }
+    if level.is_some_and(|level| level <= Level::Disk) {
+        note(
+            "  hint: at this level there is no automatic failover, because only the leader has every write",
+        );
+    }
+    Ok(Exit::Yes)
+}
+
+/// `promote`: any node of a cluster can ask for any member. Other databases are promoted at their own node.
+pub fn promote(arguments: &PromoteArgs) -> Outcome {
+    block_on(async {
+        let client = arguments.target.node.client(admin::TIMEOUT)?;
+        let managed = client.cluster().await.ok().and_then(|cluster| {
+            Some((database_in(&cluster, &client, &arguments.target).ok()?, cluster.node))
+        });
+        let Some((database, asked)) = managed else { return admin::promote(arguments).await };
+        let node = arguments.to.as_ref().unwrap_or(&asked);
+        let promote = |accept_loss| {
+            client.change_cluster(json!({"action": "promote", "database": database, "node": node, "accept_loss": accept_loss}))
+        };
+        // The refusal says what the operator accepts.
+        let (answer, verdict) = match promote(false).await {
+            Err(doubt) if arguments.accept_loss && doubt.code() == "LOSS_POSSIBLE" => {
+                (promote(true).await?, printable(&doubt.to_string()))
+            }
+            promoted => (promoted?, "it has every acknowledged write".into()),
+        };
+        let position = answer["position"].as_str().unwrap_or_default();
+        print_line(format_args!("{node} is the leader of {database} at {position}\n{verdict}"))?;
+        Ok(Exit::Yes)
+    })
+}

@@ -1,0 +1,92 @@
+//! Puts the idle databases of a node that has many to sleep, and recounts their rows meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::hosted::Hosted;
+use crate::background::StopSignal;
+use crate::change::Position;
+use crate::engine::database::Database;
+use crate::engine::peers::fall_asleep;
+use crate::engine::state::health::State;
+use crate::error::Kind;
+use crate::heal::schedule::recount_pause;
+
+/// With no more databases than this, all stay awake: waking delays a write by a few milliseconds.
+const ALWAYS_AWAKE: usize = 24;
+
+/// A database that has not moved from one look to the next falls asleep.
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+struct LastSeen {
+    awake_at: Option<Position>,
+    /// The last recount: where, when, and how long it took.
+    recount: Option<(Position, Instant, Duration)>,
+}
+
+pub(super) fn watch(hosted: impl Fn() -> Vec<Arc<Hosted>>, stop: &StopSignal) {
+    let mut seen = BTreeMap::<String, LastSeen>::new();
+    while stop.sleep(LOOK_EVERY) {
+        let (all, mut has_freed) = (hosted(), false);
+        for one in all.iter().take_while(|_| all.len() > ALWAYS_AWAKE && !stop.is_set()) {
+            has_freed |= seen.entry(one.name().into()).or_default().look(&one.database, stop);
+        }
+        if has_freed {
+            return_free_memory();
+        }
+    }
+}
+
+impl LastSeen {
+    /// Returns whether it may have freed memory.
+    fn look(&mut self, database: &Database, stop: &StopSignal) -> bool {
+        let (position, every) = (database.position(), database.options().full_every);
+        if !database.is_asleep() {
+            let is_idle = self.awake_at.replace(position) == Some(position)
+                && database.shared().reported_health().state == State::Ok;
+            return is_idle && fall_asleep(database).is_ok();
+        }
+        self.awake_at = None;
+        let is_due = |(counted, at, took): (Position, Instant, Duration)| {
+            at.elapsed() >= recount_pause(every, took)
+                && (counted != position || at.elapsed() >= every)
+        };
+        if self.recount.is_none_or(is_due) {
+            let began = Instant::now();
+            recount(database, stop);
+            self.recount = Some((position, Instant::now(), began.elapsed()));
+        }
+        database.readers().release_if_unused()
+    }
+}
+
+/// A copy that differs is woken and stays awake, so that its own checks deal with it.
+fn recount(database: &Database, stop: &StopSignal) {
+    let shared = database.shared();
+    let difference = match shared.serving.recount(stop) {
+        Ok(report) if report.equal => {
+            shared.counters.verified.store(report.position.version.0, Ordering::Relaxed);
+            return shared.counters.verified_when.store(shared.now().0, Ordering::Relaxed);
+        }
+        Ok(report) => report.difference(),
+        Err(error) if error.kind() == Kind::Corrupt => Some(error.to_string()),
+        Err(_) if stop.is_set() => return,
+        Err(error) => {
+            return tracing::warn!(database = %shared.options.name, %error, "could not recount the rows");
+        }
+    };
+    shared.record_recount(difference);
+    drop(database.awake());
+}
+
+/// SQLite allocates from the C library, and glibc keeps freed memory unless it is asked.
+fn return_free_memory() {
+    // SAFETY: it has no preconditions.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    unsafe {
+        libc::malloc_trim(0)
+    };
+}

@@ -1,0 +1,199 @@
+//! This node in its cluster, from start to stop.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Notify, mpsc};
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::hosted::Hosted;
+use super::idle;
+use super::supervisor::supervise;
+use crate::background::{Background, StopGuard};
+use crate::change::member::{Contact, MemberId};
+use crate::dial::Peers;
+use crate::engine::database::Database;
+use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::replica::files::{io_failed, random};
+use crate::engine::state::lock;
+use crate::engine::state::task::{closing, no_thread};
+use crate::error::{Error, Result};
+use crate::manager::{Manager, Seeds};
+use crate::raft::RaftFile;
+use crate::ship::channel::Channels;
+use crate::store::disk::{Disk, NativeDisk};
+
+/// A node that shuts down waits this many leases for its next hand-over.
+const HAND_OVER_LEASES: u32 = 2;
+
+/// Everything a node joins its cluster with.
+#[derive(Debug, Clone)]
+pub struct ClusterOptions {
+    /// The node's name.
+    pub node: String,
+    /// Where the other nodes reach it (`http(s)://host:port`).
+    pub url: String,
+    /// Where it keeps its vote and the manager's register.
+    pub data_dir: PathBuf,
+    /// The addresses of the first voters by name, this node's among them.
+    pub members: BTreeMap<String, String>,
+    /// Instead of `members`: a node of a running cluster.
+    pub join: Option<String>,
+    /// After so long without a confirmed leader, another is chosen.
+    pub lease: Duration,
+    /// This node's token for other nodes, and the certificates that it trusts.
+    pub peers: Peers,
+}
+
+/// A node's part in a cluster: its voter, and the databases whose leaders the cluster chooses. Clones are handles to the
+/// same one.
+///
+/// [`start`](Self::start) it, [`open`](Self::open) the databases, and give it to the node's server, through which the
+/// other nodes reach it.
+#[derive(Clone)]
+pub struct Cluster(pub(super) Arc<ClusterInner>);
+
+pub(super) struct ClusterInner {
+    pub manager: Arc<Manager>,
+    pub hosted: Arc<Mutex<BTreeMap<String, Arc<Hosted>>>>,
+    /// Makes the supervisor take a turn now.
+    pub has_news: Arc<Notify>,
+    opened: mpsc::UnboundedSender<Arc<Hosted>>,
+    tasks: Mutex<Option<(JoinSet<()>, StopGuard)>>,
+    _directory_lock: Box<dyn Send + Sync>,
+}
+
+impl Cluster {
+    /// Starts this node's voter on the current runtime. It finds the others in the background.
+    pub async fn start(options: ClusterOptions) -> Result<Cluster> {
+        let ClusterOptions { node: name, url, data_dir, members, join, lease, peers } = options;
+        let open = move || -> Result<_> {
+            let failed = io_failed("the data directory cannot be locked");
+            NativeDisk.create_dir_all(&data_dir).map_err(&failed)?;
+            let locked = NativeDisk
+                .lock(&data_dir.join("manager.raft.lock"))
+                .map_err(&failed)?
+                .ok_or_else(|| {
+                    Error::invalid(
+                        "DATA_DIR_IN_USE",
+                        format!("another process uses {}", data_dir.display()),
+                    )
+                    .hint("give each node a data directory of its own")
+                })?;
+            Ok((
+                locked,
+                RaftFile::open(
+                    Arc::new(NativeDisk),
+                    &data_dir.join("manager.raft"),
+                    MemberId(random()?),
+                )?,
+            ))
+        };
+        let (_directory_lock, (file, id)) = spawn_blocking(open).await.map_err(|_| closing())??;
+        let manager = Arc::new(
+            Manager::start(Contact { id, name, url }, file, Channels::new(peers, lease), random()?)
+                .await?,
+        );
+        let ((opened, to_supervise), has_news) =
+            (mpsc::unbounded_channel(), Arc::new(Notify::new()));
+        let (mut tasks, voter) = (JoinSet::new(), manager.clone());
+        tasks.spawn(async move { voter.keep_membership(&Seeds { members, join }).await });
+        tasks.spawn(supervise(manager.clone(), to_supervise, has_news.clone()));
+        let hosted = Arc::new(Mutex::new(BTreeMap::new()));
+        let watched = hosted.clone();
+        let watch = move |stop| idle::watch(|| lock(&watched).values().cloned().collect(), &stop);
+        let idle = Background::spawn("syncline-idle", watch).map_err(no_thread)?.detach();
+        let tasks = Mutex::new(Some((tasks, idle)));
+        Ok(Cluster(Arc::new(ClusterInner {
+            manager,
+            hosted,
+            has_news,
+            opened,
+            tasks,
+            _directory_lock,
+        })))
+    }
+
+    /// Opens a database as a member. Its role comes from the manager, not from `options`. Blocks on storage.
+    ///
+    /// Open all databases before the server starts: a node that answers without one is taken off its members.
+    pub fn open(&self, mut options: DatabaseOptions) -> Result<Database> {
+        let manager = &self.0.manager;
+        (options.role, options.node) = (Role::Reader, manager.contact.name.clone());
+        options.replication.own_disk = true;
+        let database = Database::open_among(options, Some(manager.channels.clone()))?;
+        let hosted = Arc::new(Hosted::new(database.clone(), manager));
+        manager.presence.report(hosted.name(), hosted.report());
+        lock(&self.0.hosted).insert(hosted.name().into(), hosted.clone());
+        self.0.opened.send(hosted).map_err(|_| closing())?;
+        Ok(database)
+    }
+
+    pub(crate) fn lease(&self) -> Duration {
+        self.0.manager.channels.lease
+    }
+
+    pub(super) fn hosted(&self, database: &str) -> Result<Arc<Hosted>> {
+        lock(&self.0.hosted).get(database).cloned().ok_or_else(|| {
+            Error::invalid(
+                "DATABASE_UNKNOWN",
+                format!(
+                    "{} has no database {database:?} in its cluster",
+                    self.0.manager.contact.name
+                ),
+            )
+            .hint("`syncline cluster status` shows the databases and their members")
+        })
+    }
+
+    /// Before a shutdown: lets other members take over the databases that this node leads, as long as they do so.
+    pub(crate) async fn hand_over_all(&self) {
+        let manager = &self.0.manager;
+        manager.presence.announce_leaving();
+        let (mut left, mut progressed) = (usize::MAX, Instant::now());
+        loop {
+            let is_led_here = |hosted: &&Arc<Hosted>| {
+                let state = hosted.database.shared().membership.state();
+                state
+                    .cluster
+                    .complete
+                    .as_ref()
+                    .is_some_and(|granted| granted.leader.id == state.file.id)
+            };
+            let led = lock(&self.0.hosted).values().filter(is_led_here).count();
+            let is_being_taken = |name: &String| {
+                manager.record(name).is_ok_and(|(_, record)| record.trying.is_some())
+            };
+            if led < left || lock(&self.0.hosted).keys().any(is_being_taken) {
+                (left, progressed) = (led, Instant::now());
+            }
+            let has_successor = manager
+                .presence
+                .nodes()
+                .iter()
+                .any(|node| !node.is_leaving && !node.copies.is_empty());
+            if led == 0
+                || !has_successor
+                || !manager.has_majority()
+                || progressed.elapsed() > self.lease() * HAND_OVER_LEASES
+            {
+                return;
+            }
+            tokio::time::sleep(self.lease() / 50).await;
+        }
+    }
+
+    /// Resolves when the voter's storage has failed and the process must stop, to the exit code and the reason.
+    pub async fn stopped(&self) -> (u8, String) {
+        (5, self.0.manager.failure().await.to_string())
+    }
+
+    /// Stops the voter. Closing the databases is the caller's.
+    pub async fn stop(&self) {
+        let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return };
+        tasks.shutdown().await;
+        self.0.manager.stop().await;
+    }
+}

@@ -1,0 +1,51 @@
+//! Loads a follower's first copy as the source's file, where [`pages`] can bring it.
+
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use super::remote_source::{RemoteSource, call};
+use crate::engine::replica::files::{random, remove_database};
+use crate::engine::state::Shared;
+use crate::error::Result;
+use crate::heal::recount::VerifyReport;
+use crate::ship::message::PeerRequest;
+use crate::ship::pages;
+use crate::ship::transfer::io_failed;
+use crate::store::disk::{Disk, NativeDisk};
+use crate::store::sqlite::ReadConnection;
+
+/// Puts a synced and recounted copy at `path`. False if it has to be made from rows. After an error, the next call
+/// goes on with what has arrived.
+pub(super) fn copy_file(shared: &Shared, source: &RemoteSource, path: &Path) -> Result<bool> {
+    let (disk, spool) = (&shared.options.disk, shared.options.data_file("pages"));
+    let has_begun_with_rows = shared.options.data_file("download").exists();
+    if disk.vfs() != NativeDisk.vfs() || has_begun_with_rows {
+        return Ok(false);
+    }
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(&spool)
+        .map_err(io_failed)?;
+    let mut fetch = |request| call(shared, &source.url, &PeerRequest::Pages(request));
+    let is_copied = pages::download(random()?, &file, &mut fetch, &mut source.progress())?
+        && std::thread::scope(|scope| {
+            let sync = scope.spawn(|| file.sync_all());
+            // Whatever is wrong with it, a copy from rows names the cause.
+            let counted = ReadConnection::open(disk, &spool).and_then(|copy| copy.recount());
+            let is_sound = counted.is_ok_and(|counted| {
+                counted.0.lineage == source.stand.view.lineage && VerifyReport::of(counted).equal
+            });
+            matches!(sync.join(), Ok(Ok(()))) && is_sound
+        });
+    if is_copied {
+        disk.rename(&spool, path).map_err(io_failed)?;
+        tracing::info!(database = %shared.options.name, source = source.url, "copied the source's file, and recounted its rows");
+    }
+    remove_database(disk.as_ref(), &spool);
+    Ok(is_copied)
+}

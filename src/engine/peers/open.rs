@@ -1,0 +1,114 @@
+//! Opens a database that has a disk of its own, and finds out whether it is still the member that it was.
+
+use super::promote::{not_on_disk, promote};
+use super::transitions::{check_before_leading, follow, lead};
+use crate::change::member::MemberId;
+use crate::engine::database::Database;
+use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::replica::Replica;
+use crate::engine::replica::files::{
+    copy_failed, copy_path, current_number, make_current, open_synced, random, remove_database,
+};
+use crate::engine::state::Shared;
+use crate::error::Result;
+
+/// Opens a database in its recorded role. The configured role counts at the first start, and when it is changed to
+/// `leader`, which acts as a promotion. An epoch that a cluster granted is never resumed.
+pub(crate) fn open(database: &Database) -> Result<()> {
+    let (shared, options) = (database.shared(), database.options());
+    let (file, wants_to_lead) =
+        (shared.membership.state().file.clone(), options.role == Role::Writer);
+    let leads = if file.own_disk {
+        file.record.leads && file.record.roster.granted.is_none()
+    } else {
+        wants_to_lead
+    };
+    let replica = open_copy(database, leads, wants_to_lead)?;
+    if leads {
+        check_before_leading(database)?;
+    }
+    match replica {
+        Some(replica) if shared.own_view().record.leads => return lead(database, replica, None),
+        replica => follow(database, replica)?,
+    }
+    if wants_to_lead && !leads && !file.configured_to_lead {
+        promote(database, options.take_over)?;
+        shared.membership.change(options, |state| {
+            state.file.configured_to_lead = true;
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// A member of a cluster always starts as a follower.
+pub(crate) fn open_as_member(database: &Database) -> Result<()> {
+    follow(database, open_copy(database, false, false)?)
+}
+
+fn exists(options: &DatabaseOptions, number: u64) -> Result<bool> {
+    Ok(options.disk.identity(&copy_path(options, number)).map_err(copy_failed)?.is_some())
+}
+
+fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Option<Replica>> {
+    let (shared, options) = (database.shared(), database.options());
+    let is_managed = shared.membership.is_managed();
+    let (may_lead, was_backed) = (leads || is_managed, !shared.membership.state().file.own_disk);
+    if options.backing.file().is_none() || (may_lead && !shared.is_on_disk()) {
+        return Err(not_on_disk());
+    }
+    if was_backed && may_lead && exists(options, 0)? {
+        make_current(options, 0)?;
+    }
+    let number = current_number(options)?;
+    let has_copy = leads || (shared.is_on_disk() && exists(options, number)?);
+    let mut replica = has_copy.then(|| Replica::serve_copy(shared, number)).transpose()?;
+    // A commit can survive a killed process without having been synced, and this node is about to confirm it.
+    replica.as_mut().map_or(Ok(()), Replica::sync)?;
+    let (head, new_id) = (shared.position(), MemberId(random()?));
+    shared.membership.change(options, |state| {
+        let (now, roster) = (&state.file, &state.file.record.roster);
+        let was_restored = head.version < now.record.vouched || (!has_copy && roster.lists(now.id));
+        // What it wrote or followed outside the cluster must not outrank what the cluster has acknowledged.
+        let was_outside = is_managed && roster.serial > 0 && roster.granted.is_none();
+        let now = &mut state.file;
+        if was_restored || was_outside {
+            (now.id, now.record.vouched) = (new_id, Default::default());
+        }
+        now.configured_to_lead = wants_to_lead && (leads || now.configured_to_lead);
+        (now.own_disk, now.record.leads) = (true, leads);
+        Ok(())
+    })?;
+    Ok(replica)
+}
+
+/// Only a leader by hand knows that its copy has every write.
+pub(crate) fn may_return_to_readers(shared: &Shared) -> bool {
+    let file = &shared.membership.state().file;
+    let is_leader = file.record.leads && file.record.roster.leader.id == file.id;
+    file.own_disk
+        && is_leader
+        && file.record.roster.granted.is_none()
+        && shared.options.backing.file().is_some()
+}
+
+/// Makes the leader's copy the backing file. After a crash at any step, the next start completes the rest.
+pub(crate) fn return_to_readers(shared: &Shared) -> Result<()> {
+    let (options, number) = (&shared.options, current_number(&shared.options)?);
+    let (disk, copy, backing) =
+        (options.disk.as_ref(), copy_path(options, number), copy_path(options, 0));
+    if number > 0 && exists(options, number)? {
+        if exists(options, 0)? {
+            return Err(copy_failed(std::io::Error::other(format!(
+                "{} is in its way",
+                backing.display()
+            ))));
+        }
+        open_synced(options, &copy)?.close_without_log()?;
+        remove_database(disk, &backing);
+        disk.rename(&copy, &backing).map_err(copy_failed)?;
+    }
+    make_current(options, 0)?;
+    tracing::info!(database = %options.name, file = %backing.display(), "the leader's copy is the backing file now");
+    shared.membership.give_up_own_disk(options)
+}

@@ -1,0 +1,228 @@
+//! openraft's storage traits. The state machine lives in memory, and restarts from its snapshot and the committed log.
+
+use std::fmt::Debug;
+use std::io::Cursor;
+use std::ops::{Bound, RangeBounds};
+
+use openraft::StoredMembership;
+use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
+use openraft::{
+    Entry, EntryPayload, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot,
+    SnapshotMeta, StorageError, StorageIOError, Vote,
+};
+use rusqlite::{Connection, Params};
+use tokio::sync::watch;
+
+use super::file::{FileResult, RaftFile, read, write};
+use super::register::{RaftTypes, Register};
+use crate::change::member::Contact;
+
+type Stored<T> = Result<T, StorageError<u64>>;
+type Applied = SnapshotMeta<u64, Contact>;
+
+#[derive(Clone)]
+pub(crate) struct RaftStorage {
+    file: RaftFile,
+    applied: Applied,
+    register: watch::Sender<Register>,
+}
+
+fn failed(error: impl std::error::Error + 'static) -> StorageError<u64> {
+    StorageIOError::write(&error).into()
+}
+
+impl RaftStorage {
+    pub async fn load(file: RaftFile) -> Stored<RaftStorage> {
+        let snapshot = file.transact(|file| read(file, "snapshot")).await.map_err(failed)?;
+        let (applied, register): (Applied, Register) = snapshot.unwrap_or_default();
+        Ok(RaftStorage { file, applied, register: watch::Sender::new(register) })
+    }
+
+    pub fn register(&self) -> watch::Receiver<Register> {
+        self.register.subscribe()
+    }
+
+    async fn transact<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Connection) -> FileResult<T> + Send + 'static,
+    ) -> Stored<T> {
+        self.file.transact(work).await.map_err(failed)
+    }
+
+    /// A snapshot that was built slowly must not replace a newer one that the leader has sent meanwhile.
+    async fn save_snapshot(&self) -> Stored<()> {
+        let state = (self.applied.clone(), self.register.borrow().clone());
+        self.transact(move |file| match read::<(Applied, Register)>(file, "snapshot")? {
+            Some((saved, _)) if saved.last_log_id > state.0.last_log_id => Ok(()),
+            _ => write(file, "snapshot", &state),
+        })
+        .await
+    }
+}
+
+fn snapshot((meta, register): (Applied, Register)) -> Snapshot<RaftTypes> {
+    let bytes = serde_json::to_vec(&register).expect("a register is plain data");
+    Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) }
+}
+
+fn entries(
+    file: &Connection,
+    which: &str,
+    params: impl Params,
+) -> FileResult<Vec<Entry<RaftTypes>>> {
+    let mut select = file.prepare_cached(&format!("SELECT entry FROM log {which}"))?;
+    let texts = select.query_map(params, |row| row.get::<_, String>(0))?;
+    texts.map(|text| Ok(serde_json::from_str(&text?)?)).collect()
+}
+
+impl RaftLogReader<RaftTypes> for RaftStorage {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: R,
+    ) -> Stored<Vec<Entry<RaftTypes>>> {
+        let inclusive = |bound: Bound<&u64>, inward: i64, open: i64| match bound
+            .map(|n| i64::try_from(*n).unwrap_or(i64::MAX))
+        {
+            Bound::Included(n) => n,
+            Bound::Excluded(n) => n.saturating_add(inward),
+            Bound::Unbounded => open,
+        };
+        let bounds =
+            [inclusive(range.start_bound(), 1, 0), inclusive(range.end_bound(), -1, i64::MAX)];
+        self.transact(move |file| {
+            entries(file, "WHERE position BETWEEN ?1 AND ?2 ORDER BY position", bounds)
+        })
+        .await
+    }
+}
+
+impl RaftLogStorage<RaftTypes> for RaftStorage {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Stored<LogState<RaftTypes>> {
+        self.transact(|file| {
+            let (purged, mut last) =
+                (read(file, "purged")?, entries(file, "ORDER BY position DESC LIMIT 1", [])?);
+            Ok(LogState {
+                last_purged_log_id: purged,
+                last_log_id: last.pop().map(|entry| entry.log_id).or(purged),
+            })
+        })
+        .await
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, &vote: &Vote<u64>) -> Stored<()> {
+        self.transact(move |file| write(file, "vote", &vote)).await
+    }
+
+    async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
+        self.transact(|file| read(file, "vote")).await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> Stored<()> {
+        self.transact(move |file| write(file, "committed", &committed)).await
+    }
+
+    async fn read_committed(&mut self) -> Stored<Option<LogId<u64>>> {
+        self.transact(|file| read(file, "committed").map(Option::flatten)).await
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: LogFlushed<RaftTypes>) -> Stored<()>
+    where
+        I: IntoIterator<Item = Entry<RaftTypes>> + Send,
+    {
+        let entries: Vec<_> = entries.into_iter().collect();
+        self.transact(move |file| {
+            for entry in entries {
+                file.execute(
+                    "REPLACE INTO log VALUES (?1, ?2)",
+                    (entry.log_id.index as i64, serde_json::to_string(&entry)?),
+                )?;
+            }
+            Ok(())
+        })
+        .await?;
+        flushed.log_io_completed(Ok(()));
+        Ok(())
+    }
+
+    async fn truncate(&mut self, from: LogId<u64>) -> Stored<()> {
+        let sql = "DELETE FROM log WHERE position >= ?1";
+        self.transact(move |file| Ok(file.execute(sql, [from.index as i64]).map(drop)?)).await
+    }
+
+    async fn purge(&mut self, through: LogId<u64>) -> Stored<()> {
+        self.transact(move |file| {
+            file.execute("DELETE FROM log WHERE position <= ?1", [through.index as i64])?;
+            write(file, "purged", &through)
+        })
+        .await
+    }
+}
+
+impl RaftStateMachine<RaftTypes> for RaftStorage {
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(
+        &mut self,
+    ) -> Stored<(Option<LogId<u64>>, StoredMembership<u64, Contact>)> {
+        Ok((self.applied.last_log_id, self.applied.last_membership.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Stored<Vec<Option<u64>>>
+    where
+        I: IntoIterator<Item = Entry<RaftTypes>> + Send,
+    {
+        let apply = |Entry { log_id, payload }: Entry<RaftTypes>| {
+            let mut revision = None;
+            self.applied.last_log_id = Some(log_id);
+            match payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(swap) => {
+                    self.register.send_modify(|register| revision = register.apply(swap))
+                }
+                EntryPayload::Membership(voters) => {
+                    self.applied.last_membership = StoredMembership::new(Some(log_id), voters)
+                }
+            }
+            revision
+        };
+        Ok(entries.into_iter().map(apply).collect())
+    }
+
+    /// A frozen copy, for the builder runs while more entries are applied.
+    async fn get_snapshot_builder(&mut self) -> Self {
+        RaftStorage { register: watch::Sender::new(self.register.borrow().clone()), ..self.clone() }
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Stored<Box<Cursor<Vec<u8>>>> {
+        Ok(Box::default())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &Applied,
+        bytes: Box<Cursor<Vec<u8>>>,
+    ) -> Stored<()> {
+        self.register.send_replace(serde_json::from_slice(bytes.get_ref()).map_err(failed)?);
+        self.applied = meta.clone();
+        self.save_snapshot().await
+    }
+
+    async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<RaftTypes>>> {
+        Ok(self.transact(|file| read(file, "snapshot")).await?.map(snapshot))
+    }
+}
+
+impl RaftSnapshotBuilder<RaftTypes> for RaftStorage {
+    async fn build_snapshot(&mut self) -> Stored<Snapshot<RaftTypes>> {
+        self.applied.snapshot_id =
+            self.applied.last_log_id.map(|id| id.to_string()).unwrap_or_default();
+        self.save_snapshot().await?;
+        Ok(snapshot((self.applied.clone(), self.register.borrow().clone())))
+    }
+}

@@ -1,0 +1,95 @@
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::testing::{StoreBuilder, Suite, log_id};
+use openraft::{Entry, EntryPayload, RaftSnapshotBuilder, StorageError, Vote};
+
+use super::file::{FileResult, OpenRaftFile, connect};
+use super::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
+use crate::change::member::MemberId;
+use crate::store::disk::NativeDisk;
+use crate::store::vfs::MemoryDisk;
+
+const PATH: &str = "/manager.raft";
+
+impl OpenRaftFile {
+    pub(super) fn lose_power(&mut self) -> FileResult<()> {
+        static SEED: AtomicU64 = AtomicU64::new(0);
+        let Some(disk) = &mut self.forgetful else { return Ok(()) };
+        let left = Arc::new(disk.crash(SEED.fetch_add(1, Ordering::Relaxed)));
+        self.connection = connect(left.as_ref(), Path::new(PATH))?;
+        *disk = left;
+        Ok(())
+    }
+}
+
+fn forgetful_file() -> RaftFile {
+    let disk = Arc::new(MemoryDisk::power_loss());
+    let (file, _) = RaftFile::open(disk.clone(), Path::new(PATH), MemberId(1)).unwrap();
+    file.0.lock().unwrap().forgetful = Some(disk);
+    file
+}
+
+struct OnForgetfulDisk;
+
+impl StoreBuilder<RaftTypes, RaftStorage, RaftStorage> for OnForgetfulDisk {
+    async fn build(&self) -> Result<((), RaftStorage, RaftStorage), StorageError<u64>> {
+        let storage = RaftStorage::load(forgetful_file()).await?;
+        Ok(((), storage.clone(), storage))
+    }
+}
+
+fn swap(revision: u64, value: &str) -> Swap {
+    Swap { key: "main".into(), revision, value: value.into() }
+}
+
+#[test]
+fn the_storage_suite_of_openraft_passes_with_a_power_loss_after_every_call() {
+    Suite::test_all(OnForgetfulDisk).unwrap();
+}
+
+#[test]
+fn one_of_two_swaps_wins_and_may_be_repeated() {
+    let mut register = Register::default();
+    let swaps = [swap(0, "a"), swap(0, "b"), swap(0, "a"), swap(1, "c"), swap(0, "a")];
+    assert_eq!(swaps.map(|swap| register.apply(swap)), [Some(1), None, Some(1), Some(2), None]);
+    assert_eq!(register.get("main"), Some((2, "c")));
+}
+
+#[tokio::test]
+async fn a_restart_begins_with_the_newest_snapshot() {
+    let file = forgetful_file();
+    let (mut storage, mut builders) = (RaftStorage::load(file.clone()).await.unwrap(), Vec::new());
+    for (index, value) in [(0, "a"), (1, "b"), (2, "c")] {
+        builders.push(storage.get_snapshot_builder().await);
+        let entry = Entry {
+            log_id: log_id(1, 1, index),
+            payload: EntryPayload::Normal(swap(index, value)),
+        };
+        storage.apply([entry]).await.unwrap();
+    }
+    for builder in builders.iter_mut().rev() {
+        builder.build_snapshot().await.unwrap();
+    }
+    let register = RaftStorage::load(file).await.unwrap().register();
+    assert_eq!(register.borrow().get("main"), Some((2, "b")));
+}
+
+#[tokio::test]
+async fn a_copied_file_is_a_new_voter() {
+    let dir = tempfile::tempdir().unwrap();
+    let vote_in = async |name: &str, new_id| {
+        let (file, id) =
+            RaftFile::open(Arc::new(NativeDisk), &dir.path().join(name), MemberId(new_id)).unwrap();
+        let mut storage = RaftStorage::load(file).await.unwrap();
+        let had_voted = storage.read_vote().await.unwrap().is_some();
+        storage.save_vote(&Vote::new(1, 1)).await.unwrap();
+        (id.0, had_voted)
+    };
+    assert_eq!(vote_in("original", 1).await, (1, false));
+    assert_eq!(vote_in("original", 2).await, (1, true));
+    std::fs::copy(dir.path().join("original"), dir.path().join("copy")).unwrap();
+    assert_eq!(vote_in("copy", 3).await, (3, false));
+}
