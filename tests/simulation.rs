@@ -11,12 +11,10 @@
 //! | `replica` | a copy as plain values, and a SQLite store on a power-loss disk that must agree with it |
 //! | `checker` | the invariants |
 //! | `rare_cases` | promotions that few seeds reach, written out |
+//! | `cluster` | the same replicas and checker under a manager |
 //!
 //! SQLite takes most of a run's time, so only some seeds have stores beside the plain copies.
 //! `SYNCLINE_SEED=N` replays one run with stores and prints its trace. `SYNCLINE_LONG=1` makes 200,000 runs.
-//!
-//! Another actor, such as a cluster manager, needs its messages in `network::Body` and a step in `World::tick`. The
-//! checker sees only histories, and does not care who granted an epoch.
 //!
 //! Left out: the engine's threads and locks, trimmed logs, reads, `degrade`, and disk images that are put back.
 
@@ -24,6 +22,8 @@
 mod candidate;
 #[path = "simulation/checker.rs"]
 mod checker;
+#[path = "simulation/cluster/mod.rs"]
+mod cluster;
 #[path = "simulation/context.rs"]
 mod context;
 #[path = "simulation/faults.rs"]

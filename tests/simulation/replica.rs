@@ -136,6 +136,10 @@ impl Replica {
         let stored = store.after(Version(0), usize::MAX).unwrap();
         assert!(stored.iter().eq(log.iter().map(Rc::as_ref)), "the logs differ");
         let held = store.held().unwrap().into_iter().map(|held| held.commit);
+        assert!(
+            held.clone().all(|held| !stored.contains(&held)),
+            "a commit that came back is still held"
+        );
         let kept: Vec<_> = held.chain(stored).map(|commit| commit.chain()).collect();
         assert!(
             self.held.iter().all(|undone| kept.contains(undone)),

@@ -1,0 +1,19 @@
+//! The simulation with a manager: epochs are granted by the library's `order::grant`, while members and w change.
+//!
+//! The register is atomic, and it is away while no step reaches it. Nothing that was said is forgotten: a seal, a
+//! confirmation or a "complete" may arrive at any later time, again, or never. That covers lost, repeated and late
+//! messages, and cuts in one direction.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `member` | one node: follows, confirms, writes, crashes |
+//! | `world` | the register, and the six steps |
+//! | `schedule` | seeded runs, and the known-bad twins |
+//! | `traces` | histories that broke earlier versions of the rules |
+//! | `cuts` | `manager::duty` on every directed graph of links: leadership must not flap |
+
+mod cuts;
+mod member;
+mod schedule;
+mod traces;
+mod world;
