@@ -11,6 +11,12 @@
  *   SHIM_FAIL_SUFFIX=-wal   only files whose path ends so are counted and fail
  *   SHIM_ERRNO=28           the error of a failed call (default: EIO)
  *   SHIM_COUNTS=FILE        counts are kept here: two native 64-bit integers, syncs then writes
+ *   SHIM_UNSYNCED=1         what each pwrite replaces is kept in PATH.unsynced until the file's next
+ *                           sync, so that a test can undo it after a SIGKILL, as a power loss would.
+ *                           A record: offset, former file size and length (native 64 bits), then bytes
+ *   SHIM_STALL_FILE=FILE    while this file exists, syncs do not return
+ *   SHIM_FULL_FILE=FILE     while this file exists, writes fail with ENOSPC
+ *   SHIM_PORT_8080=9090     connections to the first port go to the second, where a proxy can cut them
  *
  * The counts live in a shared mapping, so that they outlive a SIGKILL and so that all processes
  * with the same file count together: remove the file to begin again. Without SHIM_COUNTS each
@@ -27,6 +33,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <netinet/in.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -43,11 +50,14 @@ static struct {
     uint64_t fail_times;                  /* 0: for ever */
     const char *suffix;                   /* NULL: every file */
     int error;
+    int keeps_unsynced;
+    const char *stall_file, *full_file;
     uint64_t *counts; /* [0] syncs, [1] writes */
 } shim;
 
 static uint64_t own_counts[2];
 
+static int (*real_connect)(int, const struct sockaddr *, socklen_t);
 static int (*real_fsync)(int);
 static int (*real_fdatasync)(int);
 static int (*real_msync)(void *, size_t, int);
@@ -78,6 +88,7 @@ static uint64_t *open_counts(const char *path) {
 
 __attribute__((constructor)) static void start(void) {
     if (real_write) return;
+    real_connect = dlsym(RTLD_NEXT, "connect");
     real_fsync = dlsym(RTLD_NEXT, "fsync");
     real_fdatasync = dlsym(RTLD_NEXT, "fdatasync");
     real_msync = dlsym(RTLD_NEXT, "msync");
@@ -92,6 +103,9 @@ __attribute__((constructor)) static void start(void) {
     shim.fail_write_at = (uint64_t)number("SHIM_FAIL_WRITE_AT", 0);
     shim.fail_times = (uint64_t)number("SHIM_FAIL_TIMES", 0);
     shim.suffix = getenv("SHIM_FAIL_SUFFIX");
+    shim.keeps_unsynced = (int)number("SHIM_UNSYNCED", 0);
+    shim.stall_file = getenv("SHIM_STALL_FILE");
+    shim.full_file = getenv("SHIM_FULL_FILE");
     shim.error = (int)number("SHIM_ERRNO", EIO);
     shim.counts = counts && *counts ? open_counts(counts) : own_counts;
 }
@@ -132,6 +146,7 @@ static int counted_to_failure(int which, uint64_t fail_at) {
 
 static int sync_fails(int counts) {
     started();
+    while (shim.stall_file && access(shim.stall_file, F_OK) == 0) usleep(10000);
     struct timespec left = {shim.delay_us / 1000000, shim.delay_us % 1000000 * 1000};
     if (shim.delay_us)
         while (nanosleep(&left, &left) == -1 && errno == EINTR) {}
@@ -142,6 +157,10 @@ static int sync_fails(int counts) {
  * delays syncs stay honest. */
 static int write_fails(int fd) {
     started();
+    if (shim.full_file && fd > 2 && is_regular(fd) && path_matches(fd) && access(shim.full_file, F_OK) == 0) {
+        errno = ENOSPC;
+        return 1;
+    }
     if (!shim.fail_write_at && shim.counts == own_counts) return 0;
     int saved = errno;
     int counts = fd > 2 && is_regular(fd) && path_matches(fd);
@@ -149,9 +168,58 @@ static int write_fails(int fd) {
     return counts && counted_to_failure(1, shim.fail_write_at);
 }
 
-int fsync(int fd) { return sync_fails(path_matches(fd)) ? -1 : real_fsync(fd); }
+/* Writes the name of the descriptor's record of unsynced writes; whether it has one. */
+static int unsynced_path(int fd, char path[PATH_MAX]) {
+    char link[64];
+    struct stat st;
+    if (!shim.keeps_unsynced || fstat(fd, &st) || !S_ISREG(st.st_mode) || !st.st_nlink) return 0;
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    ssize_t length = readlink(link, path, PATH_MAX - sizeof ".unsynced");
+    if (length > 0) strcpy(path + length, ".unsynced");
+    return length > 0;
+}
 
-int fdatasync(int fd) { return sync_fails(path_matches(fd)) ? -1 : real_fdatasync(fd); }
+static void keep_unsynced(int fd, size_t length, off64_t offset) {
+    char path[PATH_MAX];
+    struct stat st;
+    if (!unsynced_path(fd, path) || fstat(fd, &st)) return;
+    uint64_t *record = malloc(3 * sizeof *record + length);
+    int kept = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
+    ssize_t old = record ? pread64(fd, record + 3, length, offset) : -1;
+    if (kept < 0 || old < 0) _exit(125);
+    record[0] = (uint64_t)offset, record[1] = (uint64_t)st.st_size, record[2] = (uint64_t)old;
+    real_write(kept, record, 3 * sizeof *record + (size_t)old);
+    close(kept);
+    free(record);
+}
+
+/* Passes a call's result on. If it succeeded, the file's writes count as durable. */
+static int settled(int fd, int result) {
+    char path[PATH_MAX];
+    if (result == 0 && unsynced_path(fd, path)) unlinkat(AT_FDCWD, path, 0);
+    return result;
+}
+
+int fsync(int fd) { return sync_fails(path_matches(fd)) ? -1 : settled(fd, real_fsync(fd)); }
+
+int fdatasync(int fd) { return sync_fails(path_matches(fd)) ? -1 : settled(fd, real_fdatasync(fd)); }
+
+int unlink(const char *path) {
+    char kept[PATH_MAX];
+    if (shim.keeps_unsynced && snprintf(kept, sizeof kept, "%s.unsynced", path) < PATH_MAX)
+        unlinkat(AT_FDCWD, kept, 0);
+    return unlinkat(AT_FDCWD, path, 0);
+}
+
+int connect(int fd, const struct sockaddr *address, socklen_t length) {
+    started();
+    if (address->sa_family != AF_INET) return real_connect(fd, address, length);
+    char name[32];
+    struct sockaddr_in to = *(const struct sockaddr_in *)address;
+    snprintf(name, sizeof name, "SHIM_PORT_%d", ntohs(to.sin_port));
+    to.sin_port = htons((uint16_t)number(name, ntohs(to.sin_port)));
+    return real_connect(fd, (const struct sockaddr *)&to, sizeof to);
+}
 
 int msync(void *start_of, size_t length, int flags) {
     if (!(flags & MS_SYNC)) return real_msync(start_of, length, flags);
@@ -173,9 +241,11 @@ ssize_t writev(int fd, const struct iovec *parts, int count) {
 }
 
 ssize_t pwrite(int fd, const void *bytes, size_t length, off_t offset) {
+    keep_unsynced(fd, length, offset);
     return write_fails(fd) ? -1 : real_pwrite(fd, bytes, length, offset);
 }
 
 ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
+    keep_unsynced(fd, length, offset);
     return write_fails(fd) ? -1 : real_pwrite64(fd, bytes, length, offset);
 }

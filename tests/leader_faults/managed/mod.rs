@@ -1,0 +1,7 @@
+//! Clusters of real programs.
+
+mod failover;
+mod faults;
+mod members;
+mod operating;
+mod voters;
