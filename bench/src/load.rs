@@ -49,6 +49,8 @@ pub enum Kind {
     Insert,
     /// Reads one row by its id.
     Read,
+    /// The same with `Syncline-Read: linearizable`, over HTTP.
+    Linearizable,
 }
 
 /// A statement, as both forms of the protocol have it.
@@ -57,13 +59,13 @@ fn statement(sql: &str, arguments: &str) -> String {
 }
 
 /// The text of one pipeline: what the stock JavaScript client sends for a single statement.
-fn pipeline(address: SocketAddr, statement: &str) -> Vec<u8> {
+fn pipeline(address: SocketAddr, headers: &str, statement: &str) -> Vec<u8> {
     let body = format!(
         r#"{{"baton":null,"requests":[{{"type":"execute","stmt":{statement}}},{{"type":"close"}}]}}"#
     );
     format!(
         "POST /v2/pipeline HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\n\
-         content-length: {}\r\n\r\n{body}",
+         {headers}content-length: {}\r\n\r\n{body}",
         body.len()
     )
     .into_bytes()
@@ -82,19 +84,19 @@ fn select(id: u64) -> String {
 
 /// An insert of one row, over HTTP.
 pub fn write(address: SocketAddr) -> Vec<u8> {
-    pipeline(address, &insert(0))
+    pipeline(address, "", &insert(0))
 }
 
 /// A point read of one row, over HTTP.
 pub fn read(address: SocketAddr, id: u64) -> Vec<u8> {
-    pipeline(address, &select(id))
+    pipeline(address, "", &select(id))
 }
 
 /// The requests of one connection, sent in turn.
 fn requests(args: &Args, client: usize) -> Vec<Vec<u8>> {
     let statements = match args.kind {
         Kind::Insert => vec![insert(client)],
-        Kind::Read => {
+        Kind::Read | Kind::Linearizable => {
             // Any spread will do, as long as it is the same in each run.
             let id = |i: u64| (client as u64 * 7919 + i * 104_729) % args.ids + 1;
             (0..32).map(|i| select(id(i))).collect()
@@ -102,7 +104,10 @@ fn requests(args: &Args, client: usize) -> Vec<Vec<u8>> {
     };
     let request = |statement: &String| match args.websocket {
         true => frames::execute(statement),
-        false => pipeline(args.address, statement),
+        false if args.kind == Kind::Linearizable => {
+            pipeline(args.address, "syncline-read: linearizable\r\n", statement)
+        }
+        false => pipeline(args.address, "", statement),
     };
     statements.iter().map(request).collect()
 }

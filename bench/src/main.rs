@@ -10,6 +10,7 @@
 //! | `apply` | a reader with a backlog of commits of one row, and of a thousand | plain SQLite in transactions of 1,000 rows |
 //! | `postgres` | a writer and a reader over PostgreSQL | plain tokio-postgres; `COPY … TO STDOUT` |
 //! | `leader` | a leader and a follower with disks of their own | PostgreSQL and MariaDB with a synchronous replica; copying the file |
+//! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
@@ -33,6 +34,7 @@ mod apply;
 mod backed;
 mod backed_reader;
 mod block;
+mod cluster;
 mod constant;
 mod cursor;
 mod engine;
@@ -144,6 +146,8 @@ enum Bench {
     Postgres(backed::Args),
     /// A leader and a follower with disks of their own.
     Leader(leader::Args),
+    /// Three nodes under `quorum`.
+    Cluster(cluster::Args),
     /// Comparing and syncing two databases.
     Sync(sync::Args),
     /// A CSV file into a node.
@@ -188,6 +192,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Visible => visible::run(settings),
         Bench::Postgres(args) => backed::run(settings, &args),
         Bench::Leader(args) => leader::run(settings, &args),
+        Bench::Cluster(args) => cluster::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),

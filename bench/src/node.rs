@@ -33,6 +33,14 @@ impl Process {
         unsafe { libc::kill(self.0.id() as i32, signal) };
     }
 
+    /// Seconds of processor time that it has used.
+    pub fn processor_time(&self) -> Result<f64> {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.0.id()))?;
+        let user_and_system =
+            stat.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
+        Ok(user_and_system.map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
+    }
+
     /// A figure of `/proc/PID/status`, in MiB.
     pub fn memory(&self, field: &str) -> Result<f64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
@@ -62,7 +70,17 @@ impl Node {
 
     /// As `start`, but does not wait.
     pub fn spawn(settings: &Settings, dir: &Path, config: Option<&str>) -> Result<Self> {
-        let (address, admin, peer) = (free_address()?, free_address()?, free_address()?);
+        Node::spawn_at(free_address()?, settings, dir, config)
+    }
+
+    /// As `spawn`, for a node whose address others know already.
+    pub fn spawn_at(
+        address: SocketAddr,
+        settings: &Settings,
+        dir: &Path,
+        config: Option<&str>,
+    ) -> Result<Self> {
+        let (admin, peer) = (free_address()?, free_address()?);
         let mut command = Command::new(&settings.syncline);
         command.arg("serve");
         if let Some(config) = config {

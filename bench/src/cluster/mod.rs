@@ -1,0 +1,47 @@
+//! Three nodes under `quorum`. They, the baselines' members and the load generator share this machine's cores and disk.
+
+mod etcd;
+mod hiqlite;
+mod idle;
+mod pauses;
+mod throughput;
+mod trio;
+
+use std::path::PathBuf;
+
+use crate::{Result, Settings};
+
+/// Which measurements to take, and at what sizes.
+#[derive(clap::Args)]
+pub struct Args {
+    /// Only these parts.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// How often the leader is killed, and how often it hands over.
+    #[arg(long, default_value_t = 20)]
+    changes: usize,
+    /// Idle databases on each node.
+    #[arg(long, default_value_t = 1_000)]
+    databases: usize,
+    /// The program of `bench/hiqlite`.
+    #[arg(long, default_value = "target/release/examples/hiqlite-member")]
+    hiqlite: PathBuf,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
+enum Part {
+    Throughput,
+    Pauses,
+    Idle,
+}
+
+/// The `cluster` command.
+pub fn run(settings: &Settings, args: &Args) -> Result<()> {
+    let all = <Part as clap::ValueEnum>::value_variants();
+    let parts = if args.only.is_empty() { all } else { &args.only };
+    parts.iter().try_for_each(|part| match part {
+        Part::Throughput => throughput::run(settings, &args.hiqlite),
+        Part::Pauses => pauses::run(settings, args.changes),
+        Part::Idle => idle::run(settings, args.databases),
+    })
+}
