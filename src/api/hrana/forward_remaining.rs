@@ -1,8 +1,8 @@
 //! Forwards the remaining requests of a pipeline to the writer.
 //!
 //! The requests are sent byte for byte, with their session's state. Stored SQL is sent ahead of them, and those extra
-//! results are stripped. A stream stays at the writer while it has a transaction or stored SQL there; then it
-//! returns, so that its next reads run locally.
+//! results are stripped. A stream stays at the writer until the writer hands it back, so that its next reads run
+//! locally and its next writes find a new leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +56,9 @@ struct WriterPipeline<'a> {
     baton: Option<Text<'a>>,
     /// Set when the writer hands the stream back.
     remembered: Option<StreamState>,
+    /// The stored SQL of a stream that is handed back.
+    #[serde(default)]
+    stored: Vec<(i32, String)>,
     #[serde(borrow)]
     results: Vec<&'a RawValue>,
 }
@@ -78,6 +81,10 @@ impl RemainingRequests<'_> {
             out.comma().raw(result.get());
         }
         stream.texts.clear();
+        for (id, sql) in &answer.stored {
+            // The write must be reported. A text that this node has no room for fails when it is next used.
+            let _ = stream.texts.store(*id, sql);
+        }
         stream.place = self.place(url, answer.baton, answer.remembered)?;
         Ok(ForwardOutcome::Done(
             self.await_receipt(&answered.headers).await,

@@ -71,7 +71,7 @@ pub(super) async fn run(
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
         Ok(None) if closes => run.finish(head, None, None),
-        Ok(None) => match open.hand_back(&head.headers) {
+        Ok(None) => match open.hand_back(&head.headers, database) {
             None => run.finish(head, open.keep(node), None),
             back => run.finish(head, None, back),
         },
@@ -157,13 +157,17 @@ impl PipelineStream {
         Ok(PipelineStream::New(node.streams.open(database, principal)?))
     }
 
-    /// The session state to return to the forwarding node, if no transaction or stored SQL ties the stream to this
-    /// one.
-    fn hand_back(&mut self, headers: &HeaderMap) -> Option<StreamState> {
+    /// What to return to the forwarding node, unless a transaction ties the stream to this one.
+    fn hand_back(&mut self, headers: &HeaderMap, database: &Database) -> Option<ReturnedStream> {
         let stream = self.stream();
         let StreamLocation::Local(session) = &stream.place else { return None };
-        let is_free = session.is_autocommit() && stream.texts.is_empty();
-        (is_free && headers.contains_key(FORWARDED)).then(|| session.remembered())
+        // A reader of a backing database may run the first release, which would drop the stored SQL.
+        let takes_texts = database.shared().membership.has_own_disk();
+        let is_free = session.is_autocommit() && (takes_texts || stream.texts.is_empty());
+        (is_free && headers.contains_key(FORWARDED)).then(|| ReturnedStream {
+            state: session.remembered(),
+            texts: stream.texts.all().map(|(id, sql)| (id, sql.to_string())).collect(),
+        })
     }
 
     /// Keeps it for the next request, unless it has ended at the writer.
@@ -194,6 +198,11 @@ impl PipelineStream {
             PipelineStream::StreamGuard(taken) => taken.into_stream(),
         }
     }
+}
+
+struct ReturnedStream {
+    state: StreamState,
+    texts: Vec<(i32, String)>,
 }
 
 struct PipelineRun<'a> {
@@ -324,13 +333,13 @@ impl PipelineRun<'_> {
         mut self,
         head: &Parts,
         baton: Option<String>,
-        remembered: Option<StreamState>,
+        returned: Option<ReturnedStream>,
     ) -> ApiResult {
         self.out.raw(r#"],"baton":"#).optional(baton.as_deref());
         let base = baton.and_then(|_| base_url(self.node, self.database, head));
         self.out.raw(r#","base_url":"#).optional(base.as_deref());
-        if let Some(remembered) = remembered {
-            self.out.raw(r#","remembered":"#).put(&remembered);
+        if let Some(ReturnedStream { state, texts }) = returned {
+            self.out.raw(r#","remembered":"#).put(&state).raw(r#","stored":"#).put(&texts);
         }
         self.out.raw("}");
         let bytes = self.out.finish(self.receipt.is_some())?;

@@ -60,7 +60,7 @@ impl StoredSql {
         Ok(())
     }
 
-    fn store(&mut self, id: i32, sql: &str) -> Result<()> {
+    pub fn store(&mut self, id: i32, sql: &str) -> Result<()> {
         if self.by_id.contains_key(&id) {
             return Err(Error::invalid("SQL_STORE_TWICE", format!("text {id} is stored already"))
                 .hint("close it first, or use another id"));

@@ -213,3 +213,21 @@ fn a_promoted_follower_changes_to_readers_and_back() {
     voters.insert(0, 4);
     voters.wait_rows(0, &[1, 2, 3, 4]);
 }
+
+#[test]
+fn a_stream_keeps_its_stored_sql_while_the_leader_changes() {
+    let voters = Voters::configured(&[PATIENT; 3]).started().with_table();
+    let (node, mut baton) = (voters.group.addresses()[0], Json::Null);
+    let store = |id: usize| json!({"type": "store_sql", "sql_id": id, "sql": format!("INSERT INTO t VALUES ({id})")});
+    for (id, leader) in [1, 2, 0, 1].into_iter().enumerate() {
+        voters.operate(0, &format!("promote URL --to n{leader}"));
+        // Behind a write, the next round's text is stored at the leader.
+        let mut requests = Vec::from_iter((id == 0).then(|| store(0)));
+        requests.extend([json!({"type": "execute", "stmt": {"sql_id": id}}), store(id + 1)]);
+        let pipeline = json!({"baton": baton, "requests": requests}).to_string();
+        let (_, answer) = request(node, "POST", "/v2/pipeline", &pipeline).unwrap();
+        assert!(!answer.contains("error"), "{answer}");
+        baton = serde_json::from_str::<Json>(&answer).unwrap()["baton"].take();
+    }
+    voters.wait_rows(0, &[0, 1, 2, 3]);
+}
