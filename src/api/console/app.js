@@ -27,6 +27,8 @@ const database = () => {
 /** The node's time when it last answered. Its clock and this machine's may differ, and while it is silent the page never knows
  *  what has become of the others. */
 const now = () => seen.at + seen.ahead;
+/** A copy that has never reached its source counts its age from 1970. */
+const knownLag = ({ at, stale_ms }) => (stale_ms < at / 2 ? stale_ms : null);
 
 // What is asked.
 
@@ -90,7 +92,7 @@ const CHARTS = {
       { name: "half", take: (s) => ms(s.p50_us) }, { name: "99 of 100", take: (s) => ms(s.p99_us) }] }),
   ],
   reader: [
-    new Chart({ title: "Lag: how old this copy may be", series: [{ name: "lag", take: (s) => s.stale_ms }], format: span, least: 100 }),
+    new Chart({ title: "Lag: how old this copy may be", series: [{ name: "lag", take: knownLag }], format: span, least: 100 }),
     new Chart({ title: "Commits applied a second", series: [{ name: "applied", take: (s) => s.applied }], format: per, least: 10 }),
   ],
 };
