@@ -123,6 +123,12 @@ fn acknowledged_writes_survive_and_copies_converge() {
     }
 }
 
+/// A follower undoes commits, and then takes them again from a deposed leader.
+#[test]
+fn commits_that_come_back_in_their_own_epoch_are_no_longer_held() {
+    replay(78_507);
+}
+
 #[test]
 fn a_seed_gives_the_same_run_with_and_without_stores() {
     let end = |has_stores| run(Setup { seed: 1, has_stores, ..Setup::default() }).random.number();

@@ -56,20 +56,23 @@ impl Hunt {
     ///
     /// `SYNCLINE_SEED` runs one program and prints it, `SYNCLINE_PROGRAMS` so many whatever they show;
     /// `SYNCLINE_UNLIKE` makes it a difference if a statement fails only here, or only in SQLite.
+    /// `SYNCLINE_FIRST` resumes a long run at that seed.
     pub fn run(&self) {
         if let Some(seed) = number("SYNCLINE_SEED") {
             let (script, ran) = program::run(seed, self.on_postgres, unlike());
             println!("{script}");
             return ran.unwrap_or_else(|finding| panic!("{finding}"));
         }
-        let (next, failures, began) = (AtomicU64::new(0), Mutex::new(Vec::new()), Instant::now());
+        let first = number("SYNCLINE_FIRST").unwrap_or(0);
+        let (next, failures, began) =
+            (AtomicU64::new(first), Mutex::new(Vec::new()), Instant::now());
         thread::scope(|scope| {
             for _ in 0..THREADS {
                 scope.spawn(|| self.work(&next, &failures, began));
             }
         });
         let failures = failures.into_inner().expect("no thread panicked");
-        println!("{} programs in {:?}", next.into_inner(), began.elapsed());
+        println!("{} programs in {:?}", next.into_inner() - first, began.elapsed());
         assert!(
             failures.is_empty(),
             "{} programs differed:\n{}",

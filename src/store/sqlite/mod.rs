@@ -72,7 +72,7 @@ pub(crate) use schema::is_virtual_sql;
 pub(crate) use write::group::{Point, broken_key};
 pub(crate) use write::run::StatementFailure;
 
-use crate::change::{Lineage, Position, Tag};
+use crate::change::{Lineage, Position, Tag, Version};
 use crate::error::Result;
 use crate::store::Refusals;
 use crate::store::disk::Disk;
@@ -119,6 +119,8 @@ pub struct SqliteStore {
     lineage: Lineage,
     /// `sqlite_sequence` as of the last unit; none if it must be read again.
     sequences: Option<Sequences>,
+    /// No held commit has a later version; none if it must be read again.
+    newest_held: Option<Version>,
     group: Option<write::group::OpenGroup>,
     unit: Option<write::group::OpenUnit>,
     path: PathBuf,

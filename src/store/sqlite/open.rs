@@ -78,6 +78,7 @@ impl SqliteStore {
             tag: Tag::default(),
             lineage: Lineage::default(),
             sequences: None,
+            newest_held: None,
             group: None,
             unit: None,
             path: path.to_owned(),

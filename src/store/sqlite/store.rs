@@ -1,7 +1,7 @@
 //! Implements [`Store`] for SQLite.
 
+use super::meta::log;
 use super::meta::state::{self, int};
-use super::meta::{held, log};
 use super::{SqliteStore, recount, source};
 use crate::change::{
     Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, ValueRef, Version,
@@ -177,7 +177,7 @@ impl SqliteStore {
         }
         // Held in their order, so that a replay can follow it.
         for commit in &commits {
-            held::hold(db, commit, reason, now, &mut |c, index| log::part(db, c.version(), index))?;
+            self.hold(commit, reason, now, &mut |c, index| log::part(db, c.version(), index))?;
         }
         let first = commits.first().ok_or_else(|| unreachable_version(to))?;
         let at = log::at(db, to)?;

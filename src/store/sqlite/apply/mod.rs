@@ -61,14 +61,7 @@ impl SqliteStore {
             self.apply_one(lineage, commit, parts)?;
             *done += 1;
         }
-        // An undone commit can come back only as the inheritance of a later epoch.
-        if commits
-            .first()
-            .zip(lineage.last())
-            .is_some_and(|(first, epoch)| first.version() < epoch.first)
-        {
-            self.release_held(commits)?;
-        }
+        self.release_held(commits)?;
         let group = self.group.as_mut().expect("open");
         if let Some(last) = commits.last() {
             group.at = last.header().at;

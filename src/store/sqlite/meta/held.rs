@@ -21,13 +21,7 @@ pub struct HeldCommit {
 }
 
 /// Keeps a commit with its parts. The opening commit of an epoch has nothing to keep.
-pub(crate) fn hold(
-    db: Db,
-    commit: &Commit,
-    reason: &str,
-    at: Timestamp,
-    parts: Parts<'_>,
-) -> Result<()> {
+fn hold(db: Db, commit: &Commit, reason: &str, at: Timestamp, parts: Parts<'_>) -> Result<()> {
     if commit.parts() == 0 && commit.body().is_empty() {
         return Ok(());
     }
@@ -100,16 +94,24 @@ impl SqliteStore {
         at: Timestamp,
         parts: Parts<'_>,
     ) -> Result<()> {
+        self.newest_held = None;
         hold(self.db, commit, reason, at, parts)
     }
 
     /// Deletes the held commits that are among `applied`. Replaying one would apply it twice.
     pub(in crate::store::sqlite) fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
+        let Some(first) = applied.first() else { return Ok(()) };
+        if self.newest_held.is_some_and(|newest| newest < first.version()) {
+            return Ok(());
+        }
+        let all = self.held()?;
+        self.newest_held =
+            Some(all.iter().map(|held| held.commit.version()).max().unwrap_or_default());
         let is_back = |held: &&HeldCommit| {
             let found = applied.binary_search_by_key(&held.commit.version(), Commit::version);
             found.is_ok_and(|index| applied[index].chain() == held.commit.chain())
         };
-        self.held()?.iter().filter(is_back).try_for_each(|held| self.delete_held(held.id))
+        all.iter().filter(is_back).try_for_each(|held| self.delete_held(held.id))
     }
 
     /// Deletes a held commit.
