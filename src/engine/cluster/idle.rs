@@ -82,8 +82,17 @@ fn recount(database: &Database, stop: &StopSignal) {
     drop(database.awake());
 }
 
-/// SQLite allocates from the C library, and glibc keeps freed memory unless it is asked.
+/// In an idle process, allocators keep freed memory unless they are asked. SQLite allocates from the C library.
 fn return_free_memory() {
+    #[cfg(feature = "mimalloc")]
+    {
+        use mimalloc as _;
+        // SAFETY: this is its signature in mimalloc.h, and it has no preconditions.
+        unsafe extern "C" {
+            safe fn mi_collect(force: bool);
+        }
+        mi_collect(true);
+    }
     // SAFETY: it has no preconditions.
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     unsafe {

@@ -19,6 +19,8 @@ use crate::manager::report::{Activity, CopyReport, Neighbour};
 use crate::order::grant::EpochRecord;
 
 const TURNS_PER_LEASE: u32 = 10;
+/// With more databases, a turn without news is taken only once a beat, since it looks at each of them.
+const MANY_DATABASES: usize = 200;
 /// Candidacies that run at the same time, each on a thread.
 const MOST_CANDIDACIES: usize = 8;
 const SAVE_EVERY: Duration = Duration::from_secs(1);
@@ -75,9 +77,11 @@ pub(super) async fn supervise(
         let has_new_records = register.borrow_and_update().has_changed() || all.len() > known;
         supervisor.turn(&mut all, has_new_records);
         let took = began.elapsed();
+        let pause =
+            if all.len() > MANY_DATABASES { supervisor.manager.presence.interval() } else { turn };
         let mut changes = register.clone();
         tokio::select! {
-            () = tokio::time::sleep(turn) => continue,
+            () = tokio::time::sleep(pause) => continue,
             () = supervisor.has_news.notified() => {}
             Ok(()) = changes.changed() => {}
         }
