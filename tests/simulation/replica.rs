@@ -96,7 +96,10 @@ impl Replica {
         history.lineage.clone_from(&source.lineage);
         self.finish(|store| {
             let commits: Vec<_> = commits.map(|commit| Commit::clone(commit)).collect();
-            store.apply(&source.lineage, &commits, &mut |_, _| unreachable!()).unwrap()
+            let position =
+                store.apply(&source.lineage, &commits, &mut |_, _| unreachable!()).unwrap();
+            store.release_held(&commits).unwrap();
+            position
         });
     }
 

@@ -61,7 +61,14 @@ impl SqliteStore {
             self.apply_one(lineage, commit, parts)?;
             *done += 1;
         }
-        self.release_held(commits)?;
+        // Within one epoch the caller decides: it may be applying held commits, to discard them afterwards.
+        if commits
+            .first()
+            .zip(lineage.last())
+            .is_some_and(|(first, epoch)| first.version() < epoch.first)
+        {
+            self.release_held(commits)?;
+        }
         let group = self.group.as_mut().expect("open");
         if let Some(last) = commits.last() {
             group.at = last.header().at;

@@ -99,7 +99,7 @@ impl SqliteStore {
     }
 
     /// Deletes the held commits that are among `applied`. Replaying one would apply it twice.
-    pub(in crate::store::sqlite) fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
+    pub fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
         let Some(first) = applied.first() else { return Ok(()) };
         if self.newest_held.is_some_and(|newest| newest < first.version()) {
             return Ok(());
