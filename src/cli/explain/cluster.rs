@@ -1,6 +1,6 @@
 //! A database in a cluster. `docs/cluster.md` backs these sentences.
 
-use super::explanation::{Explanation, FailureCost, unsynced};
+use super::explanation::{Explanation, FailureCost, cost, unsynced};
 use super::leader;
 use crate::acknowledge::Level;
 use crate::config::Database;
@@ -56,12 +56,6 @@ fn promises(db: &Database) -> Vec<String> {
 }
 
 fn failures(db: &Database) -> Vec<FailureCost> {
-    let cost = |failure, lost: &str, meanwhile: &str, then: &str| FailureCost {
-        failure,
-        lost: lost.into(),
-        meanwhile: meanwhile.into(),
-        then: then.into(),
-    };
     let (nothing, degrades) = (unsynced(db), db.on_timeout == OnTimeout::Degrade);
     let (pause, rejoins) = (
         "writes wait a little longer than cluster.lease, if enough members are left",

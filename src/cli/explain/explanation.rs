@@ -30,6 +30,10 @@ pub struct FailureCost {
     pub then: String,
 }
 
+pub fn cost(failure: &'static str, lost: &str, meanwhile: &str, then: &str) -> FailureCost {
+    FailureCost { failure, lost: lost.into(), meanwhile: meanwhile.into(), then: then.into() }
+}
+
 /// What is lost of the acknowledged commits when the writer ends without warning.
 pub fn unsynced(db: &Database) -> String {
     match db.acknowledge {

@@ -1,7 +1,7 @@
 //! The preset `leader`. `docs/leader.md` backs these sentences.
 
 use super::super::configure::role_name;
-use super::explanation::{Explanation, FailureCost, PolicyAnswer, unsynced};
+use super::explanation::{Explanation, FailureCost, PolicyAnswer, cost, unsynced};
 use crate::acknowledge::Level;
 use crate::config::Database;
 use crate::config::units::{show_duration, show_size};
@@ -125,12 +125,6 @@ fn without_each_other(db: &Database) -> (&'static str, &'static str) {
 }
 
 fn failures(db: &Database) -> Vec<FailureCost> {
-    let cost = |failure, lost: &str, meanwhile: &str, then: &str| FailureCost {
-        failure,
-        lost: lost.into(),
-        meanwhile: meanwhile.into(),
-        then: then.into(),
-    };
     let (unshipped, alone) = without_each_other(db);
     let unsynced = unsynced(db);
     let promote = match waits_for_followers(db) {
