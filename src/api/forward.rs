@@ -154,13 +154,13 @@ pub(super) fn writer(database: &Database) -> Result<String> {
     // A node that was promoted while it tried to forward a request sends it to itself.
     let own = || (database.role() == Role::Writer).then(|| database.options().advertise.clone());
     let url = database.writer_url().or_else(own).ok_or_else(|| {
-        Error::unavailable("WRITER_UNAVAILABLE", "this node knows of no live writer")
-            .hint("start the writer, or `syncline promote` a reader")
-    });
-    let url = url.map_err(|error| match database.shared().membership.is_managed() {
-        true => error
-            .hint("nothing was written; `syncline cluster status` says what the cluster waits for"),
-        false => error,
+        let error = Error::unavailable("WRITER_UNAVAILABLE", "this node knows of no live writer");
+        match database.shared().membership.is_managed() {
+            false => error.hint("start the writer, or `syncline promote` a reader"),
+            true => error.hint(
+                "nothing was written; `syncline cluster status` says what the cluster waits for",
+            ),
+        }
     })?;
     Ok(url.trim_end_matches('/').to_owned())
 }

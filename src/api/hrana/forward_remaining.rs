@@ -1,7 +1,7 @@
 //! Forwards the remaining requests of a pipeline to the writer.
 //!
 //! The requests are sent byte for byte, with their session's state. Stored SQL is sent ahead of them, and those extra
-//! results are stripped. A stream stays at the writer until the writer hands it back, so that its next reads run
+//! results are stripped. The writer hands a stream back as soon as it can, so that the stream's next reads run
 //! locally and its next writes find a new leader.
 
 use std::sync::Arc;
