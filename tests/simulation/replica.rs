@@ -96,10 +96,8 @@ impl Replica {
         history.lineage.clone_from(&source.lineage);
         self.finish(|store| {
             let commits: Vec<_> = commits.map(|commit| Commit::clone(commit)).collect();
-            let position =
-                store.apply(&source.lineage, &commits, &mut |_, _| unreachable!()).unwrap();
-            store.release_held(&commits).unwrap();
-            position
+            store.release_held_when_applied();
+            store.apply(&source.lineage, &commits, &mut |_, _| unreachable!()).unwrap()
         });
     }
 

@@ -109,11 +109,6 @@ impl Replica {
             ));
         }
         let applied = self.store.apply(&lineage, &commits, &mut |c, i| source.part(c.version(), i));
-        if applied.is_ok()
-            && let Err(error) = self.store.release_held(&commits)
-        {
-            tracing::warn!(%error, "commits that came back may still be held: do not replay them");
-        }
         match applied {
             Ok(after) => assert_eq!(after.version.0, before.0 + commits.len() as u64, "a gap"),
             Err(error) if matches!(error.kind(), Kind::Diverged | Kind::Corrupt) => {

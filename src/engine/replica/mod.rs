@@ -54,7 +54,8 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub fn new(shared: &Arc<Shared>, store: SqliteStore, location: Location) -> Replica {
+    pub fn new(shared: &Arc<Shared>, mut store: SqliteStore, location: Location) -> Replica {
+        store.release_held_when_applied();
         let (shared, settings) = (shared.clone(), Settings::default());
         Replica { store, shared, location, settings, deferred_keys: false }
     }

@@ -121,6 +121,7 @@ pub struct SqliteStore {
     sequences: Option<Sequences>,
     /// No held commit has a later version; none if it must be read again.
     newest_held: Option<Version>,
+    releases_held: bool,
     group: Option<write::group::OpenGroup>,
     unit: Option<write::group::OpenUnit>,
     path: PathBuf,

@@ -79,6 +79,7 @@ impl SqliteStore {
             lineage: Lineage::default(),
             sequences: None,
             newest_held: None,
+            releases_held: false,
             group: None,
             unit: None,
             path: path.to_owned(),

@@ -61,12 +61,7 @@ impl SqliteStore {
             self.apply_one(lineage, commit, parts)?;
             *done += 1;
         }
-        // Within one epoch the caller decides: it may be applying held commits, to discard them afterwards.
-        if commits
-            .first()
-            .zip(lineage.last())
-            .is_some_and(|(first, epoch)| first.version() < epoch.first)
-        {
+        if self.releases_held {
             self.release_held(commits)?;
         }
         let group = self.group.as_mut().expect("open");

@@ -98,8 +98,12 @@ impl SqliteStore {
         hold(self.db, commit, reason, at, parts)
     }
 
-    /// Deletes the held commits that are among `applied`. Replaying one would apply it twice.
-    pub fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
+    /// From now on, applying a held commit also deletes it, in the same transaction. A replay would apply it twice.
+    pub fn release_held_when_applied(&mut self) {
+        self.releases_held = true;
+    }
+
+    pub(crate) fn release_held(&mut self, applied: &[Commit]) -> Result<()> {
         let Some(first) = applied.first() else { return Ok(()) };
         if self.newest_held.is_some_and(|newest| newest < first.version()) {
             return Ok(());
