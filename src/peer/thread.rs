@@ -6,6 +6,8 @@ use std::sync::mpsc;
 
 use tokio::sync::oneshot;
 
+use crate::background::Background;
+
 /// Runs a future on a thread with its own runtime. The thread reads its sockets itself, so no handover adds
 /// latency, and the future may block without delaying other connections.
 ///
@@ -19,10 +21,11 @@ impl PeerThread {
     pub fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel();
         let (hand_over, runtime) = mpsc::channel::<tokio::runtime::Runtime>();
-        std::thread::Builder::new().name(name.into()).spawn(move || {
+        Background::spawn(name, move |_| {
             let Ok(runtime) = runtime.recv() else { return };
             runtime.block_on(futures_util::future::select(stopped, std::pin::pin!(work)));
-        })?;
+        })?
+        .detach();
         // Built last: if the thread could not start, dropping a runtime would panic in an async caller.
         let _ = hand_over.send(tokio::runtime::Builder::new_current_thread().enable_all().build()?);
         Ok(PeerThread { _stop: AssertUnwindSafe(stop) })

@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
+use crate::background::Background;
+
 const QUEUED_LINES: usize = 1024;
 const ROTATE_BYTES: u64 = 64 << 20;
 /// After a failed rotation, the file grows by this much before the next attempt.
@@ -47,8 +49,7 @@ impl AuditFile {
         let has_gap = Arc::new(AtomicBool::new(false));
         let writer =
             AuditWriter { path: path.to_owned(), open: open(path)?, has_gap: has_gap.clone() };
-        let work = move || writer.work(queue);
-        std::thread::Builder::new().name("syncline-audit".into()).spawn(work)?;
+        Background::spawn("syncline-audit", move |_| writer.work(queue))?.detach();
         Ok(AuditFile { commands, has_gap })
     }
 

@@ -12,6 +12,7 @@ use super::Opener;
 use super::execute::{self, Reply, SchemaAudit};
 use crate::api::auth::grants::Scopes;
 use crate::api::auth::principal::Principal;
+use crate::background::Background;
 use crate::change::hex;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::Frame;
@@ -104,7 +105,7 @@ impl Sessions {
         let (calls, queue) = mpsc::sync_channel(QUEUE);
         let running = Arc::new(AtomicUsize::new(0));
         let (working, name) = (running.clone(), new_name()?);
-        let work = move || {
+        let work = move |_| {
             let _place = slot;
             match open(access) {
                 Err(error) => drop(opened.send(Err(error))),
@@ -115,8 +116,7 @@ impl Sessions {
                 }
             }
         };
-        let thread = std::thread::Builder::new().name("gateway".into()).spawn(work);
-        thread.map_err(|e| {
+        Background::spawn("gateway", work).map(Background::detach).map_err(|e| {
             Error::retry("SESSIONS_FULL", format!("no thread for another session: {e}"))
         })?;
         let (engine, interrupt) = is_open.await.map_err(|_| died())??;
