@@ -69,7 +69,7 @@
 //! order  acknowledge  ship  heal      the five questions (merge comes with several writers)
 //!            sync                     are two databases equal, and make them so: needs no node
 //!            raft                     the consensus group under the manager
-//!       store   endpoint              rows, log and position; what diff and sync need of any database
+//!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
 //!            peer                     the HTTP client that reaches another node
 //!      change      dial               values, commits, positions, digests: pure; reaching a server
 //!     buffers   background            memory that all large things share; threads
@@ -77,7 +77,7 @@
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`manager`], [`sync`], [`raft`], [`store`],
-//! [`endpoint`], [`change`], [`peer`], [`dial`], [`buffers`], [`background`], [`error`].
+//! [`endpoint`], [`queue`], [`change`], [`peer`], [`dial`], [`buffers`], [`background`], [`error`].
 //! Begin with [`change`], whose nouns all others use, then [`engine`].
 
 // The pages are read in the source as often as in the browser, and there private names are no riddle.
@@ -100,6 +100,7 @@ pub mod heal;
 pub mod manager;
 pub mod order;
 mod peer;
+pub mod queue;
 mod raft;
 pub mod ship;
 pub mod store;

@@ -345,3 +345,17 @@ fn each_pod_of_the_stateful_set_is_a_member_that_the_others_can_find() {
         assert!(node.hosts.contains(&text(&clients["metadata"]["name"])));
     }
 }
+
+#[test]
+fn west_follows_east_through_the_broker_of_the_relay_recipe() {
+    let compose = &Yaml::load_from_str(file("packaging/relay/compose.yaml").leak()).unwrap()[0];
+    let [east, west] = ["east", "west"].map(|name| config(name, &compose["services"][name]));
+    assert_eq!(west.databases[0].follow, [east.node.advertise.clone().unwrap()]);
+    for (node, role) in [(east, Role::Writer), (west, Role::Reader)] {
+        let database = &node.databases[0];
+        assert_eq!(
+            (database.role, database.queue.as_ref().unwrap().to_string()),
+            (role, "nats://nats:4222/syncline".into())
+        );
+    }
+}

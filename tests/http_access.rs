@@ -55,6 +55,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("clients", "GET", "/v1/databases/{db}/wake", "nnnn f fff y yy", 200),
     ("clients", "POST", "/v1/databases/{db}/readers", "nnnn f fff y yy", 204),
     ("clients", "POST", "/v1/databases/{db}/replicate", "nnnn f fff f yy", 400),
+    ("clients", "POST", "/v1/databases/{db}/queue", "nnnn f fff y yy", 400),
     ("clients", "POST", "/v1/databases/{db}/replay", "nnnn f fff f yy", 400),
     ("clients", "POST", "/v1/gateway", "nnnn f fff y yy", 400),
     ("clients", "POST", "/v1/gateway/{item}", "nnnn f fff y yy", 400),

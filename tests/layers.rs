@@ -12,7 +12,7 @@
 //!            manager
 //! order  acknowledge  ship  merge  heal  sync   (strangers to each other)
 //!             raft
-//!       store   endpoint                   (strangers)
+//!    store   endpoint   queue              (strangers)
 //!             peer
 //!       change    dial                     (strangers)
 //!            buffers
@@ -36,7 +36,7 @@ const LAYERS: &[&[&str]] = &[
     &["buffers", "background"],
     &["change", "dial"],
     &["peer"],
-    &["store", "endpoint"],
+    &["store", "endpoint", "queue"],
     &["raft"],
     &["order", "acknowledge", "ship", "merge", "heal", "sync"],
     &["manager"],
@@ -282,7 +282,7 @@ const ENGINE: &[&[&str]] = &[
     &["replica"],
     &["read", "write", "follow"],
     &["database"],
-    &["backing", "peers"],
+    &["backing", "peers", "relay"],
     &["roles"],
     &["cluster"],
 ];

@@ -224,6 +224,9 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Wake => wake::wake(node, database()?, &call.principal),
         Route::Readers => wake::register(node, database()?, call).await,
         Route::Replicate => replicate::answer(node, database()?, call).await,
+        Route::Queue => {
+            super::queue::answer(node, matched.database.unwrap_or_default(), call).await
+        }
         Route::Replay => admin::replay_here(node, database()?, call).await,
         Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
         Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,

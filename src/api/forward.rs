@@ -8,11 +8,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
 use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
+use super::http::reply::{self, ApiResult};
 use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};
 use crate::buffers::{Buffers, Share};
@@ -95,6 +97,36 @@ impl Forwarder {
         };
         metrics::forwarded(&response);
         response
+    }
+
+    /// Sends a request to the same path at the writer, and returns its response. Waits up to `wait` for a writer.
+    pub async fn relay(
+        &self,
+        database: &Database,
+        (principal, head): (&Principal, &Parts),
+        body: Bytes,
+        wait: Duration,
+    ) -> ApiResult {
+        ensure_not_forwarded(&head.headers, database)?;
+        let (path, until) =
+            (head.uri.path_and_query().map_or("", |path| path.as_str()), Instant::now() + wait);
+        loop {
+            let writer = find_writer(database, until).await?;
+            let url = format!("{writer}{path}");
+            let sent = tokio::select! {
+                sent = self.send(head.method.clone(), &url, (principal, &head.headers), body.clone(), None) => sent,
+                () = database.leader_replaced(&writer) => Err(outcome_unknown(&writer, "it was replaced")),
+            };
+            if !was_not_started(&sent) || Instant::now() >= until {
+                let WriterResponse { status, headers, body, .. } = sent?;
+                let mut response = reply::full(status, "application/json", body);
+                response.headers_mut().extend(
+                    headers.get(CONTENT_TYPE).map(|kind| (Some(CONTENT_TYPE), kind.clone())),
+                );
+                return Ok(response);
+            }
+            pause_for_writer(database).await;
+        }
     }
 
     /// Reads a response. One that does not fit into the node's buffers counts as lost, unless it has a receipt: the

@@ -50,9 +50,11 @@ mod names;
 mod node;
 #[cfg(feature = "otlp")]
 mod otlp;
+mod queue;
 mod replicate;
 mod request_log;
 mod server;
+mod topics;
 mod trace;
 mod wake;
 mod watched_files;

@@ -19,6 +19,7 @@ use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::tls::Tls;
+use super::topics::QueueDatabase;
 use crate::engine::{Cluster, Database};
 use crate::error::{Error, Result};
 
@@ -48,6 +49,7 @@ pub(super) struct Node {
     /// The databases as endpoints, by name.
     pub endpoints: HashMap<String, Gateway>,
     pub cluster: Option<Cluster>,
+    pub queues: QueueDatabase,
     pub audit: Audit,
     /// Set if this process terminates TLS.
     pub tls: Option<Tls>,

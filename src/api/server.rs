@@ -197,6 +197,7 @@ impl Server {
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
             gateway: self.gateway,
             cluster: self.cluster,
+            queues: Default::default(),
             audit: self.audit,
             tls: self.tls,
             name,
@@ -251,6 +252,7 @@ impl Server {
         node.databases.values().for_each(|database| database.set_draining(false));
         node.gateways().for_each(Gateway::clear);
         let _ = tokio::time::timeout(drain, answered.recv()).await;
+        node.queues.close().await;
         Ok(())
     }
 }

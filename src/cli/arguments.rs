@@ -35,6 +35,8 @@ pub enum DemoPreset {
     Leader,
     /// A cluster of three; the leader is killed twice under load, and writes go on.
     Quorum,
+    /// Two datacenters and a queue on a third node; the link is cut and comes back.
+    Relay,
 }
 
 #[derive(Debug, Args, Default)]

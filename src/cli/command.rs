@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use super::{arguments, cluster, diff, gateway, import, sync, token};
+use super::{arguments, cluster, diff, forward, gateway, import, sync, token};
 
 /// Keeps SQL tables in step: across processes, servers and datacenters.
 ///
@@ -57,6 +57,8 @@ pub enum Command {
     Token(token::TokenArgs),
     /// Serves a database to remote `diff` and `sync`, transferring only what differs.
     Gateway(gateway::GatewayArgs),
+    /// Publishes the commits of a node or a backing database to a queue.
+    Forward(forward::ForwardArgs),
 }
 
 #[cfg(test)]

@@ -30,13 +30,15 @@ use super::output::note;
 use crate::api::{export_ended, export_layer};
 
 /// Libraries that log payloads.
-const PAYLOAD_LOGGERS: [&str; 4] =
-    ["tungstenite", "tokio_tungstenite", "tokio_postgres", "mysql_async"];
+const PAYLOAD_LOGGERS: [&str; 6] =
+    ["tungstenite", "tokio_tungstenite", "tokio_postgres", "mysql_async", "async_nats", "rskafka"];
 
 /// Logs to standard error for as long as the process lives.
 pub(super) fn begin(format: LogFormat) {
     // openraft logs several errors for each heartbeat to a node that is down, so it must be asked for by name.
-    let filter_for = |asked: &str| EnvFilter::try_new(format!("openraft=off,{asked}")).ok();
+    let filter_for = |asked: &str| {
+        EnvFilter::try_new(format!("openraft=off,async_nats=off,rskafka=off,{asked}")).ok()
+    };
     let asked = std::env::var("SYNCLINE_LOG").ok().and_then(|asked| filter_for(&asked));
     let filter = asked.or_else(|| filter_for("info")).unwrap_or_default();
     let filter = filter.and(filter_fn(is_safe_to_log));

@@ -8,6 +8,7 @@
 //! diff       are two databases equal     sync                make one equal to another
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
 //! token      access tokens               cluster             a leader's followers
+//! forward    a log to a queue
 //! ```
 //!
 //! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
@@ -27,11 +28,13 @@ mod diff;
 mod exit;
 mod explain;
 mod followers;
+mod forward;
 mod gateway;
 mod held;
 mod import;
 mod log;
 mod output;
+mod queues;
 mod reference;
 mod runtime;
 mod security;
@@ -72,6 +75,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Sync(arguments) => sync::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),
         Command::Gateway(arguments) => gateway::run(&arguments),
+        Command::Forward(arguments) => forward::run(&arguments),
     }
 }
 

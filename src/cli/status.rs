@@ -146,8 +146,12 @@ pub fn notes(database: &DatabaseStatus) -> String {
         out.push_str(&format!("  hint: {step}\n"));
     }
     out.push_str(&followers::describe(database));
+    out.push_str(&super::queues::describe(database));
+    let destinations = || database.queue.iter().flat_map(|queue| &queue.destinations);
     let listed = || database.replication.iter().flat_map(|replication| &replication.followers);
-    let is_listed = |name: &str| listed().any(|follower| follower.node == name);
+    let is_listed = |name: &str| {
+        listed().any(|follower| follower.node == name) || destinations().any(|it| it.node == name)
+    };
     for reader in database.readers.iter().filter(|reader| reader.lost || !is_listed(&reader.node)) {
         let same = reader.position == database.position;
         let version = reader.position.split('.').nth(1).unwrap_or("?");

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
-use crate::engine::{ClusterStatus, ReplicationStatus};
+use crate::engine::{ClusterStatus, QueueStatus, ReplicationStatus};
 
 /// `GET /v1/status`.
 #[derive(Debug, Clone, Deserialize)]
@@ -67,6 +67,8 @@ pub struct DatabaseStatus {
     pub readers: Vec<ReaderEntry>,
     /// Its leader and followers, if it has any.
     pub replication: Option<ReplicationStatus>,
+    /// Its queue, if it has one.
+    pub queue: Option<QueueStatus>,
 }
 
 /// A table in a status.
@@ -104,6 +106,7 @@ impl DatabaseStatus {
     pub fn is_well(&self) -> bool {
         matches!(self.state.as_str(), "ok" | "healing")
             && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
+            && self.queue.as_ref().is_none_or(|queue| queue.problem.is_none())
     }
 }
 

@@ -53,6 +53,7 @@ const POLICY_CONFLICTS: &[PolicyConflict] = &[
     needs_own_disk("stream"),
     needs_own_disk("pull"),
     needs_own_disk("push"),
+    needs_own_disk("queue"),
     needless_merge("last-writer"),
     needless_merge("versions"),
     needless_merge("rule"),
@@ -141,9 +142,7 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
     let (what, hint) = match (key.rsplit('.').next()?, value.as_str()) {
         (_, value) if value == default => return None,
         ("preset", "writers") => ("many writers", LATER),
-        ("preset", "relay") => ("datacenters through a queue", LATER),
         ("order", "clock" | "source") => (value.as_str(), ONLY_LEADER),
-        ("ship", "queue") => (value.as_str(), NO_QUEUE),
         ("merge", "last-writer" | "versions" | "rule") => (value.as_str(), ONLY_REFUSE),
         // Resolving reports unknown values.
         _ => return None,
@@ -154,8 +153,6 @@ fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
 
 const LATER: &str = "write preset = \"readers\" for a shared backing database, \"leader\" for followers with disks of their own, or \"quorum\" for a cluster";
 const ONLY_LEADER: &str = "leave order out: one writer counts (`leader`)";
-const NO_QUEUE: &str =
-    "leave ship out: readers follow the shared backing database, and followers their leader";
 const ONLY_REFUSE: &str = "leave merge out: one writer has nothing to merge";
 
 fn follower(written: &RawConfig, key: &str) -> Error {
@@ -182,6 +179,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(timers(database));
         found.extend(peers(database));
         found.extend(peer_urls(database));
+        found.extend(missing_queue(config, database));
         found.extend(shared_backing(database, &config.databases[..i]));
     }
     found
@@ -338,6 +336,14 @@ fn peer_urls(database: &Database) -> impl Iterator<Item = Error> {
             Error::invalid("CONFIG_INVALID", message)
                 .hint("write \"http://HOST:PORT\" or \"https://HOST:PORT\""),
         )
+    })
+}
+
+fn missing_queue(config: &Config, database: &Database) -> Option<Error> {
+    let key = keys::QUEUE.replace('*', &database.name);
+    (database.ship == Ship::Queue && config.written.get(&key).is_none()).then(|| {
+        Error::invalid("CONFIG_MISSING", format!("{key} is missing"))
+            .hint("write the same on every node: queue = \"http://HOST:PORT\" for a queue on that node, or the URL of a broker")
     })
 }
 

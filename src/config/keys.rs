@@ -37,6 +37,8 @@ pub enum Kind {
     Backing,
     /// `{ a = "http://a:8080" }`; in the environment `a=http://a:8080,b=…`.
     Members,
+    /// The URL of a queue.
+    Queue,
 }
 
 /// A key of the configuration.
@@ -141,7 +143,7 @@ declare_keys! {
     } with { buffers: http.buffers.clone() }
 
     fn database(read) -> Database {
-        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. This version has `readers`, `leader` and `quorum`. With `follow` the default is `leader`; in a cluster it is `quorum`."),
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`."),
         [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`. In a cluster the manager decides it."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
         [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
@@ -152,6 +154,7 @@ declare_keys! {
         [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel? Under `leader` the default is `stream`."),
         [.follow FOLLOW] key("databases.*.follow", List, Some(""),
             "The nodes that a follower follows: the first that has a way to the leader."),
+        [.queue QUEUE] secret("databases.*.queue", Queue, "The queue of the presets `relay` and `writers`: `http(s)://NODE[/DATABASE]`, `nats://HOST:4222`, `kafka://HOST:9092` or `sqs://REGION/PREFIX`. Under another preset, the node that leads publishes its commits there. Only credentials and parameters are hidden."),
         [PULL_EVERY] key("databases.*.pull_every", Duration, Some("10s"), "Under `pull`: how often a follower asks."),
         [.push_to] key("databases.*.push_to", List, Some(""),
             "Followers with `ship = \"push\"`, which this node dials."),
@@ -168,10 +171,10 @@ declare_keys! {
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
-        [.reader_expiry] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back."),
+        [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back. Under `relay` the default is 30d."),
     } with {
         name: read.database.into(),
-        own_disk: ["leader", "quorum"].contains(&read.get::<String>(PRESET).as_str()),
+        own_disk: read.get::<String>(PRESET) != "readers",
         managed: read.written.is_managed(read.database),
         names_preset: read.written.is_explicit(&PRESET.replace('*', read.database)),
         inherit_acknowledge: !read.written.is_explicit(&ACKNOWLEDGE.replace('*', read.database)),

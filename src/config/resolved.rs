@@ -62,6 +62,7 @@ impl Database {
             own_disk: self.own_disk,
             follow: origins(&self.follow),
             ship: self.ship,
+            queue: self.queue.clone(),
             push_to: origins(&self.push_to),
             on_timeout: self.on_timeout,
             returns_to_readers: self.names_preset && !self.own_disk && self.role == Role::Writer,
@@ -159,7 +160,12 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
     if written.text(&path(keys::PRESET)) == Some("quorum") {
         written.set_default(path(keys::ACKNOWLEDGE), "quorum".into());
     }
-    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum")) {
+    if written.text(&path(keys::PRESET)) == Some("relay") {
+        written.set_default(path(keys::SHIP), "queue".into());
+        written.set_default(path(keys::ACKNOWLEDGE), "disk".into());
+        written.set_default(path(keys::READER_EXPIRY), "30d".into());
+    }
+    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum" | "relay")) {
         written.set_default(path(keys::SHIP), "stream".into());
         written.set_default(path(keys::ACKNOWLEDGE), "followers(1)".into());
         written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::acknowledge::Level;
 use crate::api::HttpLimits;
 use crate::engine::{self, BackingPlace, FullMode, OnRestore, Role, WorkingCopy};
+use crate::queue::Broker;
 
 /// The `[node]` section.
 #[derive(Debug, Clone)]
@@ -172,7 +174,7 @@ pub struct Database {
     pub lease: Duration,
     /// Read connections.
     pub read_connections: usize,
-    /// Whether its preset is `leader` or `quorum`.
+    /// Whether its preset is another than `readers`.
     pub own_disk: bool,
     /// Whether a cluster chooses its leader.
     pub managed: bool,
@@ -188,4 +190,6 @@ pub struct Database {
     pub on_timeout: engine::OnTimeout,
     /// Whether `acknowledge` is only the default.
     pub inherit_acknowledge: bool,
+    /// Its queue.
+    pub queue: Option<Arc<dyn Broker>>,
 }

@@ -42,7 +42,7 @@ fn render(lines: &[(String, String, Setting)]) -> String {
 fn shown(key: &Key, raw: &Raw) -> String {
     match (key.kind, raw) {
         (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => format!("{path:?}"),
-        (Kind::Backing | Kind::Url, Raw::Text(url)) => format!("{:?}", discreet(url)),
+        (Kind::Backing | Kind::Url | Kind::Queue, Raw::Text(url)) => format!("{:?}", discreet(url)),
         _ if key.secret => "\"(hidden)\"".into(),
         (Kind::Bool | Kind::Count, Raw::Text(text)) => text.clone(),
         (Kind::List, Raw::Text(text)) => format!("{:?}", split_list(text)),
@@ -96,6 +96,7 @@ fn kind(kind: Kind) -> String {
         Kind::List => "list of texts".into(),
         Kind::Members => "`{ NAME = \"URL\" }`".into(),
         Kind::Acknowledge => "level".into(),
+        Kind::Queue => "URL".into(),
         Kind::Backing => "`sqlite:PATH`".into(),
     }
 }
@@ -152,5 +153,5 @@ full_every = "5m"
 
 Each database answers five questions (see [concepts](../concepts/order.md)): `order`, `acknowledge`,
 `ship` with `topology`, `merge`, and the section `heal`. A `preset` names the combinations that
-people want. In this version there is one, `readers`.
+people want.
 "#;

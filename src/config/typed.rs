@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::keys::{self, Kind};
@@ -15,6 +16,7 @@ use crate::dial::discreet;
 use crate::dial::http::Target;
 use crate::engine::{BackingPlace, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy};
 use crate::error::Error;
+use crate::queue::{self, Broker};
 
 /// Reads typed values. It records an invalid value as a problem and continues with the default.
 pub(super) struct SettingReader<'a> {
@@ -231,6 +233,7 @@ impl FromSetting for Ship {
         match String::parse(read, key).as_str() {
             "pull" => Self::Pull(every),
             "push" => Self::Push,
+            "queue" => Self::Queue,
             _ => Self::Stream,
         }
     }
@@ -272,6 +275,17 @@ impl FromSetting for BackingPlace {
             Some(path) => (!path.is_empty()).then(|| data_dir.join(path)),
             None => text.is_empty().then(PathBuf::new),
         }))
+    }
+}
+
+impl FromSetting for Option<Arc<dyn Broker>> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        let origin = &read.written.get(key)?.origin;
+        let report = |error: Error| {
+            let message = format!("{key} ({origin}): {}", error.message());
+            read.problems.push(Error::invalid("CONFIG_INVALID", message).hint(error.hint_text()));
+        };
+        queue::broker(read.written.text(key).unwrap_or_default()).map_err(report).ok()
     }
 }
 

@@ -26,6 +26,7 @@ mod wait;
 
 pub use peers::Peers;
 pub use trust::nobody;
+pub(crate) use url::decoded;
 pub use url::discreet;
 pub use wait::{beside, block_on, spawn, wait};
 pub(crate) use wait::{complete, timer};

@@ -3,8 +3,7 @@
 use std::net::IpAddr;
 
 /// `%2F` and its like, decoded; or what is wrong with it.
-#[cfg(any(feature = "mysql", feature = "postgres"))]
-pub(super) fn decoded(text: &str) -> Result<String, &'static str> {
+pub(crate) fn decoded(text: &str) -> Result<String, &'static str> {
     let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
     while let [first, tail @ ..] = rest {
         rest = tail;

@@ -5,7 +5,7 @@
 //! ```text
 //!        cluster           a node's databases under a manager: who asks for an epoch, and when
 //!         roles            open, promote, demote: puts a system together from the parts below
-//!    backing   peers       the systems: a shared backing database; nodes with disks of their own
+//! backing  peers  relay    the systems: a shared backing database; nodes with disks of their own; a queue
 //!        database          the handle: sessions, history, status, held commits, verify
 //! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
 //!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
@@ -25,6 +25,7 @@ mod follow;
 mod options;
 mod peers;
 mod read;
+mod relay;
 mod replica;
 mod roles;
 mod sql;
@@ -37,6 +38,7 @@ pub use crate::ship::registry::ReaderStatus;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
+pub(crate) use backing::backing_log;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
     ClusterStatus,
@@ -46,6 +48,7 @@ pub use database::Keep;
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
+pub use database::queue_status::{DestinationStatus, Lag, QueueStatus};
 pub use database::replication_status::{FollowerStatus, ReplicationStatus};
 pub use database::session::{RequestOptions, Session};
 pub use database::status::Status;

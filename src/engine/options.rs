@@ -9,6 +9,7 @@ use crate::acknowledge::Level;
 use crate::buffers::Buffers;
 use crate::change::{Clock, SystemClock};
 use crate::dial::Peers;
+use crate::queue::{Broker, Topic, TopicKind};
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::ResultQuota;
@@ -98,6 +99,8 @@ pub enum Ship {
     Pull(Duration),
     /// As a stream, over a connection that the source dials.
     Push,
+    /// From [`Replication::queue`]. Only snapshots, and what the queue lacks, come from a node.
+    Queue,
 }
 
 /// What happens to a write that too few followers confirm in time.
@@ -127,6 +130,8 @@ pub struct Replication {
     pub inherit_acknowledge: bool,
     /// The preset `readers` was asked for by name, so a recorded leader becomes its writer again.
     pub returns_to_readers: bool,
+    /// While this node leads, it publishes its commits to this queue.
+    pub queue: Option<Arc<dyn Broker>>,
 }
 
 /// Limits on what one client may use.
@@ -297,6 +302,16 @@ impl DatabaseOptions {
             DatabaseOptions { role: Role::Reader, ..DatabaseOptions::leader(data_dir) };
         options.replication.follow.push(url.into());
         options
+    }
+
+    pub(crate) fn topic(&self, kind: TopicKind) -> Topic {
+        Topic {
+            database: self.name.clone(),
+            kind,
+            node: self.node.clone(),
+            keep_for: self.log_keep_for,
+            peers: self.peers.clone(),
+        }
     }
 
     /// The file `DATA_DIR/NAME.suffix`.

@@ -15,7 +15,7 @@ use super::replica::files::io_failed;
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
-use super::{backing, peers};
+use super::{backing, peers, relay};
 use crate::change::Position;
 use crate::error::Result;
 use crate::heal::recount::VerifyReport;
@@ -46,6 +46,7 @@ impl Database {
                 backing::forget_mark(&options).and_then(|()| peers::return_to_readers(shared));
             returned.inspect_err(|_| database.close())?;
         }
+        relay::load_hints(shared);
         let started = match options.role {
             _ if shared.membership.is_managed() => peers::open_as_member(&database),
             _ if shared.membership.has_own_disk() => peers::open(&database),
@@ -57,8 +58,17 @@ impl Database {
                 database.follow(None).and_then(|()| backing::warn_if_last_writer(shared))
             }
         };
-        started.and_then(|()| peers::start_threads(&database)).inspect_err(|_| database.close())?;
+        started.and_then(|()| database.start_threads()).inspect_err(|_| database.close())?;
         Ok(database)
+    }
+
+    fn start_threads(&self) -> Result<()> {
+        peers::start_threads(self)?;
+        self.options()
+            .replication
+            .queue
+            .as_ref()
+            .map_or(Ok(()), |broker| relay::start(self, broker))
     }
 
     /// Makes this reader the writer, in a new epoch. Blocks on storage.

@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
-use hyper::{Method, Request, Uri};
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use hyper_util::client::legacy;
 use hyper_util::rt::TokioExecutor;
 
@@ -43,6 +43,9 @@ pub(crate) use thread::PeerThread;
 
 /// How long a node may take to accept another node's connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The limits of [`PeerClient::post`].
+const POST_TIMEOUT: Duration = Duration::from_secs(120);
+const LARGEST_RESPONSE: usize = 64 << 20;
 /// A connection that idled for longer is not reused. A node closes it after a minute, and a request written at
 /// that moment would have an unknown outcome.
 pub(crate) const POOL_IDLE: Duration = Duration::from_secs(20);
@@ -86,6 +89,30 @@ impl PeerClient {
     pub fn with_timeouts(peers: Peers, connect: Option<Duration>, pool_idle: Duration) -> Self {
         let mut pool = legacy::Client::builder(TokioExecutor::new());
         PeerClient(pool.pool_idle_timeout(pool_idle).build(Connector::new(peers, connect)))
+    }
+
+    /// Posts bytes, and reads the whole response. `headers` replace the defaults.
+    pub async fn post(
+        &self,
+        url: &str,
+        token: Option<&str>,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<(StatusCode, Bytes), Lost> {
+        let mut request = request(Method::POST, url, token, body)?;
+        request
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        request.headers_mut().extend(headers);
+        let (mut response, mut body) =
+            (self.send(request, Timeout::Total(POST_TIMEOUT)).await?, Vec::new());
+        while let Some(chunk) = response.chunk().await? {
+            if body.len() + chunk.len() > LARGEST_RESPONSE {
+                return Err(Lost::Broken("the response is too large".into()));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Ok((response.status, body.into()))
     }
 
     /// Returns as soon as the response's head has arrived. `timeout` goes on applying to its body.

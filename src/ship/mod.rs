@@ -6,6 +6,7 @@
 //! | `stream` | a follower asks for everything after its position, and the source holds the request until there is news |
 //! | `pull` | the same request, at an interval |
 //! | `push` | the same requests, through a `tunnel` that the source dials |
+//! | `queue` | a forwarder publishes the log to a broker, and each datacenter consumes it at its own pace: `relay` |
 //!
 //! Polling costs latency (half the interval, on average) or load (a short interval), so a reader
 //! keeps a stream open to the writer that says when to poll: see [`wake_stream`]. The stream carries
@@ -19,10 +20,6 @@
 //! Followers send each `message` over a `link`. A leader answers from its `tail` while it is still syncing, and a
 //! follower that the log no longer reaches gets a `transfer`; a large first copy comes as `pages`. The databases of a
 //! cluster share a `channel`.
-//!
-//! # What is left out
-//!
-//! `queue`: datacenters joined by a message broker.
 
 pub(crate) mod channel;
 pub(crate) mod link;
@@ -30,6 +27,7 @@ pub(crate) mod message;
 mod news;
 pub(crate) mod pages;
 pub(crate) mod registry;
+pub(crate) mod relay;
 pub(crate) mod report_signature;
 pub(crate) mod tail;
 pub(crate) mod transfer;

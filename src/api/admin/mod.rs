@@ -80,6 +80,7 @@ fn database_json(status: &Status) -> Value {
         "tables": tables,
         "held": status.held,
         "replication": status.replication,
+        "queue": status.queue,
         "healed": healed,
         "healed_at": healed_at,
         "mismatches": status.mismatches,

@@ -6,6 +6,7 @@ import { showCluster } from "./cluster.js";
 import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
+import { showQueue } from "./queue.js";
 import { queryBox } from "./query.js";
 import { showTables } from "./tables.js";
 import { count, levelOf, number, place, span, time, verdict } from "./words.js";
@@ -170,6 +171,7 @@ function showAll() {
   showTabs();
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
+  showQueue(current);
   showTables(current, comparison);
 }
 

@@ -68,6 +68,18 @@ export function list(parent, items, keyOf, make, fill) {
   }
 }
 
+/** Shows rows of texts in the table `id`, or hides its box. The first text is the row's key; `button` may give it one. */
+export function showRows(id, rows, button) {
+  const kinds = [...by(id).parentElement.querySelectorAll("th")].map((head) => head.className);
+  const make = (row) => {
+    const made = cells(kinds);
+    if (button) made.lastElementChild.append(...button(row));
+    return made;
+  };
+  show(by(id).closest(".scroll"), rows.length > 0);
+  list(by(id), rows, ([key]) => key, make, (made, [, ...texts]) => texts.forEach((text, i) => say(made.children[i], text)));
+}
+
 /** A row of a table with so many cells, those of numbers marked. */
 export function cells(kinds) {
   return el("tr", "", ...kinds.map((kind) => el("td", kind)));

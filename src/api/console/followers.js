@@ -20,6 +20,12 @@ export function replicationVerdict(database, awayMs) {
     return { level: "bad", title: "Another node has a conflicting history", text: "Both histories are kept until an operator chooses one.",
       todo: `syncline resolve URL --database ${name} --keep node|peer` };
   }
+  if (database.queue?.problem && ["ok", "stale"].includes(state)) {
+    const text = replication.role === "leader" ? "Writes go on, and are published later." : "Reads are answered from what is here.";
+    return { level: "warn", title: "Nothing passes through the queue", text, todo: database.queue.problem };
+  }
+  // Its destinations are judged as readers are.
+  if (database.queue && replication.role === "leader" && needed(database) === 0 && !replication.followers.length) return null;
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
   if (state === "stale" || (state === "ok" && !replication.source)) {
     return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from what is here; writes are refused.",

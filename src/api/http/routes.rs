@@ -23,7 +23,7 @@ pub(crate) enum Listener {
     Clients,
     /// `admin_listen`.
     Operators,
-    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`] and [`Route::Channel`].
+    /// `peer_listen`: of the routes at `listen`, only [`Route::Replicate`], [`Route::Queue`] and [`Route::Channel`].
     Peers,
 }
 
@@ -76,6 +76,7 @@ pub(crate) enum Route {
     Wake,
     Readers,
     Replicate,
+    Queue,
     Replay,
     SessionBegin,
     SessionCall,
@@ -180,6 +181,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Get,     "/v1/databases/{db}/wake",                Route::Wake,         REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/readers",             Route::Readers,      REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/replicate",           Route::Replicate,    REPLICATE),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/queue",               Route::Queue,        REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/replay",              Route::Replay,       ADMIN),
     row(CLIENTS,   Post,    "/v1/gateway",                            Route::SessionBegin, REPLICATE),
     row(CLIENTS,   Post,    "/v1/gateway/{item}",                     Route::SessionCall,  REPLICATE),
@@ -267,7 +269,10 @@ pub(crate) fn find<'a>(
     let mut takes = RouteLookup::NotFound;
     let is_served = |row: &&RouteSpec| {
         row.listeners.contains(&listener)
-            || matches!((listener, row.route), (Listener::Peers, Route::Replicate | Route::Channel))
+            || matches!(
+                (listener, row.route),
+                (Listener::Peers, Route::Replicate | Route::Channel | Route::Queue)
+            )
     };
     for row in ROUTES.iter().filter(is_served) {
         let Some((database, item)) = matches(row.path, path) else { continue };

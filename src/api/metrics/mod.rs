@@ -19,6 +19,7 @@
 mod cluster;
 mod followers;
 mod http;
+mod queues;
 mod table;
 
 pub(super) use http::{answered, forwarded, refused, route_label};
@@ -125,6 +126,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     let mut text = recorder.prometheus.render();
     render_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
     followers::render(&mut text, &replication);
+    queues::render(&mut text, &seen.iter().map(|(status, _)| status).collect::<Vec<_>>());
     node.cluster.iter().for_each(|it| cluster::render(&mut text, &it.known_status()));
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))

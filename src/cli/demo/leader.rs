@@ -15,7 +15,6 @@ use crate::client::DatabaseStatus;
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
 const STEPS: u32 = 5;
 const BETWEEN_WRITES: Duration = Duration::from_millis(40);
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The nodes' places in `Nodes::all`.
 const A: usize = 0;
@@ -134,7 +133,7 @@ impl LeaderDemo {
             let followers = listed.flat_map(|replication| &replication.followers);
             followers.filter(|it| it.counts && it.confirmed.is_some()).count() >= count
         };
-        self.wait_until("the followers did not join", have_joined).await.map(drop)
+        self.nodes.wait_until("the followers did not join", have_joined).await.map(drop)
     }
 
     async fn show_when_equal(&self, running: &[usize]) -> Result<(), Failure> {
@@ -142,29 +141,10 @@ impl LeaderDemo {
             let copy = |node: usize| seen[node].as_ref().map(|db| (&db.position, &db.digest));
             running.iter().all(|node| copy(*node).is_some() && copy(*node) == copy(running[0]))
         };
-        Ok(print(&self.wait_until("the copies are NOT equal", are_equal).await?)?)
-    }
-
-    /// Polls all nodes until `holds`, and returns the table of what they reported then.
-    async fn wait_until(
-        &self,
-        otherwise: &str,
-        holds: impl Fn(&[Option<DatabaseStatus>]) -> bool,
-    ) -> Result<String, Failure> {
-        let begin = Instant::now();
-        loop {
-            let mut seen = Vec::new();
-            for node in &self.nodes.all {
-                seen.push(node.admin.status().await.ok().and_then(|mut it| it.databases.pop()));
-            }
-            if holds(&seen) {
-                return Ok(render(&self.nodes.all, &seen));
-            }
-            if begin.elapsed() > STEP_TIMEOUT {
-                return Err(failed(&format!("{otherwise}:\n{}", render(&self.nodes.all, &seen))));
-            }
-            tokio::time::sleep(BETWEEN_WRITES).await;
-        }
+        Ok(print(&render(
+            &self.nodes.all,
+            &self.nodes.wait_until("the copies are NOT equal", are_equal).await?,
+        ))?)
     }
 }
 

@@ -14,6 +14,7 @@ mod flights;
 mod leader;
 mod nodes;
 mod quorum;
+mod relay;
 mod view;
 
 use std::collections::VecDeque;
@@ -67,6 +68,7 @@ async fn show(arguments: &DemoArgs) -> Outcome {
     match arguments.preset {
         DemoPreset::Leader => return leader::show(arguments).await,
         DemoPreset::Quorum => return quorum::show(arguments).await,
+        DemoPreset::Relay => return relay::show(arguments).await,
         DemoPreset::Readers => {}
     }
     let nodes = Nodes::start(arguments.port, arguments.preset).await?;

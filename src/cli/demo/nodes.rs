@@ -12,12 +12,13 @@ use std::time::{Duration, Instant};
 
 use super::super::arguments::DemoPreset;
 use super::super::exit::{Exit, Failure};
-use crate::client::{Client, Endpoint};
+use crate::client::{Client, DatabaseStatus, Endpoint};
 
 /// Administration is this many ports above SQL.
 const ADMIN: u16 = 10;
 const START: Duration = Duration::from_secs(20);
 const STOP: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct DemoNode {
     pub name: &'static str,
@@ -51,10 +52,15 @@ impl Nodes {
             }
             DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Quorum => [("a", "member"), ("b", "member"), ("c", "member")],
+            DemoPreset::Relay => [("east", "leader"), ("west", "follower"), ("queue", "leader")],
         };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
-            .map(|(own, (name, role))| DemoNode::prepare(folder.path(), name, role, own, port))
+            .map(|(own, (name, role))| {
+                let source =
+                    source_settings(preset, (name, role), &folder.path().join("flights.db"), port);
+                DemoNode::prepare(folder.path(), name, role, own, &source)
+            })
             .collect();
         let mut nodes = Nodes { all: all?, _folder: folder };
         for node in &mut nodes.all {
@@ -68,6 +74,26 @@ impl Nodes {
             node.answers().await?;
         }
         Ok(nodes)
+    }
+
+    /// Polls all nodes until `holds`, and returns what they reported then. A node that is down reports none.
+    pub async fn wait_until(
+        &self,
+        otherwise: &str,
+        holds: impl Fn(&[Option<DatabaseStatus>]) -> bool,
+    ) -> Result<Vec<Option<DatabaseStatus>>, Failure> {
+        let begin = Instant::now();
+        while begin.elapsed() < STEP_TIMEOUT {
+            let mut seen = Vec::new();
+            for node in &self.all {
+                seen.push(node.admin.status().await.ok().and_then(|mut it| it.databases.pop()));
+            }
+            if holds(&seen) {
+                return Ok(seen);
+            }
+            tokio::time::sleep(Duration::from_millis(40)).await;
+        }
+        Err(Failure::new(Exit::No, "DEMO_FAILED", otherwise, ""))
     }
 
     pub fn writer(&self) -> &DemoNode {
@@ -110,12 +136,11 @@ impl DemoNode {
         name: &'static str,
         role: &'static str,
         port: u16,
-        first_port: u16,
+        source: &str,
     ) -> Result<DemoNode, Failure> {
         let folder = shared.join(name);
         fs::create_dir(&folder)?;
-        let source = source_settings(role, &shared.join("flights.db"), first_port);
-        fs::write(folder.join("syncline.toml"), configuration(name, role, port, &folder, &source))?;
+        fs::write(folder.join("syncline.toml"), configuration(name, role, port, &folder, source))?;
         let url = format!("http://127.0.0.1:{port}");
         let client = Client::new(Endpoint::parse(&url)?, Duration::from_secs(10))?;
         let admin_url = format!("http://127.0.0.1:{}", port + ADMIN);
@@ -185,9 +210,19 @@ impl DemoNode {
 }
 
 /// The keys that say where a node of this role gets its rows.
-fn source_settings(role: &str, backing: &Path, first_port: u16) -> String {
+fn source_settings(
+    preset: DemoPreset,
+    (name, role): (&str, &str),
+    backing: &Path,
+    first_port: u16,
+) -> String {
     let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
+    let relay = format!("preset = \"relay\"\nqueue = \"http://127.0.0.1:{}\"", first_port + 2);
     match role {
+        "leader" if preset == DemoPreset::Relay && name != "queue" => relay,
+        "follower" if preset == DemoPreset::Relay => {
+            format!("{relay}\nfollow = [\"http://127.0.0.1:{first_port}\"]")
+        }
         "member" => {
             let members = (first_port..)
                 .zip(["a", "b", "c"])

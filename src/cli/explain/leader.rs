@@ -47,6 +47,11 @@ pub fn answers(db: &Database) -> Vec<PolicyAnswer> {
             ("pull", format!("a follower fetches new commits every {}", show_duration(every)))
         }
         Ship::Push => ("push", "the source connects to the follower and streams commits".into()),
+        Ship::Queue => (
+            "queue",
+            "the leader publishes its commits, and each datacenter consumes them at its own pace"
+                .into(),
+        ),
     };
     vec![
         answer("ORDER", "leader", "the leader orders all writes; an operator says who leads"),

@@ -1,13 +1,12 @@
 //! `explain`: what a policy promises, and what each failure costs.
 //!
 //! Operators rely on these sentences, so each must be backed by `docs/guarantees.md` and must not overstate it.
-//!
-//! Left out: the presets that are not in this version.
 
 mod change;
 mod cluster;
 mod explanation;
 mod leader;
+mod relay;
 
 use serde_json::json;
 
@@ -63,6 +62,14 @@ fn chosen<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Database
 }
 
 fn explain(db: &Database) -> Explanation {
+    let local = explain_without_queue(db);
+    match &db.queue {
+        Some(queue) => relay::extend(local, db, &queue.to_string()),
+        None => local,
+    }
+}
+
+fn explain_without_queue(db: &Database) -> Explanation {
     if db.managed {
         return cluster::explain(db);
     }

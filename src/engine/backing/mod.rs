@@ -36,4 +36,5 @@ pub(super) use file::check_file_system;
 pub(super) use mark::forget_mark;
 pub(super) use open::{open_writer, promote};
 pub(super) use resolve::resolve;
+pub(crate) use upstream::backing_log;
 pub(super) use upstream::{listen, new_follower, warn_if_last_writer};

@@ -2,16 +2,19 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::mark;
+use crate::change::{Clock, Position, SystemClock, Version};
 use crate::engine::follow::follower::{Follower, Upstream};
 use crate::engine::follow::thread::FollowerThread;
 use crate::engine::options::BackingPlace;
 use crate::engine::replica::Replica;
 use crate::engine::state::{Shared, lock};
 use crate::error::Result;
+use crate::ship::relay::origin::{LogOrigin, LogSlice};
 use crate::ship::{Waker, news_stream, wake_stream};
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::{Files, SqliteSource};
 use crate::store::{ServerPlace, Source};
 
@@ -56,15 +59,50 @@ impl Upstream for ServerUpstream {
     }
 }
 
-pub(crate) fn new_follower(shared: &Arc<Shared>, replica: Option<Replica>) -> Result<Follower> {
-    let disk = shared.options.disk.clone();
-    let upstream: Box<dyn Upstream> = match shared.options.backing.clone() {
+fn upstream(place: BackingPlace, disk: Arc<dyn Disk>) -> Box<dyn Upstream> {
+    match place {
         BackingPlace::File(path) => {
             Box::new(FileUpstream { disk, path, source: None, files: None })
         }
         BackingPlace::Server(place) => Box::new(ServerUpstream { place, source: None }),
-    };
-    Follower::new(shared.clone(), upstream, replica)
+    }
+}
+
+pub(crate) fn new_follower(shared: &Arc<Shared>, replica: Option<Replica>) -> Result<Follower> {
+    Follower::new(
+        shared.clone(),
+        upstream(shared.options.backing.clone(), shared.options.disk.clone()),
+        replica,
+    )
+}
+
+/// The log of a backing database, polled for a forwarder.
+pub(crate) fn backing_log(place: BackingPlace) -> Box<dyn LogOrigin> {
+    Box::new(BackingLog { upstream: upstream(place, Arc::new(NativeDisk)), head: None })
+}
+
+struct BackingLog {
+    upstream: Box<dyn Upstream>,
+    head: Option<Version>,
+}
+
+impl LogOrigin for BackingLog {
+    fn read(&mut self, after: Position) -> Result<LogSlice> {
+        const POLL_EVERY: Duration = Duration::from_millis(20);
+        if self.head == Some(after.version) {
+            std::thread::sleep(POLL_EVERY);
+        }
+        let slice = self
+            .upstream
+            .connect()
+            .and_then(|source| LogSlice::read(source, after, SystemClock.now()));
+        self.head = slice.as_ref().ok().map(|slice| slice.head.position.version);
+        slice.inspect_err(|_| self.upstream.disconnect())
+    }
+
+    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
+        self.upstream.connect()?.part(version, index)
+    }
 }
 
 /// Lets the writer and a backing server wake the follower. Without them it still polls every `check_every`.

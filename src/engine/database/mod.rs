@@ -6,7 +6,7 @@
 //! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | what an operator inspects and mends |
-//! | `status`, `replication_status`, `metrics_snapshot` | what a node reports |
+//! | `status`, `replication_status`, `queue_status`, `metrics_snapshot` | what a node reports |
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
 mod acknowledge;
@@ -15,6 +15,7 @@ mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
 pub(super) mod metrics_snapshot;
+pub(super) mod queue_status;
 pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
@@ -24,7 +25,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use crate::background::Background;
+use crate::background::{Background, StopSignal};
 use crate::change::member::MemberId;
 use crate::change::{Position, Timestamp, Version};
 use crate::engine::follow::follower::{Follower, no_copy};
@@ -35,7 +36,7 @@ use crate::engine::read::pool::ReadPool;
 use crate::engine::replica::files::{directory_id, io_failed, random};
 use crate::engine::replica::{Replica, held_store};
 use crate::engine::state::membership::Membership;
-use crate::engine::state::task::{TaskResult, closing};
+use crate::engine::state::task::{TaskResult, closing, no_thread};
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::{WriteQueue, WriterThread};
@@ -43,6 +44,9 @@ use crate::error::{Error, Result};
 use crate::ship::Report;
 use crate::ship::channel::Channels;
 use crate::store::sqlite::ReadConnection;
+
+/// By then the server around a database that has just opened answers.
+const FIRST_TURN: Duration = Duration::from_millis(100);
 
 /// Which side of a restore to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -234,6 +238,27 @@ impl Database {
     pub(super) fn lead(&self, writer: WriterRole) {
         *lock(&self.0.writer) = Some(writer);
         self.shared().set_role(Role::Writer);
+    }
+
+    /// Calls `turn` on a thread of its own until the database closes, each time after the pause that it returned.
+    /// Closing does not wait for it.
+    pub(super) fn repeat(
+        &self,
+        name: &str,
+        mut turn: impl FnMut(&Database) -> Duration + Send + 'static,
+    ) -> Result<()> {
+        let weak = Arc::downgrade(&self.0);
+        let work = move |stop: StopSignal| {
+            let mut pause = FIRST_TURN;
+            while stop.sleep(pause)
+                && let Some(inner) = weak.upgrade()
+            {
+                pause = turn(&Database(inner));
+            }
+        };
+        lock(&self.shared().membership.threads)
+            .push(Background::spawn(name, work).map_err(no_thread)?.detach());
+        Ok(())
     }
 
     /// Runs `work` where it may block.

@@ -19,7 +19,7 @@ pub struct ReplicationStatus {
     pub leader: Option<String>,
     /// The address that a follower gets its commits from; none while it reaches no source.
     pub source: Option<String>,
-    /// `stream`, `pull` or `push`.
+    /// `stream`, `pull`, `push` or `queue`.
     pub ship: String,
     /// Whether the leader acknowledges at `disk` because too few followers confirm.
     pub degraded: bool,
@@ -84,6 +84,7 @@ impl Database {
             Ship::Stream => "stream",
             Ship::Pull(_) => "pull",
             Ship::Push => "push",
+            Ship::Queue => "queue",
         };
         Some(ReplicationStatus {
             role: role.into(),

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Database;
+use super::queue_status::QueueStatus;
 use super::replication_status::ReplicationStatus;
 use crate::acknowledge::Level;
 use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
@@ -59,6 +60,8 @@ pub struct Status {
     pub readers: Vec<ReaderStatus>,
     /// Leader and followers, among nodes with disks of their own.
     pub replication: Option<ReplicationStatus>,
+    /// Its queue, if it has one.
+    pub queue: Option<QueueStatus>,
 }
 
 impl Database {
@@ -91,6 +94,7 @@ impl Database {
             mismatches: counters.mismatches.load(Ordering::Relaxed),
             readers: self.known_readers(),
             replication: self.replication_status(),
+            queue: self.queue_status(),
         }
     }
 

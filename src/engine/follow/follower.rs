@@ -29,6 +29,11 @@ pub(crate) trait Upstream: Send {
     /// The source. Connects if there is no connection, or if the open one no longer leads to the database.
     fn connect(&mut self) -> Result<&mut dyn Source>;
 
+    /// A source that can give a snapshot.
+    fn connect_for_copy(&mut self) -> Result<&mut dyn Source> {
+        self.connect()
+    }
+
     /// Drops the connection after an error.
     fn disconnect(&mut self);
 
@@ -240,7 +245,7 @@ impl Follower {
     pub fn rebuild(&mut self, why: &str) -> Result<(), HealError> {
         self.recount = None;
         let (shared, began) = (&self.shared, Instant::now());
-        let source = self.upstream.connect().map_err(HealError::reading)?;
+        let source = self.upstream.connect_for_copy().map_err(HealError::reading)?;
         let standing = source.standing().map_err(HealError::reading)?;
         shared.observe_source(&standing);
         tracing::info!(database = %shared.options.name, why, "copying everything");

@@ -11,6 +11,7 @@
 //! | `leader` | commits on this node's disk, shipped before their sync |
 //! | `serve`, `confirm` | answering other nodes; counting their confirmations and keeping the roster |
 //! | `upstream`, `remote_source`, `first_copy` | choosing a node to follow; reading it as a source, or as a file |
+//! | `queue_upstream` | following a queue, and a node where the queue fails |
 //! | `open`, `transitions` | starting in the recorded role; stepping down, being sealed |
 //! | `promote`, `candidacy` | becoming the leader: by an operator's word; in an epoch that a cluster's manager grants |
 //! | `sleep` | an idle database without threads and open files |
@@ -26,6 +27,7 @@ mod first_copy;
 mod leader;
 mod open;
 mod promote;
+mod queue_upstream;
 mod remote_source;
 mod serve;
 mod sleep;

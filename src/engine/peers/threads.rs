@@ -1,20 +1,17 @@
 //! Background work that dials other nodes. None of it is joined at close, for a call may wait for its timeout.
 
-use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::transitions::{HELLO_TIMEOUT, ask, depose, try_lock_role};
 use super::upstream::{dispute, known_urls};
-use crate::background::{Background, StopSignal};
 use crate::change::member::NodeView;
 use crate::dial::{complete, wait};
-use crate::engine::database::{Database, DatabaseInner};
+use crate::engine::database::Database;
 use crate::engine::options::Ship;
 use crate::engine::state::lock;
 use crate::engine::state::membership::PinnedSource;
-use crate::engine::state::task::no_thread;
 use crate::error::Result;
 use crate::order::succession::{Succession, deposed_by, judge};
 use crate::ship::message::{Beat, Carrier, HEARTBEAT, PeerRequest};
@@ -31,11 +28,11 @@ pub(crate) fn start_threads(database: &Database) -> Result<()> {
     let has_peers = membership.has_own_disk() || membership.state().confirmations.is_some();
     if has_peers && !membership.is_managed() {
         let mut liaison = Liaison { saved: Instant::now(), confirmed: None, beat: Beat::default() };
-        repeat(database, "syncline-liaison", move |database| liaison.turn(database))?;
+        database.repeat("syncline-liaison", move |database| liaison.turn(database))?;
     }
     for url in database.options().replication.push_to.clone() {
         let (mut response, mut is_failing) = (None, false);
-        repeat(database, "syncline-push", move |database| {
+        database.repeat("syncline-push", move |database| {
             let pushed = push(database, &url, &mut response);
             if let (Err(error), false) = (&pushed, is_failing) {
                 tracing::warn!(database = %database.options().name, %error, "cannot push; trying again");
@@ -44,26 +41,6 @@ pub(crate) fn start_threads(database: &Database) -> Result<()> {
             if is_failing { HEARTBEAT } else { Duration::ZERO }
         })?;
     }
-    Ok(())
-}
-
-/// Calls `turn` until the database closes, each time after the pause that it returned.
-fn repeat(
-    database: &Database,
-    name: &str,
-    mut turn: impl FnMut(&Database) -> Duration + Send + 'static,
-) -> Result<()> {
-    let weak: Weak<DatabaseInner> = Arc::downgrade(&database.0);
-    let work = move |stop: StopSignal| {
-        let mut pause = BEAT_EVERY;
-        while stop.sleep(pause)
-            && let Some(inner) = weak.upgrade()
-        {
-            pause = turn(&Database(inner));
-        }
-    };
-    lock(&database.shared().membership.threads)
-        .push(Background::spawn(name, work).map_err(no_thread)?.detach());
     Ok(())
 }
 

@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::leader::{OwnDiskLeader, open_roster};
+use super::queue_upstream::QueueUpstream;
 use super::upstream::{PeerUpstream, known_urls};
 use crate::change::member::{Contact, MemberId, NodeView, Promise, Promotion, Roster};
 use crate::dial::complete;
 use crate::engine::database::{Database, WriterRole};
-use crate::engine::follow::follower::Follower;
+use crate::engine::follow::follower::{Follower, Upstream};
 use crate::engine::follow::thread::FollowerThread;
-use crate::engine::options::Role;
+use crate::engine::options::{Role, Ship};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{make_current, random};
 use crate::engine::state::health::State;
@@ -109,7 +110,13 @@ pub(super) fn follow(database: &Database, replica: Option<Replica>) -> Result<()
 
 pub(super) fn start_follower(database: &Database, replica: Option<Replica>) -> Result<()> {
     let shared = database.shared();
-    let upstream = Box::new(PeerUpstream { shared: shared.clone(), source: None });
+    let (nodes, replication) =
+        (PeerUpstream { shared: shared.clone(), source: None }, &shared.options.replication);
+    let upstream: Box<dyn Upstream> =
+        match replication.queue.clone().filter(|_| replication.ship == Ship::Queue) {
+            Some(broker) => Box::new(QueueUpstream::new(nodes, broker)),
+            None => Box::new(nodes),
+        };
     *lock(&database.0.follower) =
         Some(FollowerThread::start(Follower::new(shared.clone(), upstream, replica)?)?);
     Ok(())

@@ -37,7 +37,8 @@ pub(super) struct PeerUpstream {
 pub(super) fn known_urls(shared: &Shared, first: impl IntoIterator<Item = String>) -> Vec<String> {
     let (me, leader) = (shared.own_view(), lock(&shared.source.writer_url).clone());
     let learned = leader.into_iter().chain(contacts(&me).map(|contact| contact.url.clone()));
-    let other_urls = shared.membership.state().file.other_urls.clone();
+    let mut other_urls = shared.membership.state().file.other_urls.clone();
+    other_urls.extend(lock(&shared.queue).destinations.values().map(|report| report.url.clone()));
     let mut urls = Vec::new();
     for url in first
         .into_iter()
@@ -54,7 +55,9 @@ pub(super) fn known_urls(shared: &Shared, first: impl IntoIterator<Item = String
 
 impl PeerUpstream {
     fn fetch(&self, url: &str, wait: bool) -> Result<(NodeView, RemoteSource)> {
-        let me = self.shared.own_view();
+        let mut me = self.shared.own_view();
+        // A destination of a queue must not join the followers that writes and promotions wait for.
+        me.is_durable &= self.shared.options.replication.ship != Ship::Queue;
         let last = self.source.as_ref().filter(|last| last.url == url);
         let beat = last.map(|last| last.stand.beat).unwrap_or_default();
         let stand: Stand =

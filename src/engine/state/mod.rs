@@ -5,6 +5,7 @@
 //! | `health` | the states of a database |
 //! | `serving` | which file serves reads |
 //! | `membership` | this node among nodes with disks of their own |
+//! | `queue_view` | this node and its queue |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
@@ -12,6 +13,7 @@ pub(super) mod commit_times;
 pub(super) mod health;
 pub(super) mod membership;
 mod meters;
+pub(super) mod queue_view;
 pub(super) mod serving;
 pub(super) mod task;
 
@@ -32,6 +34,7 @@ use commit_times::CommitTimes;
 use health::{Health, State};
 use membership::{MemberState, Membership};
 use meters::Meters;
+use queue_view::QueueView;
 use serving::Serving;
 
 /// What the threads and handles of one database share.
@@ -57,6 +60,7 @@ pub(crate) struct Shared {
     pub source: SourceView,
     pub membership: Membership,
     pub readers: Mutex<Registry>,
+    pub queue: Mutex<QueueView>,
     pub counters: Counters,
     pub meters: Meters,
     /// The exit code and reason, once the process must stop.
@@ -121,6 +125,7 @@ impl Shared {
             source: SourceView::default(),
             membership,
             readers: Mutex::default(),
+            queue: Mutex::default(),
             counters: Counters::default(),
             stop: watch::Sender::default(),
         }

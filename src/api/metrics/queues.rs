@@ -1,0 +1,42 @@
+//! The series of databases that have a queue.
+
+use std::fmt::Write;
+
+use super::followers::head;
+use super::table::escaped;
+use crate::engine::{DestinationStatus, QueueStatus, Status};
+
+pub(super) fn render(text: &mut String, databases: &[&Status]) {
+    let queues =
+        || databases.iter().filter_map(|status| Some((&status.name, status.queue.as_ref()?)));
+    let mut of_queue = |name, value: fn(&QueueStatus) -> u64| {
+        head(text, name);
+        for (database, queue) in queues() {
+            let _ = writeln!(text, "{name}{{database=\"{database}\"}} {}", value(queue));
+        }
+    };
+    of_queue("syncline_queue_up", |it| it.problem.is_none().into());
+    of_queue("syncline_queue_unpublished_commits", |it| {
+        it.unpublished.map_or(0, |lag| lag.commits)
+    });
+    of_queue("syncline_queue_unread_records", |it| it.unread);
+    of_queue("syncline_queue_rereads", |it| it.rereads);
+    of_queue("syncline_queue_resends", |it| it.resends);
+    let mut of_destination = |name, value: fn(&DestinationStatus) -> f64| {
+        head(text, name);
+        for (database, it) in queues()
+            .flat_map(|(database, queue)| queue.destinations.iter().map(move |it| (database, it)))
+        {
+            let _ = writeln!(
+                text,
+                "{name}{{database=\"{database}\",destination=\"{}\"}} {}",
+                escaped(&it.node),
+                value(it)
+            );
+        }
+    };
+    of_destination("syncline_destination_lag_commits", |it| it.lag.commits as f64);
+    of_destination("syncline_destination_lag_seconds", |it| {
+        it.lag.ms.unwrap_or(it.silent_ms) as f64 / 1000.0
+    });
+}

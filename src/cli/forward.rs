@@ -1,0 +1,144 @@
+//! `forward`: publishes a database's commits to a queue, from a process of its own.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+
+use super::arguments::LogFormat;
+use super::exit::{Exit, Failure, Outcome};
+use super::log;
+use super::runtime::stop_on_signals;
+use crate::background::{Background, StopGuard};
+use crate::change::Position;
+use crate::config::server_place;
+use crate::dial::Peers;
+use crate::dial::http::Target;
+use crate::endpoint::http::Login;
+use crate::engine::{BackingPlace, backing_log};
+use crate::queue::{self, Broker, Topic, TopicKind};
+use crate::ship::link::Link;
+use crate::ship::relay::forwarder::{LogForwarder, ReportReader};
+use crate::ship::relay::origin::{LogOrigin, NodeOrigin};
+
+const RETRY: Duration = Duration::from_millis(200);
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+const KEEP_FOR: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Debug, Args)]
+pub struct ForwardArgs {
+    /// A node, http(s)://HOST:PORT or with /DATABASE; or a backing database: sqlite:PATH, postgres://…
+    pub from: String,
+    /// The queue: http(s)://NODE, nats://…, kafka://… or sqs://…. SYNCLINE_TOKEN holds a token for nodes.
+    #[arg(env = "SYNCLINE_QUEUE", hide_env_values = true)]
+    pub to: String,
+    /// The database's name at the destinations, unless FROM names it.
+    #[arg(long, value_name = "DB", default_value = "main")]
+    pub database: String,
+    /// This forwarder's name in the node's status.
+    #[arg(long, default_value = "forwarder")]
+    pub name: String,
+    /// How log lines are written.
+    #[arg(long, value_enum, default_value_t = LogFormat::Text)]
+    pub log_format: LogFormat,
+}
+
+pub fn run(arguments: &ForwardArgs) -> Outcome {
+    log::begin(arguments.log_format);
+    log::ended(arguments.log_format, start(arguments))
+}
+
+fn start(arguments: &ForwardArgs) -> Outcome {
+    let (broker, from) = (queue::broker(&arguments.to)?, arguments.from.as_str());
+    let is_node = from.starts_with("http://") || from.starts_with("https://");
+    let target = is_node.then(|| Target::read(from)).transpose().map_err(bad_source)?;
+    let database = target
+        .as_ref()
+        .and_then(|it| it.path.strip_prefix('/'))
+        .unwrap_or(&arguments.database)
+        .to_owned();
+    let peers =
+        Peers::new(Login::from_environment()?.token, target.as_ref().and_then(|it| it.ca.clone()));
+    let node = target.map(|it| {
+        NodeOrigin::new(Link::new(&database, &peers, None), it.origin(), arguments.name.clone())
+    });
+    let origin: Box<dyn LogOrigin> = match node.clone() {
+        Some(node) => Box::new(node),
+        None => backing_log(backing(from)?),
+    };
+    tracing::info!("forwarding {database} to {broker}");
+    let topic = Topic {
+        database,
+        kind: TopicKind::Commits,
+        node: arguments.name.clone(),
+        keep_for: KEEP_FOR,
+        peers,
+    };
+    let (_thread, resends) = collect_reports(broker.clone(), topic.clone(), node)?;
+    forward(LogForwarder::new(origin, broker, topic), &resends)
+}
+
+fn bad_source(why: &str) -> Failure {
+    let message = format!("FROM cannot be forwarded: {why}");
+    Failure::new(
+        Exit::Usage,
+        "FORWARD_SOURCE",
+        &message,
+        "give a node's URL, sqlite:PATH or postgres://…",
+    )
+}
+
+fn backing(from: &str) -> Result<BackingPlace, Failure> {
+    if from.starts_with("postgres://") || from.starts_with("postgresql://") {
+        return Ok(BackingPlace::Server(server_place(from)?));
+    }
+    let file = PathBuf::from(from.strip_prefix("sqlite:").unwrap_or(from));
+    file.is_file()
+        .then_some(BackingPlace::File(file))
+        .ok_or_else(|| bad_source("there is no such file"))
+}
+
+/// Passes reports on to the node, and yields the positions from which destinations ask for a resend.
+fn collect_reports(
+    broker: Arc<dyn Broker>,
+    topic: Topic,
+    node: Option<NodeOrigin>,
+) -> Result<(StopGuard, Receiver<Position>), Failure> {
+    let (mut reader, (ask, asked)) = (ReportReader::new(broker, topic), sync_channel(1));
+    let thread = Background::spawn("reports", move |stop| {
+        while stop.sleep(RETRY) {
+            // A destination repeats its report every second, so none has to get through.
+            for report in reader.read().unwrap_or_default() {
+                let _ = node.as_ref().map(|node| node.pass_on(&report));
+                let _ = report.asks_resend.then(|| ask.try_send(report.position));
+            }
+        }
+    })?;
+    Ok((thread.detach(), asked))
+}
+
+fn forward(mut forwarder: LogForwarder, resends: &Receiver<Position>) -> Outcome {
+    let stop = stop_on_signals()?;
+    let (mut failure, mut shown) = ("", None::<(Position, Instant)>);
+    while !stop.load(Ordering::Relaxed) {
+        resends.try_iter().for_each(|position| forwarder.resend_from(position));
+        if let Err(error) = forwarder.step() {
+            if std::mem::replace(&mut failure, error.code()) != error.code()
+                && error.code() != "QUEUE_UNAVAILABLE"
+            {
+                tracing::warn!("trying again: {error}");
+            }
+            shown = None;
+            std::thread::sleep(RETRY);
+        } else if let Some(position) = forwarder.published
+            && shown.is_none_or(|(last, at)| last != position && at.elapsed() >= PROGRESS_EVERY)
+        {
+            tracing::info!("published up to version {}", position.version);
+            (failure, shown) = ("", Some((position, Instant::now())));
+        }
+    }
+    Ok(Exit::Yes)
+}

@@ -1,0 +1,59 @@
+//! Renders a database's queue for `status`.
+
+use super::output::printable;
+use super::shell::table::align;
+use crate::client::DatabaseStatus;
+use crate::engine::{DestinationStatus, QueueStatus};
+
+const SILENT_MS: u64 = 5_000;
+
+pub fn seconds(ms: u64) -> String {
+    format!("{:.1} s", ms as f64 / 1000.0)
+}
+
+pub fn describe(database: &DatabaseStatus) -> String {
+    let Some(queue) = &database.queue else { return String::new() };
+    let waiting = match queue.unpublished {
+        Some(lag) => {
+            format!("{} commits unpublished ({})", lag.commits, lag.ms.map_or("-".into(), seconds))
+        }
+        None => format!("{} records unread", queue.unread),
+    };
+    let mut lines = vec![format!("queue {}: {waiting}", queue.url)];
+    lines.extend(queue.problem.clone().filter(|problem| *problem != database.note));
+    let [diff, full] = ["diff", "full"].map(|rung| database.healed.get(rung).copied().unwrap_or(0));
+    if queue.rereads + queue.resends + diff + full > 0 {
+        lines.push(format!(
+            "healed: {} by reading again, {} by resend, {diff} by diff, {full} in full",
+            queue.rereads, queue.resends
+        ));
+    }
+    lines.extend(queue.warnings.iter().map(|warning| format!("warning: {warning}")));
+    lines.iter().map(|line| format!("{}: {}\n", database.name, printable(line))).collect::<String>()
+        + &destinations(queue)
+}
+
+pub fn destinations(queue: &QueueStatus) -> String {
+    let row = |it: &DestinationStatus| {
+        let state = match it.lag.ms {
+            None => "beyond the log".into(),
+            Some(_) if it.silent_ms > SILENT_MS => format!("silent for {} s", it.silent_ms / 1000),
+            Some(_) => "follows".into(),
+        };
+        let lag = it.lag.ms.map_or("-".into(), seconds);
+        vec![
+            printable(&it.node),
+            it.applied.to_string(),
+            it.lag.commits.to_string(),
+            lag,
+            it.unread.to_string(),
+            state,
+        ]
+    };
+    let rows: Vec<_> = queue.destinations.iter().map(row).collect();
+    if rows.is_empty() {
+        String::new()
+    } else {
+        align(&["DESTINATION", "APPLIED", "BEHIND", "LAG", "UNREAD", "STATE"], &rows)
+    }
+}

@@ -1,0 +1,153 @@
+//! Follows a queue, and turns to a node for what the queue cannot give.
+//!
+//! ```text
+//! gap ─► the queue again, from its oldest ─► the node's log ─► diff ─► full copy
+//!                                               └─ no node answers: the report asks the forwarder to resend
+//! ```
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::upstream::PeerUpstream;
+use crate::change::member::rank;
+use crate::change::{Position, Timestamp};
+use crate::dial::{complete, wait};
+use crate::engine::follow::follower::Upstream;
+use crate::engine::state::task::closing;
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::queue::{Broker, Reader, TopicKind};
+use crate::ship::relay::consumer::Consumer;
+use crate::store::Source;
+
+/// Forwarders publish every second.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
+
+/// A time during which the copy is fed by a node.
+struct Detour {
+    /// The queue's end before it began.
+    queue_end: Option<u64>,
+    /// Where the node stood then.
+    target: Position,
+    /// Whether it only reads the node's log.
+    is_resend: bool,
+}
+
+pub(super) struct QueueUpstream {
+    shared: Arc<Shared>,
+    nodes: PeerUpstream,
+    consumer: Consumer,
+    name: String,
+    detour: Option<Detour>,
+}
+
+impl QueueUpstream {
+    pub fn new(nodes: PeerUpstream, broker: Arc<dyn Broker>) -> QueueUpstream {
+        let (shared, name) = (nodes.shared.clone(), broker.to_string());
+        let mut reader = Reader::new(broker, shared.options.topic(TopicKind::Commits));
+        reader.resume(lock(&shared.queue).bookmark);
+        let consumer = Consumer::new(reader, shared.options.data_dir.clone());
+        QueueUpstream { shared, nodes, consumer, name, detour: None }
+    }
+
+    fn ask_node(&mut self, is_resend: bool) -> Result<&mut dyn Source> {
+        let begun = self.detour.take();
+        let mut measure = || wait(SILENT_AFTER / 5, self.consumer.reader.end())?.ok();
+        let queue_end = begun.as_ref().map_or_else(&mut measure, |detour| detour.queue_end);
+        self.shared.membership.state().source = None;
+        let connected = self.nodes.connect();
+        self.shared.membership.state().source = Some((self.name.clone(), Vec::new()));
+        lock(&self.shared.queue).asks_resend = is_resend && connected.is_err();
+        let source = connected?;
+        let target = source.standing()?.position;
+        self.detour.insert(begun.unwrap_or(Detour { queue_end, target, is_resend })).is_resend &=
+            is_resend;
+        Ok(source)
+    }
+
+    fn read_queue(&mut self) -> Result<()> {
+        let (shared, consumer, me) = (&self.shared, &mut self.consumer, self.shared.own_view());
+        let rereads = consumer.rereads();
+        let polled = complete(async {
+            tokio::select! {
+                biased;
+                () = shared.membership.interrupt.notified() => Err(closing()),
+                polled = consumer.poll(me.position, me.lineage) => Ok(polled),
+            }
+        })?;
+        let polled = polled.and_then(|()| {
+            if consumer.heard_at.elapsed() < SILENT_AFTER { Ok(()) } else { Err(silent()) }
+        });
+        if consumer.rereads() > rereads {
+            tracing::warn!(database = %shared.options.name, position = %me.position, "the queue does not go on where it was: reading it again from its oldest message");
+        }
+        shared.membership.state().source = polled.is_ok().then(|| (self.name.clone(), Vec::new()));
+        let mut view = lock(&shared.queue);
+        view.record(&polled, consumer.reader.warnings());
+        view.unread = consumer.reader.unread();
+        view.rereads += consumer.rereads() - rereads;
+        view.asks_resend &= consumer.needs_node() && !consumer.delivery.has_commits();
+        polled
+    }
+}
+
+fn silent() -> Error {
+    Error::unavailable("QUEUE_SILENT", "the queue answers, but no forwarder publishes to it")
+        .hint("check that the leader or `syncline forward` runs, and uses the same queue and database name")
+}
+
+impl Upstream for QueueUpstream {
+    fn connect(&mut self) -> Result<&mut dyn Source> {
+        let is_forced = self.shared.membership.state().forced.is_some();
+        if is_forced || self.shared.serving.file().is_err() {
+            return self.ask_node(false);
+        }
+        if self.detour.is_none() {
+            self.read_queue()?;
+            if !self.consumer.needs_node() || self.consumer.delivery.has_commits() {
+                return Ok(&mut self.consumer.delivery);
+            }
+        }
+        self.ask_node(true)
+    }
+
+    fn connect_for_copy(&mut self) -> Result<&mut dyn Source> {
+        self.ask_node(false)
+    }
+
+    fn disconnect(&mut self) {
+        self.detour = None;
+        self.nodes.disconnect();
+    }
+
+    fn copy_file(&mut self, path: &Path) -> Result<bool> {
+        self.nodes.copy_file(path)
+    }
+
+    fn pace(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
+
+    fn caught_up(&mut self) -> Result<Duration> {
+        let (shared, position) = (&self.shared, self.shared.position());
+        if self.detour.is_none() {
+            lock(&shared.queue).bookmark = self.consumer.bookmark;
+            shared.source.version.fetch_max(self.consumer.source_version.0, Ordering::Relaxed);
+            let known = Timestamp(shared.source.fresh_at.load(Ordering::Relaxed));
+            return Ok(shared.now().since(known.max(self.consumer.delivery.complete_at)));
+        }
+        let age = self.nodes.caught_up()?;
+        if let Some(detour) = self.detour.take_if(|detour| rank(position) >= rank(detour.target)) {
+            self.consumer.healed(detour.queue_end);
+            self.consumer.delivery.head.leader =
+                self.nodes.source.take().and_then(|node| node.stand.leader.clone());
+            if detour.is_resend {
+                lock(&shared.queue).resends += 1;
+                tracing::info!(database = %shared.options.name, rung = "resend", %position, "healed");
+            }
+        }
+        Ok(age)
+    }
+}

@@ -1,0 +1,33 @@
+//! What a database's threads know about its queue.
+
+use std::collections::BTreeMap;
+
+use crate::change::{Position, Version};
+use crate::error::Result;
+use crate::queue::Bookmark;
+use crate::ship::relay::shipment::DestinationReport;
+
+#[derive(Default, Clone)]
+pub(crate) struct QueueView {
+    /// Why the last request to the queue failed.
+    pub problem: Option<String>,
+    pub warnings: Vec<String>,
+    /// At a leader: how far the queue has its log.
+    pub published: Option<Version>,
+    /// The last report of each, with the time at which it arrived here.
+    pub destinations: BTreeMap<String, DestinationReport>,
+    pub resend_from: Option<Position>,
+    /// At a node that reads the queue.
+    pub unread: u64,
+    pub rereads: u64,
+    pub resends: u64,
+    pub asks_resend: bool,
+    pub bookmark: Option<Bookmark>,
+}
+
+impl QueueView {
+    pub fn record<T>(&mut self, request: &Result<T>, warnings: &[String]) {
+        self.problem = request.as_ref().err().map(ToString::to_string);
+        warnings.clone_into(&mut self.warnings);
+    }
+}

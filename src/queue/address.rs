@@ -1,0 +1,112 @@
+//! The URL of a broker: `SCHEME://[USER[:PASSWORD]@]HOST[,HOST…][/PREFIX][?NAME=VALUE&…]`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use crate::dial::{Peers, decoded};
+use crate::error::{Error, Result};
+
+#[derive(Clone)]
+pub(super) struct BrokerAddress {
+    scheme: String,
+    pub user: Option<String>,
+    pub password: Option<String>,
+    pub hosts: Vec<String>,
+    /// The first word of each topic's name.
+    pub prefix: String,
+    parameters: BTreeMap<String, String>,
+}
+
+pub(super) fn invalid(why: impl fmt::Display) -> Error {
+    Error::invalid("QUEUE_URL_INVALID", format!("this is not the address of a queue: {why}"))
+        .hint("write http(s)://NODE, nats://HOST:4222, kafka://HOST:9092 or sqs://REGION/PREFIX")
+}
+
+pub(super) fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '-' || c == '_'
+}
+
+impl BrokerAddress {
+    /// Errors repeat no part of the URL, which may hold a password anywhere.
+    pub fn parse(url: &str, known: &[&str]) -> Result<BrokerAddress> {
+        let decode = |text: &str| decoded(text).map_err(invalid);
+        let (scheme, rest) = url.split_once("://").ok_or_else(|| invalid("it has no scheme"))?;
+        let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (login, place) = place.rsplit_once('@').unwrap_or(("", place));
+        let (hosts, prefix) = place.split_once('/').unwrap_or((place, ""));
+        let prefix =
+            Some(prefix.trim_end_matches('/')).filter(|it| !it.is_empty()).unwrap_or("syncline");
+        if hosts.split(',').any(str::is_empty) || !prefix.chars().all(is_plain) {
+            return Err(invalid(
+                "it needs a host, and its path may have only letters, digits, `_` and `-`",
+            ));
+        }
+        let mut parameters = BTreeMap::new();
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            match pair.split_once('=').filter(|(name, _)| known.contains(name)) {
+                Some(("tls", value)) if value.parse::<bool>().is_err() => {
+                    return Err(invalid("tls is true or false"));
+                }
+                Some((name, value)) => parameters.insert(name.to_owned(), decode(value)?),
+                None => {
+                    return Err(invalid(format_args!("its parameters are {}", known.join(", "))));
+                }
+            };
+        }
+        let mut login = login.splitn(2, ':').filter(|part| !part.is_empty()).map(decode);
+        let (user, password) = (login.next().transpose()?, login.next().transpose()?);
+        let hosts = hosts.split(',').map(str::to_owned).collect();
+        Ok(BrokerAddress {
+            scheme: scheme.into(),
+            user,
+            password,
+            hosts,
+            prefix: prefix.into(),
+            parameters,
+        })
+    }
+
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        self.parameters.get(name).map(String::as_str)
+    }
+
+    /// The certificates to trust, if `tls=true` or `ca=FILE` asks for TLS.
+    pub fn trust(&self) -> Option<Peers> {
+        let ca = self.parameter("ca");
+        (ca.is_some() || self.parameter("tls") == Some("true"))
+            .then(|| Peers::new(None, ca.map(Into::into)))
+    }
+}
+
+impl fmt::Display for BrokerAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}/{}", self.scheme, self.hosts.join(","), self.prefix)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_are_decoded_and_never_shown() {
+        let address =
+            BrokerAddress::parse("nats://me:s%40/:t@a:1,b:2/eu/?tls=true", &["tls"]).unwrap();
+        assert_eq!(
+            (address.user.as_deref(), address.password.as_deref()),
+            (Some("me"), Some("s@/:t"))
+        );
+        assert_eq!(address.to_string(), "nats://a:1,b:2/eu");
+        assert!(address.trust().is_some());
+        for url in [
+            "nats://",
+            "nats://a/secret.x",
+            "nats://a?secret=1",
+            "nats://a?tls=secret",
+            "nats://me:secret?@a",
+        ] {
+            let error = BrokerAddress::parse(url, &["tls"]).err().expect(url);
+            assert!(!error.to_string().contains("secret"), "{error}");
+        }
+    }
+}

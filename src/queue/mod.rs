@@ -1,0 +1,31 @@
+//! Durable queues: ordered topics on a broker that is not trusted to keep them.
+//!
+//! ```text
+//! Publisher ─► fragments ─┐                  ┌─ node    a database on a Syncline node
+//!                         ├─ connection ─► Queue ─ nats, kafka
+//! Reader ◄─── fragments ◄─┘                  └─ sqs     no offsets: a queue for each reader
+//! ```
+//!
+//! An implementation of [`Queue`] moves records, and reports every failure. Reconnecting, splitting large messages and
+//! noticing that a topic was rewritten are done once, above it. `tests/queues` has the suite that each must pass.
+//!
+//! Left out: consumer groups and exactly-once delivery. A copy's position decides what it applies.
+
+mod address;
+mod connection;
+mod fragments;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
+pub(crate) mod node;
+mod open;
+mod reader;
+mod seam;
+mod signature;
+mod sqs;
+
+pub(crate) use connection::Publisher;
+pub use open::broker;
+pub(crate) use reader::{Bookmark, QueueMessage, Reader};
+pub use seam::{Broker, Call, Queue, Record, Topic, TopicKind};

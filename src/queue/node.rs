@@ -1,0 +1,130 @@
+//! A queue in a database of a Syncline node: `POST /v1/databases/DB/queue`, with both bodies in postcard.
+
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::HeaderMap;
+use serde::{Deserialize, Serialize};
+
+use super::address::{invalid, is_plain};
+use super::seam::{Broker, Call, Queue, Record, Topic, TopicKind, unavailable};
+use crate::dial::Peers;
+use crate::dial::http::Target;
+use crate::error::Result;
+use crate::peer::PeerClient;
+
+pub(crate) use super::seam::READ_BYTES;
+
+pub(crate) const LARGEST_RECORD: usize = 512 << 10;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct QueueRequest {
+    /// The database that stores the topic; none for the one that the node keeps for queues.
+    pub host: Option<String>,
+    pub kind: TopicKind,
+    pub operation: QueueOperation,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum QueueOperation {
+    Open,
+    Publish(Bytes),
+    Read { from: u64, wait: Duration },
+    Offsets,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct QueueResponse {
+    /// Changes with the epoch of the storing database. Only then can records be lost.
+    pub incarnation: u64,
+    pub warnings: Vec<String>,
+    pub records: Vec<Record>,
+    pub offsets: Range<u64>,
+}
+
+pub(super) struct NodeBroker(Target);
+
+impl NodeBroker {
+    pub fn parse(url: &str) -> Result<NodeBroker> {
+        let target = Target::read(url).map_err(invalid)?;
+        let is_name = target.path.chars().skip(1).all(is_plain);
+        is_name
+            .then_some(NodeBroker(target))
+            .ok_or_else(|| invalid("its path is not the name of a database"))
+    }
+}
+
+impl fmt::Display for NodeBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.0.origin(), self.0.path)
+    }
+}
+
+impl Broker for NodeBroker {
+    fn open<'a>(&'a self, topic: &'a Topic) -> Call<'a, Box<dyn Queue>> {
+        Box::pin(async {
+            let trusted =
+                self.0.ca.clone().map_or(topic.peers.clone(), |ca| Peers::new(None, Some(ca)));
+            let mut queue = NodeQueue {
+                client: PeerClient::new(trusted),
+                url: format!("{}/v1/databases/{}/queue", self.0.origin(), topic.database),
+                host: self.0.path.strip_prefix('/').map(str::to_owned),
+                topic: topic.clone(),
+                incarnation: None,
+                warnings: Vec::new(),
+            };
+            queue.warnings = queue.send(QueueOperation::Open).await?.warnings;
+            Ok(Box::new(queue) as _)
+        })
+    }
+}
+
+struct NodeQueue {
+    client: PeerClient,
+    url: String,
+    host: Option<String>,
+    topic: Topic,
+    incarnation: Option<u64>,
+    warnings: Vec<String>,
+}
+
+impl NodeQueue {
+    async fn send(&mut self, operation: QueueOperation) -> Result<QueueResponse> {
+        let request = QueueRequest { host: self.host.clone(), kind: self.topic.kind, operation };
+        let body = postcard::to_stdvec(&request).expect("a request is plain data");
+        let sent =
+            self.client.post(&self.url, self.topic.peers.token(), HeaderMap::new(), body.into());
+        let (status, body) = sent.await.map_err(unavailable)?;
+        if !status.is_success() {
+            let refusal: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+            return Err(unavailable(refusal["message"].as_str().unwrap_or(status.as_str())));
+        }
+        let response: QueueResponse = postcard::from_bytes(&body).map_err(unavailable)?;
+        let is_same = *self.incarnation.get_or_insert(response.incarnation) == response.incarnation;
+        is_same.then_some(response).ok_or_else(|| unavailable("its node has restarted"))
+    }
+}
+
+impl Queue for NodeQueue {
+    fn largest_record(&self) -> usize {
+        LARGEST_RECORD
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.warnings.clone()
+    }
+
+    fn publish(&mut self, record: Bytes) -> Call<'_, ()> {
+        Box::pin(async { self.send(QueueOperation::Publish(record)).await.map(drop) })
+    }
+
+    fn read(&mut self, from: u64, wait: Duration) -> Call<'_, Vec<Record>> {
+        Box::pin(async move { Ok(self.send(QueueOperation::Read { from, wait }).await?.records) })
+    }
+
+    fn offsets(&mut self) -> Call<'_, Range<u64>> {
+        Box::pin(async { Ok(self.send(QueueOperation::Offsets).await?.offsets) })
+    }
+}
