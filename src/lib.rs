@@ -11,10 +11,10 @@
 //!
 //! | question | module | asks | answered here with |
 //! | --- | --- | --- | --- |
-//! | ORDER | [`order`] | which write comes first? | `leader`: one writer counts, in an epoch it took; `manager`: a cluster grants the epoch |
+//! | ORDER | [`order`] | which write comes first? | `leader`: one writer counts, in an epoch it took; `manager`: a cluster grants the epoch; `clock`: many writers |
 //! | ACKNOWLEDGE | [`acknowledge`] | when may we say "done"? | `memory`, `disk`, `followers(N)`, `all`, `quorum` |
-//! | SHIP | [`ship`] | how does a commit travel? | `shared`: readers follow the backing database; `stream`, `pull`, `push` between nodes |
-//! | MERGE | `merge` | what if two disagree? | `refuse`: a commit that does not fit is a fork |
+//! | SHIP | [`ship`] | how does a commit travel? | `shared`: readers follow the backing database; `stream`, `pull`, `push` between nodes; `queue` |
+//! | MERGE | [`merge`] | what if two disagree? | `refuse`: a commit that does not fit is a fork; `last-writer`, `versions`, rules |
 //! | HEAL | [`heal`] | how do we know, and how do we mend? | incremental, rewind, diff, full |
 //!
 //! # Two databases in step
@@ -66,7 +66,7 @@
 //!             api                     HTTP: SQL for clients, feed, status, administration
 //!           engine                    one database: writer or reader, sessions, groups
 //!           manager                   a cluster's register of epochs, and when a node asks for one
-//! order  acknowledge  ship  heal      the five questions (merge comes with several writers)
+//! order acknowledge ship merge heal   the five questions
 //!            sync                     are two databases equal, and make them so: needs no node
 //!            raft                     the consensus group under the manager
 //!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
@@ -98,6 +98,7 @@ pub mod error;
 pub mod heal;
 #[doc(hidden)]
 pub mod manager;
+pub mod merge;
 pub mod order;
 mod peer;
 pub mod queue;

@@ -118,10 +118,11 @@ fn something_else_at_the_address_is_not_taken_for_a_node() {
 
 #[test]
 fn config_check_reports_everything_and_exits_with_2() {
-    let file = File::new("[node]\nlistn = 'x'\n[databases.main]\npreset = 'writers'\n");
+    let file = File::new("[node]\nlistn = 'x'\n[databases.main]\norder = 'source'\n");
     let output = syncline(&["config", "check", "-c", file.name()]);
     assert_eq!(code(&output), 2);
-    for word in ["syncline.toml:2", "did you mean node.listen?", "CONFIG_NOT_YET", "readers"] {
+    for word in ["syncline.toml:2", "did you mean node.listen?", "CONFIG_NOT_YET", "sync --follow"]
+    {
         assert!(err(&output).contains(word), "{word}: {}", err(&output));
     }
     let good = File::new("[node]\nname = 'n'\n[databases.orders]\n");

@@ -84,6 +84,9 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("operators", "POST", "/v1/databases/{db}/verify", "nnnn f fff f yy", 200),
     ("operators", "POST", "/v1/databases/{db}/promote", "nnnn f fff f yy", 200),
     ("operators", "POST", "/v1/databases/{db}/followers/{item}/remove", "nnnn f fff f yy", 400),
+    ("operators", "GET", "/v1/databases/{db}/conflicts", "nnnn f fff f yy", 200),
+    ("operators", "GET", "/v1/databases/{db}/conflicts/{item}", "nnnn f fff f yy", 404),
+    ("operators", "POST", "/v1/databases/{db}/conflicts/{item}/resolve", "nnnn f fff f yy", 400),
     ("operators", "POST", "/v1/databases/{db}/resolve", "nnnn f fff f yy", 400),
 ];
 

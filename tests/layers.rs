@@ -282,7 +282,7 @@ const ENGINE: &[&[&str]] = &[
     &["replica"],
     &["read", "write", "follow"],
     &["database"],
-    &["backing", "peers", "relay"],
+    &["backing", "peers", "relay", "writers"],
     &["roles"],
     &["cluster"],
 ];

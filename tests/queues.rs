@@ -18,4 +18,5 @@ mod queues {
     mod liar;
     mod relay;
     mod security;
+    mod writers;
 }

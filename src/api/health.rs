@@ -12,7 +12,7 @@ use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::acknowledge::Level;
 use crate::change::Position;
-use crate::engine::{Database, ReceiptState, Status, duration};
+use crate::engine::{Confirmation, Database, ReceiptState, Status, duration};
 use crate::error::{Error, Result};
 
 /// `/health` needs no token, so it reveals only that the node is alive.
@@ -125,10 +125,15 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
             }
             ReceiptState::Undone => ("undone", vec![], "nothing: it was undone; see what is held"),
         };
-    Ok(reply::json(
-        StatusCode::OK,
-        &json!({"state": state, "durable_on": durable_on, "survives": survives}),
-    ))
+    let mut answer = json!({"state": state, "durable_on": durable_on, "survives": survives});
+    if let Some(confirmation) = on_database(database, move |db| db.confirmation(receipt)).await? {
+        answer["confirmed"] = (confirmation == Confirmation::Confirmed).into();
+        if let Confirmation::Held(id) = confirmation {
+            (answer["state"], answer["held"], answer["survives"]) =
+                ("undone".into(), id.into(), "it lost a conflict; see what is held".into());
+        }
+    }
+    Ok(reply::json(StatusCode::OK, &answer))
 }
 
 pub(super) fn table_json(

@@ -75,6 +75,7 @@ mod commit;
 pub(crate) mod decimal;
 mod digest;
 pub mod hex;
+pub(crate) mod layout;
 #[doc(hidden)]
 pub mod member;
 mod position;

@@ -17,6 +17,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::ValueRef;
@@ -155,7 +156,7 @@ impl TableShape {
 }
 
 /// What an entry of `sqlite_schema` is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ObjectKind {
     /// A table, virtual ones included.
     Table = 0,
@@ -191,7 +192,7 @@ impl ObjectKind {
 }
 
 /// One entry of `sqlite_schema`.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Object {
     /// What it is.
     pub kind: ObjectKind,
@@ -204,7 +205,7 @@ pub struct Object {
 }
 
 /// One difference of `sqlite_schema`, never the client's text.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaStep {
     /// An object was created.
     Create(Object),

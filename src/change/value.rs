@@ -12,7 +12,7 @@
 //! collation, and nothing here needs one.
 
 /// One cell. A store that cannot give back exactly what it was given refuses it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub enum Value {
     /// SQL NULL.
     Null,

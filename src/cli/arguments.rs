@@ -37,6 +37,8 @@ pub enum DemoPreset {
     Quorum,
     /// Two datacenters and a queue on a third node; the link is cut and comes back.
     Relay,
+    /// Three writers; the stream is cut, they write against each other, and all end equal.
+    Writers,
 }
 
 #[derive(Debug, Args, Default)]

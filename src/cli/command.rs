@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use super::{arguments, cluster, diff, forward, gateway, import, sync, token};
+use super::{arguments, cluster, conflicts, diff, forward, gateway, import, sync, token};
 
 /// Keeps SQL tables in step: across processes, servers and datacenters.
 ///
@@ -59,6 +59,8 @@ pub enum Command {
     Gateway(gateway::GatewayArgs),
     /// Publishes the commits of a node or a backing database to a queue.
     Forward(forward::ForwardArgs),
+    /// Lists or decides the conflicts between many writers.
+    Conflicts(conflicts::ConflictsArgs),
 }
 
 #[cfg(test)]

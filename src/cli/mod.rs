@@ -8,7 +8,7 @@
 //! diff       are two databases equal     sync                make one equal to another
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
 //! token      access tokens               cluster             a leader's followers
-//! forward    a log to a queue
+//! forward    a log to a queue            conflicts           columns that many writers wrote
 //! ```
 //!
 //! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
@@ -23,6 +23,7 @@ mod cluster;
 mod command;
 mod comparison;
 mod configure;
+mod conflicts;
 mod demo;
 mod diff;
 mod exit;
@@ -76,6 +77,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Token(arguments) => token::run(&arguments),
         Command::Gateway(arguments) => gateway::run(&arguments),
         Command::Forward(arguments) => forward::run(&arguments),
+        Command::Conflicts(arguments) => conflicts::run(&arguments),
     }
 }
 

@@ -1,9 +1,9 @@
-//! Renders a database's queue for `status`.
+//! Renders a database's queue, with its destinations or writers, for `status`.
 
 use super::output::printable;
 use super::shell::table::align;
 use crate::client::DatabaseStatus;
-use crate::engine::{DestinationStatus, QueueStatus};
+use crate::engine::{DestinationStatus, QueueStatus, WriterStatus, WritersStatus};
 
 const SILENT_MS: u64 = 5_000;
 
@@ -30,10 +30,13 @@ pub fn describe(database: &DatabaseStatus) -> String {
     }
     lines.extend(queue.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.iter().map(|line| format!("{}: {}\n", database.name, printable(line))).collect::<String>()
-        + &destinations(queue)
+        + &database
+            .writers
+            .as_ref()
+            .map_or_else(|| destinations(queue), |it| writers(&database.name, it))
 }
 
-pub fn destinations(queue: &QueueStatus) -> String {
+fn destinations(queue: &QueueStatus) -> String {
     let row = |it: &DestinationStatus| {
         let state = match it.lag.ms {
             None => "beyond the log".into(),
@@ -56,4 +59,28 @@ pub fn destinations(queue: &QueueStatus) -> String {
     } else {
         align(&["DESTINATION", "APPLIED", "BEHIND", "LAG", "UNREAD", "STATE"], &rows)
     }
+}
+
+fn writers(database: &str, me: &WritersStatus) -> String {
+    let number = |known: Option<u64>| known.map_or("-".into(), |number| number.to_string());
+    let row = |it: &WriterStatus| {
+        vec![printable(&it.writer), number(it.merged), number(it.unconfirmed), it.state.clone()]
+    };
+    let own = vec![
+        printable(&me.writer),
+        me.merged.to_string(),
+        me.unconfirmed.to_string(),
+        "this one".into(),
+    ];
+    let rows: Vec<_> = [own].into_iter().chain(me.others.iter().map(row)).collect();
+    let notes = [
+        me.equal.then(|| {
+            format!("all writers are equal: their tables have the digest {:.12}", me.digest)
+        }),
+        me.problem.as_deref().map(printable),
+        (me.conflicts > 0)
+            .then(|| format!("{} in conflict; see `syncline conflicts list`", me.conflicts)),
+    ];
+    align(&["WRITER", "MERGED", "UNCONFIRMED", "STATE"], &rows)
+        + &notes.iter().flatten().map(|note| format!("{database}: {note}\n")).collect::<String>()
 }

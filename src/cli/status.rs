@@ -111,7 +111,13 @@ pub fn row(database: &DatabaseStatus) -> Vec<String> {
         database.behind().to_string(),
         stale(database),
         database.held.to_string(),
-        database.digest.chars().take(12).collect(),
+        database
+            .writers
+            .as_ref()
+            .map_or(&database.digest, |it| &it.digest)
+            .chars()
+            .take(12)
+            .collect(),
     ]
 }
 

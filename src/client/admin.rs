@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
-use crate::engine::{ClusterStatus, QueueStatus, ReplicationStatus};
+use crate::engine::{ClusterStatus, QueueStatus, ReplicationStatus, WritersStatus};
 
 /// `GET /v1/status`.
 #[derive(Debug, Clone, Deserialize)]
@@ -69,6 +69,8 @@ pub struct DatabaseStatus {
     pub replication: Option<ReplicationStatus>,
     /// Its queue, if it has one.
     pub queue: Option<QueueStatus>,
+    /// Set if the node leads one of many writers.
+    pub writers: Option<WritersStatus>,
 }
 
 /// A table in a status.
@@ -107,6 +109,7 @@ impl DatabaseStatus {
         matches!(self.state.as_str(), "ok" | "healing")
             && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
             && self.queue.as_ref().is_none_or(|queue| queue.problem.is_none())
+            && self.writers.as_ref().is_none_or(|writers| writers.problem.is_none())
     }
 }
 

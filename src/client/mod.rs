@@ -159,12 +159,12 @@ impl Client {
         self.get(&format!("/v1/databases/{database}/position")).await
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let url = format!("{}{path}", self.endpoint.base);
         self.send(Method::GET, &url, String::new()).await
     }
 
-    async fn post<T: DeserializeOwned>(&self, path: &str, body: Json) -> Result<T> {
+    pub(crate) async fn post<T: DeserializeOwned>(&self, path: &str, body: Json) -> Result<T> {
         let url = format!("{}{path}", self.endpoint.base);
         self.send(Method::POST, &url, body.to_string()).await
     }

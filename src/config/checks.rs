@@ -1,6 +1,6 @@
 //! Checks across keys: which values cannot be combined, why, and what to write instead.
 
-use super::raw::{Origin, Raw, RawConfig};
+use super::raw::{Origin, RawConfig};
 use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
 use super::{cluster, keys};
@@ -96,8 +96,10 @@ fn policy_of(written: &RawConfig, name: &str) -> Vec<Error> {
     if !conflicts.is_empty() {
         return conflicts;
     }
-    let mut found: Vec<Error> =
-        keys::POLICY.iter().filter_map(|key| not_yet(written, &key.replace('*', name))).collect();
+    let mut found: Vec<Error> = order_by_source(written, &key("order"))
+        .into_iter()
+        .chain(merge_without_writers(written, name))
+        .collect();
     if written.text(&key("role")) == Some("follower")
         && written.text(&key("preset")) == Some("readers")
     {
@@ -134,26 +136,35 @@ fn ineffective_keys(written: &RawConfig) -> impl Iterator<Item = Error> {
     })
 }
 
-/// Reports a value that is planned but not implemented.
-fn not_yet(written: &RawConfig, key: &str) -> Option<Error> {
-    let setting = written.get(key)?;
-    let Raw::Text(value) = &setting.raw else { return None };
-    let default = keys::find(key)?.default?;
-    let (what, hint) = match (key.rsplit('.').next()?, value.as_str()) {
-        (_, value) if value == default => return None,
-        ("preset", "writers") => ("many writers", LATER),
-        ("order", "clock" | "source") => (value.as_str(), ONLY_LEADER),
-        ("merge", "last-writer" | "versions" | "rule") => (value.as_str(), ONLY_REFUSE),
-        // Resolving reports unknown values.
-        _ => return None,
-    };
-    let message = format!("{key} = {value:?} ({}): {what} is not in this version", setting.origin);
-    Some(Error::invalid("CONFIG_NOT_YET", message).hint(hint))
+fn order_by_source(written: &RawConfig, key: &str) -> Option<Error> {
+    let origin = &written.get(key).filter(|_| written.text(key) == Some("source"))?.origin;
+    Some(
+        Error::invalid(
+            "CONFIG_NOT_YET",
+            format!(
+                "{key} = \"source\" ({origin}): a node cannot take its order from another database"
+            ),
+        )
+        .hint("leave order out; `syncline sync --follow` keeps one database in step with another"),
+    )
 }
 
-const LATER: &str = "write preset = \"readers\" for a shared backing database, \"leader\" for followers with disks of their own, or \"quorum\" for a cluster";
-const ONLY_LEADER: &str = "leave order out: one writer counts (`leader`)";
-const ONLY_REFUSE: &str = "leave merge out: one writer has nothing to merge";
+/// What only the preset `writers` has.
+fn merge_without_writers(written: &RawConfig, name: &str) -> Option<Error> {
+    let path = |key: &str| key.replace('*', name);
+    let has_section =
+        [keys::MERGE_DEFAULT, keys::MERGE_COLUMNS, keys::SCHEMA_WRITER, keys::WRITER_NAME]
+            .iter()
+            .any(|key| written.is_explicit(&path(key)));
+    let merges = has_section
+        || matches!(written.text(&path(keys::MERGE)), Some("last-writer" | "versions" | "rule"));
+    (merges && written.text(&path(keys::PRESET)) != Some("writers")).then(|| {
+        conflict(
+            format!("databases.{name}: one writer has nothing to merge"),
+            "leave merge out, or write preset = \"writers\"",
+        )
+    })
+}
 
 fn follower(written: &RawConfig, key: &str) -> Error {
     let origin = written.get(key).map_or(Origin::Default, |setting| setting.origin.clone());
@@ -341,7 +352,17 @@ fn peer_urls(database: &Database) -> impl Iterator<Item = Error> {
 
 fn missing_queue(config: &Config, database: &Database) -> Option<Error> {
     let key = keys::QUEUE.replace('*', &database.name);
-    (database.ship == Ship::Queue && config.written.get(&key).is_none()).then(|| {
+    if database.writers.is_some()
+        && database.queue.as_ref().is_some_and(|queue| !queue.has_offsets())
+    {
+        return Some(conflict(
+            format!(
+                "{key}: SQS orders each receiver's queue by itself, and many writers need one order"
+            ),
+            "use a node, NATS or Kafka",
+        ));
+    }
+    ((database.ship == Ship::Queue || database.writers.is_some()) && config.written.get(&key).is_none()).then(|| {
         Error::invalid("CONFIG_MISSING", format!("{key} is missing"))
             .hint("write the same on every node: queue = \"http://HOST:PORT\" for a queue on that node, or the URL of a broker")
     })

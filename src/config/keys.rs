@@ -39,6 +39,8 @@ pub enum Kind {
     Members,
     /// The URL of a queue.
     Queue,
+    /// `{ "table.column" = "sum" }`, also in the environment.
+    Rules,
 }
 
 /// A key of the configuration.
@@ -166,23 +168,25 @@ declare_keys! {
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
+        [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
+        [MERGE_COLUMNS] key("databases.*.merge.columns", Rules, None, "Under `writers`: `last-writer`, `versions`, `sum`, `max`, `min`, or SQL over `older` and `newer`."),
+        [SCHEMA_WRITER] key("databases.*.merge.schema_writer", Text, None, "Under `writers`: the only writer that may change the schema. Default: each may."),
+        [WRITER_NAME] key("databases.*.merge.name", Text, None, "Under `writers`: this writer's name, which its followers share. Default: the `node.name` of its first leader."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
         [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
-        [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back. Under `relay` the default is 30d."),
+        [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back. Under `relay` the default is 30d. Under `writers` it is 24h, and a writer that is silent for so long is removed."),
     } with {
         name: read.database.into(),
+        writers: (read.written.text(&PRESET.replace('*', read.database)) == Some("writers")).then(|| read.get(MERGE)),
         own_disk: read.get::<String>(PRESET) != "readers",
         managed: read.written.is_managed(read.database),
         names_preset: read.written.is_explicit(&PRESET.replace('*', read.database)),
         inherit_acknowledge: !read.written.is_explicit(&ACKNOWLEDGE.replace('*', read.database)),
     }
 }
-
-/// The keys that select a replication policy.
-pub(super) const POLICY: [&str; 5] = [PRESET, ORDER, SHIP, TOPOLOGY, MERGE];
 
 /// Every key with its path, in display order. Database keys are repeated for each of `databases`.
 pub(super) fn expand(databases: &[String]) -> impl Iterator<Item = (&'static Key, String)> {

@@ -175,7 +175,7 @@ impl RawConfig {
         self.has_cluster()
             && matches!(
                 self.text(&keys::PRESET.replace('*', database)),
-                None | Some("leader" | "quorum")
+                None | Some("leader" | "quorum" | "writers")
             )
     }
 
@@ -233,7 +233,9 @@ impl RawConfig {
             let origin = Origin::File(file, line);
             if prefix == "databases" && !is_name(key.get_ref()) {
                 problems.push(bad_name(key.get_ref(), &origin));
-            } else if keys::find(&path).or(keys::find_secret_file(&path)).is_some() {
+            } else if keys::find(&path).or(keys::find_secret_file(&path)).is_some()
+                && !(keys::is_section(&path) && value.get_ref().is_table())
+            {
                 self.put(path, Setting { raw: raw(value), origin });
             } else if let (true, DeValue::Table(inner)) = (keys::is_section(&path), value.get_ref())
             {

@@ -10,7 +10,7 @@ use super::{keys, units};
 use crate::api::Jwt;
 use crate::dial::Peers;
 use crate::dial::http::Target;
-use crate::engine::{ClusterOptions, DatabaseOptions, Replication, Role};
+use crate::engine::{ClusterOptions, DatabaseOptions, Replication, Role, Ship};
 use crate::error::Error;
 
 /// A resolved configuration, with all defaults applied and all checks passed.
@@ -60,9 +60,19 @@ impl Database {
         };
         Replication {
             own_disk: self.own_disk,
-            follow: origins(&self.follow),
-            ship: self.ship,
+            // Writers find each other through the stream, and their followers follow them directly.
+            follow: if self.writers.is_some() && self.role == Role::Writer {
+                Vec::new()
+            } else {
+                origins(&self.follow)
+            },
+            ship: if self.writers.is_some() && self.ship == Ship::Queue {
+                Ship::Stream
+            } else {
+                self.ship
+            },
             queue: self.queue.clone(),
+            writers: self.writers.clone(),
             push_to: origins(&self.push_to),
             on_timeout: self.on_timeout,
             returns_to_readers: self.names_preset && !self.own_disk && self.role == Role::Writer,
@@ -106,7 +116,10 @@ impl Database {
 /// Fills in the defaults, so that all later steps read one table.
 pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     let names = written.databases().to_vec();
-    names.iter().for_each(|name| fill_leader_defaults(written, name, host));
+    for name in &names {
+        fill_writers_defaults(written, name);
+        fill_leader_defaults(written, name, host);
+    }
     if written.has_cluster() {
         // A forwarded write outlasts a failover.
         let lease = written
@@ -120,9 +133,10 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         }
     }
     for (key, path) in keys::expand(&names) {
-        if let Some(default) =
-            key.default.filter(|_| key.path != keys::CLUSTER_LEASE || written.has_cluster())
-        {
+        if let Some(default) = key.default.filter(|_| {
+            key.path != keys::MERGE_DEFAULT
+                && (key.path != keys::CLUSTER_LEASE || written.has_cluster())
+        }) {
             written.set_default(path, default.into());
         }
     }
@@ -133,6 +147,32 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         if matches!(written.text(&path(keys::ROLE)), Some("writer" | "leader")) {
             written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
         }
+    }
+}
+
+fn fill_writers_defaults(written: &mut RawConfig, name: &str) {
+    let path = |key: &str| key.replace('*', name);
+    if written.text(&path(keys::ORDER)) == Some("clock") {
+        written.set_default(path(keys::PRESET), "writers".into());
+    }
+    if written.text(&path(keys::PRESET)) != Some("writers") {
+        return;
+    }
+    let rule = if written.text(&path(keys::MERGE)) == Some("versions") {
+        "versions"
+    } else {
+        "last-writer"
+    };
+    let own = match written.is_managed(name) {
+        true => [(keys::ORDER, "manager"), (keys::ROLE, "follower"), (keys::ACKNOWLEDGE, "quorum")],
+        false => [(keys::ORDER, "clock"), (keys::ROLE, "writer"), (keys::ACKNOWLEDGE, "disk")],
+    };
+    for (key, value) in
+        [(keys::MERGE, rule), (keys::MERGE_DEFAULT, rule), (keys::READER_EXPIRY, "24h")]
+            .into_iter()
+            .chain(own)
+    {
+        written.set_default(path(key), value.into());
     }
 }
 
@@ -165,7 +205,8 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
         written.set_default(path(keys::ACKNOWLEDGE), "disk".into());
         written.set_default(path(keys::READER_EXPIRY), "30d".into());
     }
-    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum" | "relay")) {
+    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum" | "relay" | "writers"))
+    {
         written.set_default(path(keys::SHIP), "stream".into());
         written.set_default(path(keys::ACKNOWLEDGE), "followers(1)".into());
         written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
@@ -193,7 +234,7 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let mut databases = Vec::new();
     for name in written.databases() {
         read.database = name;
-        // These select nothing in this version (see `checks::policy`), so they are validated but not stored.
+        // These only select a preset or its defaults, so they are validated but not stored.
         for key in [keys::ORDER, keys::TOPOLOGY, keys::MERGE] {
             read.get::<String>(key);
         }

@@ -192,4 +192,6 @@ pub struct Database {
     pub inherit_acknowledge: bool,
     /// Its queue.
     pub queue: Option<Arc<dyn Broker>>,
+    /// `[merge]`, under the preset `writers`.
+    pub writers: Option<engine::WritersOptions>,
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::keys::{KEYS, Key, Kind, expand};
+use super::keys::{KEYS, Key, Kind, MERGE, expand};
 use super::raw::{Raw, RawConfig, Setting};
 use super::typed::split_list;
 use crate::dial::discreet;
@@ -16,7 +16,9 @@ impl RawConfig {
 
     /// Section, assignment and setting of a key, if it has a value.
     fn line(&self, key: &Key, path: &str) -> Option<(String, String, Setting)> {
-        let setting = self.get(path)?;
+        // In TOML, `merge` is either a word or a section.
+        let is_section = key.path == MERGE && self.get(&format!("{path}.default")).is_some();
+        let setting = self.get(path).filter(|_| !is_section)?;
         let (section, name) = path.rsplit_once('.')?;
         let assignment = format!("{name} = {}", shown(key, &setting.raw));
         Some((section.into(), assignment, setting.clone()))
@@ -43,6 +45,10 @@ fn shown(key: &Key, raw: &Raw) -> String {
     match (key.kind, raw) {
         (Kind::Backing, Raw::Text(path)) if path.starts_with("sqlite:") => format!("{path:?}"),
         (Kind::Backing | Kind::Url | Kind::Queue, Raw::Text(url)) => format!("{:?}", discreet(url)),
+        (Kind::Rules, Raw::Table(rules)) => {
+            toml::Value::from(rules.iter().cloned().collect::<std::collections::BTreeMap<_, _>>())
+                .to_string()
+        }
         _ if key.secret => "\"(hidden)\"".into(),
         (Kind::Bool | Kind::Count, Raw::Text(text)) => text.clone(),
         (Kind::List, Raw::Text(text)) => format!("{:?}", split_list(text)),
@@ -97,6 +103,7 @@ fn kind(kind: Kind) -> String {
         Kind::Members => "`{ NAME = \"URL\" }`".into(),
         Kind::Acknowledge => "level".into(),
         Kind::Queue => "URL".into(),
+        Kind::Rules => "`{ \"TABLE.COLUMN\" = \"RULE\" }`".into(),
         Kind::Backing => "`sqlite:PATH`".into(),
     }
 }

@@ -14,9 +14,13 @@ use crate::acknowledge::Level;
 use crate::buffers::Buffers;
 use crate::dial::discreet;
 use crate::dial::http::Target;
-use crate::engine::{BackingPlace, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy};
+use crate::engine::{
+    BackingPlace, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy, WritersOptions,
+};
 use crate::error::Error;
+use crate::merge::{Rule, Rules};
 use crate::queue::{self, Broker};
+use crate::store::sqlite::Evaluator;
 
 /// Reads typed values. It records an invalid value as a problem and continues with the default.
 pub(super) struct SettingReader<'a> {
@@ -286,6 +290,46 @@ impl FromSetting for Option<Arc<dyn Broker>> {
             read.problems.push(Error::invalid("CONFIG_INVALID", message).hint(error.hint_text()));
         };
         queue::broker(read.written.text(key).unwrap_or_default()).map_err(report).ok()
+    }
+}
+
+impl FromSetting for WritersOptions {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        let (key, hint) = (
+            format!("{key}.columns"),
+            "write { \"TABLE.COLUMN\" = \"sum\" }, with the name in quotes",
+        );
+        let columns: BTreeMap<String, String> = read.value(&key, hint, |raw| {
+            let columns: BTreeMap<_, _> = match raw {
+                Raw::Table(entries) => entries.iter().cloned().collect(),
+                Raw::Text(text) if text.is_empty() => BTreeMap::new(),
+                Raw::Text(text) => text.parse::<toml::Value>().ok()?.try_into().ok()?,
+                _ => return None,
+            };
+            columns.keys().all(|name: &String| name.contains('.')).then_some(columns)
+        });
+        let columns: BTreeMap<_, _> =
+            columns.into_iter().map(|(name, rule)| (name, Rule::from(rule.as_str()))).collect();
+        for (name, rule) in &columns {
+            if let Rule::Expression(sql) = rule
+                && let Err(error) = Evaluator::new().and_then(|mut it| it.prepare(sql).map(drop))
+            {
+                read.problems.push(
+                    Error::invalid("CONFIG_INVALID", format!("{key}, {name}: {}", error.message()))
+                        .hint(error.hint_text()),
+                );
+            }
+        }
+        let [name, schema_writer] = [keys::WRITER_NAME, keys::SCHEMA_WRITER]
+            .map(|key| Some(read.get::<String>(key)).filter(|it| !it.is_empty()));
+        WritersOptions {
+            name,
+            schema_writer,
+            rules: Rules {
+                default: read.get::<String>(keys::MERGE_DEFAULT).as_str().into(),
+                columns,
+            },
+        }
     }
 }
 

@@ -5,7 +5,8 @@
 //! ```text
 //!        cluster           a node's databases under a manager: who asks for an epoch, and when
 //!         roles            open, promote, demote: puts a system together from the parts below
-//! backing  peers  relay    the systems: a shared backing database; nodes with disks of their own; a queue
+//!    backing   peers       the systems: a shared backing database; nodes with disks of their own;
+//!     relay   writers      a queue between datacenters; many writers
 //!        database          the handle: sessions, history, status, held commits, verify
 //! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
 //!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
@@ -15,8 +16,6 @@
 //!
 //! A promotion hands the reader's replica to a writer, and a demotion hands it back. A system of replication plugs
 //! in at two traits: `write::Leader` makes commits durable, and `follow::Upstream` gives a source to follow.
-//!
-//! Left out for now: several writers.
 
 mod backing;
 mod cluster;
@@ -31,6 +30,7 @@ mod roles;
 mod sql;
 mod state;
 mod write;
+mod writers;
 
 pub use crate::acknowledge::receipt::ReceiptState;
 pub use crate::heal::recount::VerifyReport;
@@ -45,6 +45,8 @@ pub use cluster::{
 };
 pub use database::Database;
 pub use database::Keep;
+pub use database::confirmation::Confirmation;
+pub use database::conflicts::{Conflict, ConflictVersion, Resolution};
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
@@ -53,9 +55,10 @@ pub use database::replication_status::{FollowerStatus, ReplicationStatus};
 pub use database::session::{RequestOptions, Session};
 pub use database::status::Status;
 pub use database::verify::VerifyMode;
+pub use database::writers_status::{WriterStatus, WritersStatus};
 pub use options::{
     BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout, Replication, Role, Ship,
-    WorkingCopy,
+    WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};

@@ -9,6 +9,7 @@ use crate::acknowledge::Level;
 use crate::buffers::Buffers;
 use crate::change::{Clock, SystemClock};
 use crate::dial::Peers;
+use crate::merge::Rules;
 use crate::queue::{Broker, Topic, TopicKind};
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
@@ -132,6 +133,19 @@ pub struct Replication {
     pub returns_to_readers: bool,
     /// While this node leads, it publishes its commits to this queue.
     pub queue: Option<Arc<dyn Broker>>,
+    /// The preset `writers`: the queue carries the transactions of all writers instead.
+    pub writers: Option<WritersOptions>,
+}
+
+/// One of many writers.
+#[derive(Debug, Clone, Default)]
+pub struct WritersOptions {
+    /// Its name among them. Default: the node's; at a node that starts as a follower, that of the writer it follows.
+    pub name: Option<String>,
+    /// The only writer that may change the schema; none if each may.
+    pub schema_writer: Option<String>,
+    /// What happens to a column that two writers have written.
+    pub rules: Rules,
 }
 
 /// Limits on what one client may use.

@@ -15,7 +15,7 @@ use super::replica::files::io_failed;
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
-use super::{backing, peers, relay};
+use super::{backing, peers, relay, writers};
 use crate::change::Position;
 use crate::error::Result;
 use crate::heal::recount::VerifyReport;
@@ -64,6 +64,9 @@ impl Database {
 
     fn start_threads(&self) -> Result<()> {
         peers::start_threads(self)?;
+        if self.shared().exchange.is_some() {
+            return writers::start(self);
+        }
         self.options()
             .replication
             .queue
@@ -127,6 +130,12 @@ impl Database {
     /// Decides a restore, or between two histories that were promoted separately. Blocks on storage.
     pub fn resolve(&self, keep: Keep) -> Result<Position> {
         let _one_change_at_a_time = lock(&self.0.directory_lock);
+        if keep == Keep::Peer
+            && self.role() == Role::Writer
+            && let Some(resolved) = writers::give_way(self)
+        {
+            return resolved.map(|()| self.position());
+        }
         if self.shared().membership.has_own_disk() {
             return peers::resolve(self, keep).map(|()| self.position());
         }

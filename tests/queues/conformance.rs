@@ -33,6 +33,9 @@ fn suite(name: &'static str, kill_count: usize) {
     records_come_back_in_order_and_settings_are_checked(&broker);
     let url = &broker.url;
     thread::scope(|scope| {
+        if name != "sqs" {
+            scope.spawn(|| super::writers::the_stream_repeats_loses_and_expires(url));
+        }
         for (case, _, run) in
             CASES.into_iter().filter(|(_, needs_offsets, _)| name != "sqs" || !needs_offsets)
         {

@@ -17,6 +17,7 @@
  *   SHIM_STALL_FILE=FILE    while this file exists, syncs do not return
  *   SHIM_FULL_FILE=FILE     while this file exists, writes fail with ENOSPC
  *   SHIM_PORT_8080=9090     connections to the first port go to the second, where a proxy can cut them
+ *   SHIM_CLOCK_S=-3600      the wall clock is ahead by so many seconds
  *
  * The counts live in a shared mapping, so that they outlive a SIGKILL and so that all processes
  * with the same file count together: remove the file to begin again. Without SHIM_COUNTS each
@@ -40,6 +41,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -248,4 +250,19 @@ ssize_t pwrite(int fd, const void *bytes, size_t length, off_t offset) {
 ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
     keep_unsynced(fd, length, offset);
     return write_fails(fd) ? -1 : real_pwrite64(fd, bytes, length, offset);
+}
+
+static int (*real_clock_gettime)(clockid_t, struct timespec *);
+static long clock_shift;
+
+__attribute__((constructor)) static void begin_clock(void) {
+    const char *seconds = getenv("SHIM_CLOCK_S");
+    clock_shift = seconds ? atol(seconds) : 0;
+    *(void **)&real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
+}
+
+int clock_gettime(clockid_t clock, struct timespec *now) {
+    int failed = real_clock_gettime ? real_clock_gettime(clock, now) : (int)syscall(SYS_clock_gettime, clock, now);
+    if (!failed && clock == CLOCK_REALTIME) now->tv_sec += clock_shift;
+    return failed;
 }

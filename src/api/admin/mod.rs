@@ -9,9 +9,10 @@
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
 //! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer"}` |
-//! | `POST …/followers/NAME/remove` | takes a follower off the list: `{"accept_loss": false}` |
+//! | `POST …/followers/NAME/remove` | takes a follower, or another writer, off the list: `{"accept_loss": false}` |
 
 mod compare;
+pub(super) mod conflicts;
 pub(super) mod history;
 mod query;
 
@@ -81,6 +82,7 @@ fn database_json(status: &Status) -> Value {
         "held": status.held,
         "replication": status.replication,
         "queue": status.queue,
+        "writers": status.writers,
         "healed": healed,
         "healed_at": healed_at,
         "mismatches": status.mismatches,
@@ -157,7 +159,7 @@ async fn replay(
     id: i64,
     (who, headers): (&Principal, &HeaderMap),
 ) -> Result<Position> {
-    if database.role() == Role::Writer {
+    if database.role() == Role::Writer || id >= crate::merge::state::FIRST_REJECTED {
         return database.held_replay(id).await;
     }
     let body = on_database(database, move |db| db.held_body(id)).await?;
@@ -265,7 +267,9 @@ pub(super) async fn remove_follower(
 ) -> ApiResult {
     let (PromoteBody { accept_loss }, follower) =
         (read_options(node, call).await?, item.to_owned());
-    on_database(database, move |db| db.remove_follower(&follower, accept_loss)).await?;
+    if !database.remove_writer(item) {
+        on_database(database, move |db| db.remove_follower(&follower, accept_loss)).await?;
+    }
     Ok(reply::json(StatusCode::OK, &json!({"removed": item})))
 }
 

@@ -7,6 +7,7 @@ import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
 import { showQueue } from "./queue.js";
+import { lookAtConflicts, showWriters } from "./writers.js";
 import { queryBox } from "./query.js";
 import { showTables } from "./tables.js";
 import { count, levelOf, number, place, span, time, verdict } from "./words.js";
@@ -41,6 +42,7 @@ async function look() {
   if (!current) return;
   await history(current.name);
   await lookAtHeld(current);
+  await lookAtConflicts(current);
   if (current.role === "reader") compare(current.name);
 }
 
@@ -172,6 +174,7 @@ function showAll() {
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
   showQueue(current);
+  showWriters(current);
   showTables(current, comparison);
 }
 

@@ -24,6 +24,10 @@ export function replicationVerdict(database, awayMs) {
     const text = replication.role === "leader" ? "Writes go on, and are published later." : "Reads are answered from what is here.";
     return { level: "warn", title: "Nothing passes through the queue", text, todo: database.queue.problem };
   }
+  if (database.writers && state === "ok") {
+    const own = ofLeader(database, awayMs);
+    return own.level === "good" || !replication.followers.length ? ofWriters(database.writers) : own;
+  }
   // Its destinations are judged as readers are.
   if (database.queue && replication.role === "leader" && needed(database) === 0 && !replication.followers.length) return null;
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
@@ -33,6 +37,15 @@ export function replicationVerdict(database, awayMs) {
   }
   const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
   return state === "ok" ? { level: "good", title: "In step", text } : null;
+}
+
+function ofWriters({ problem, others, equal, conflicts }) {
+  if (problem) return { level: "bad", title: "This writer needs attention", text: problem };
+  const odd = others.filter(({ state }) => ["silent", "differs"].includes(state)).map(({ writer, state }) => `${writer}: ${state}`);
+  if (odd.length) return { level: "warn", title: odd.join(", "), text: "Writes go on. Writers catch up by themselves." };
+  const title = equal ? "All writers are equal" : "Merging";
+  return conflicts ? { level: "warn", title, text: "Some columns have several versions.", todo: "Decide the conflicts, below." }
+    : { level: "good", title, text: "Each writer takes writes, and merges the others' in the stream's order." };
 }
 
 function ofLeader(database, awayMs) {

@@ -25,6 +25,19 @@ function sure({ title, text, lines, yes, danger }) {
   });
 }
 
+/** A button that posts `body` once the operator has confirmed `text`. A refusal appears in the element `result`. */
+export function decision(label, text, result, path, body) {
+  const button = el("button", "quiet", label);
+  button.type = "button";
+  button.onclick = async () => {
+    if (!(await sure({ title: `${label}?`, text, lines: [], yes: label, danger: true }))) return;
+    const refusal = await ask(path, { method: "POST", body, patient: true }).then(() => "", (error) => `${error.message}. ${error.hint ?? ""}`);
+    sayOrHide(by(result), refusal);
+    mark(by(result), "data-level", "bad");
+  };
+  return button;
+}
+
 export class HeldPanel {
   constructor(report) {
     this.report = report;

@@ -58,6 +58,7 @@ use tokio::sync::{Semaphore, watch};
 use super::http::connection::ServerStage;
 use super::http::handler::blocking;
 use super::http::params::query;
+use crate::change::layout::is_system_table;
 use crate::error::Result;
 
 pub(super) use changes::changes;
@@ -102,7 +103,9 @@ impl TableFilter {
     }
 
     fn wants(&self, table: &str) -> bool {
-        self.0.as_ref().is_none_or(|tables| tables.contains(&table.to_ascii_lowercase()))
+        self.0
+            .as_ref()
+            .map_or(!is_system_table(table), |tables| tables.contains(&table.to_ascii_lowercase()))
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::followers::head;
 use super::table::escaped;
-use crate::engine::{DestinationStatus, QueueStatus, Status};
+use crate::engine::{DestinationStatus, QueueStatus, Status, WritersStatus};
 
 pub(super) fn render(text: &mut String, databases: &[&Status]) {
     let queues =
@@ -22,6 +22,20 @@ pub(super) fn render(text: &mut String, databases: &[&Status]) {
     of_queue("syncline_queue_unread_records", |it| it.unread);
     of_queue("syncline_queue_rereads", |it| it.rereads);
     of_queue("syncline_queue_resends", |it| it.resends);
+    let mut of_writer = |name, value: fn(&WritersStatus) -> u64| {
+        head(text, name);
+        for (database, writers) in
+            databases.iter().filter_map(|status| Some((&status.name, status.writers.as_ref()?)))
+        {
+            let _ = writeln!(text, "{name}{{database=\"{database}\"}} {}", value(writers));
+        }
+    };
+    of_writer("syncline_merged_transactions", |it| it.merged);
+    of_writer("syncline_unconfirmed_transactions", |it| it.unconfirmed);
+    of_writer("syncline_conflicts", |it| it.conflicts);
+    of_writer("syncline_writers_differing", |it| {
+        it.others.iter().filter(|other| other.state == "differs").count() as u64
+    });
     let mut of_destination = |name, value: fn(&DestinationStatus) -> f64| {
         head(text, name);
         for (database, it) in queues()

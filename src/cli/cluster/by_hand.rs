@@ -35,8 +35,18 @@ pub async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     Ok(status::verdict(std::slice::from_ref(database)))
 }
 
+pub fn has_writer(database: &DatabaseStatus, name: &str) -> bool {
+    database.writers.iter().flat_map(|writers| &writers.others).any(|other| other.writer == name)
+}
+
 pub async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
     let (client, database, node) = connect_within(target, TIMEOUT).await?;
+    if node.database(&database).is_some_and(|it| has_writer(it, name)) {
+        client.remove_follower(&database, name, accept_loss).await?;
+        print_line(format_args!("{database}: this writer's next beat removes the writer {name}"))?;
+        note("  hint: it counts again if it is running or restarts");
+        return Ok(Exit::Yes);
+    }
     let listed = &replicated(&node, &database)?.1.followers;
     // A wiped node is listed twice under one name, its old directory first.
     let Some(follower) = listed.iter().find(|it| it.node == name || it.member == name) else {

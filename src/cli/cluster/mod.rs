@@ -138,7 +138,9 @@ async fn add(target: &NodeArgs, name: &str, url: &str) -> Outcome {
 
 async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
     let client = target.node.client(TIMEOUT)?;
-    if cluster_at(&client).await?.is_none() {
+    let is_writer =
+        client.status().await?.databases.iter().any(|database| by_hand::has_writer(database, name));
+    if is_writer || cluster_at(&client).await?.is_none() {
         return by_hand::remove(target, name, accept_loss).await;
     }
     if target.database.is_some() {

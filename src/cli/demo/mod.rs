@@ -16,6 +16,7 @@ mod nodes;
 mod quorum;
 mod relay;
 mod view;
+mod writers;
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -69,6 +70,7 @@ async fn show(arguments: &DemoArgs) -> Outcome {
         DemoPreset::Leader => return leader::show(arguments).await,
         DemoPreset::Quorum => return quorum::show(arguments).await,
         DemoPreset::Relay => return relay::show(arguments).await,
+        DemoPreset::Writers => return writers::show(arguments).await,
         DemoPreset::Readers => {}
     }
     let nodes = Nodes::start(arguments.port, arguments.preset).await?;

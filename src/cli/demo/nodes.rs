@@ -53,6 +53,7 @@ impl Nodes {
             DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Quorum => [("a", "member"), ("b", "member"), ("c", "member")],
             DemoPreset::Relay => [("east", "leader"), ("west", "follower"), ("queue", "leader")],
+            DemoPreset::Writers => [("a", "writer"), ("b", "writer"), ("c", "writer")],
         };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
@@ -219,6 +220,11 @@ fn source_settings(
     let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
     let relay = format!("preset = \"relay\"\nqueue = \"http://127.0.0.1:{}\"", first_port + 2);
     match role {
+        _ if preset == DemoPreset::Writers => format!(
+            "preset = \"writers\"\nqueue = \"http://127.0.0.1:{}\"\nmerge.schema_writer = \"a\"\n\
+             merge.columns = {{ \"flights.free\" = \"sum\", \"flights.fare\" = \"min\", \"flights.remark\" = \"versions\" }}",
+            first_port + 2
+        ),
         "leader" if preset == DemoPreset::Relay && name != "queue" => relay,
         "follower" if preset == DemoPreset::Relay => {
             format!("{relay}\nfollow = [\"http://127.0.0.1:{first_port}\"]")

@@ -7,6 +7,7 @@ mod cluster;
 mod explanation;
 mod leader;
 mod relay;
+mod writers;
 
 use serde_json::json;
 
@@ -63,9 +64,10 @@ fn chosen<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Database
 
 fn explain(db: &Database) -> Explanation {
     let local = explain_without_queue(db);
-    match &db.queue {
-        Some(queue) => relay::extend(local, db, &queue.to_string()),
-        None => local,
+    match (db.queue.as_ref().map(ToString::to_string), &db.writers) {
+        (Some(queue), Some(options)) => writers::explain(local, db, options, &queue),
+        (Some(queue), None) => relay::extend(local, db, &queue),
+        (None, _) => local,
     }
 }
 

@@ -3,6 +3,7 @@
 use rusqlite::{Connection, OptionalExtension};
 
 use super::failure::failed;
+use crate::change::layout::is_system_table;
 use crate::change::quoted;
 use crate::endpoint::table::numbers;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};
@@ -17,7 +18,7 @@ pub(super) fn tables(connection: &Connection) -> Result<Vec<Table>> {
          ORDER BY name",
         &[],
     )?;
-    names.iter().map(|name| table(connection, name)).collect()
+    names.iter().filter(|name| !is_system_table(name)).map(|name| table(connection, name)).collect()
 }
 
 /// Views and virtual tables.

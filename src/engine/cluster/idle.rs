@@ -47,7 +47,9 @@ impl LastSeen {
         if !database.is_asleep() {
             let is_idle = self.awake_at.replace(position) == Some(position)
                 && database.shared().reported_health().state == State::Ok;
-            return is_idle && fall_asleep(database).is_ok();
+            return is_idle
+                && database.shared().exchange.is_none()
+                && fall_asleep(database).is_ok();
         }
         self.awake_at = None;
         let is_due = |(counted, at, took): (Position, Instant, Duration)| {

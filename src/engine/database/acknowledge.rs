@@ -54,6 +54,22 @@ impl Database {
         asked: Option<Level>,
         within: Duration,
     ) -> Result<()> {
+        if self.shared().exchange.is_none() || asked.unwrap_or_else(|| self.policy()) != Level::All
+        {
+            return self.wait_for_followers(receipt, asked, within).await;
+        }
+        if !self.shared().membership.state().file.record.roster.followers.is_empty() {
+            self.wait_for_followers(receipt, None, within).await?;
+        }
+        Box::pin(self.wait_until_confirmed(receipt, within)).await
+    }
+
+    async fn wait_for_followers(
+        &self,
+        receipt: Position,
+        asked: Option<Level>,
+        within: Duration,
+    ) -> Result<()> {
         let level = asked.unwrap_or_else(|| self.policy());
         let may_degrade =
             asked.is_none() && self.options().replication.on_timeout == OnTimeout::Degrade;
@@ -244,6 +260,15 @@ impl Database {
 
     /// The level that a write has reached by now, if this node leads followers.
     pub fn level_reached(&self, receipt: Position) -> Option<Level> {
+        if self
+            .shared()
+            .exchange
+            .as_ref()
+            .is_some_and(|it| receipt.version <= *it.confirmed.borrow())
+            && self.is_kept(receipt)
+        {
+            return Some(Level::All);
+        }
         self.confirmed_by(receipt).map(|names| match names.len() {
             _ if receipt.version > self.shared().durable() => Level::Memory,
             0 => Level::Disk,

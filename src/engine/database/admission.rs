@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::Database;
 use crate::dial::{beside, timer};
 use crate::engine::options::Role;
+use crate::engine::state::exchange::Exchange;
 use crate::error::{Error, Result};
 
 /// A request to a node that has no copy yet waits this long for it.
@@ -13,6 +14,17 @@ const FIRST_COPY: Duration = Duration::from_secs(2);
 
 /// Held by a session that may be using the writer. A leader that hands over waits until none is left.
 pub(crate) type Admission = Arc<()>;
+
+/// A writer that starts first reads the stream, if that is quick. After a restore it would otherwise generate keys that
+/// it has published before, and it has not compared its clock yet.
+async fn wait_for_stream(exchange: &Exchange) {
+    let mut is_starting = exchange.is_starting.subscribe();
+    tokio::select! {
+        _ = is_starting.wait_for(|it| !it) => {}
+        () = timer(FIRST_COPY) => {}
+    }
+    exchange.is_starting.send_replace(false);
+}
 
 impl Database {
     /// Waits a moment for a node that has no copy yet. Needs Tokio's timer.
@@ -26,6 +38,11 @@ impl Database {
 
     /// Waits until this node either leads, or knows that another one is to.
     pub(crate) async fn admit(&self, within: Option<Duration>) -> Result<Admission> {
+        if let Some(exchange) =
+            self.shared().exchange.as_ref().filter(|it| *it.is_starting.borrow())
+        {
+            Box::pin(wait_for_stream(exchange)).await;
+        }
         match self.try_admit().filter(|_| !self.leads_asleep()) {
             Some(admission) => Ok(admission),
             None => {

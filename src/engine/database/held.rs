@@ -2,12 +2,14 @@
 
 use super::Database;
 use crate::change::{
-    BodyReader, Change, Decoder, Op, Position, SchemaStep, Timestamp, ValueRef, Version,
+    BodyReader, Change, Decoder, Position, SchemaStep, Timestamp, ValueRef, Version,
 };
+use crate::dial::complete;
 use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::engine::state::lock;
 use crate::engine::write::repair::check_sent;
 use crate::error::{Error, Result};
+use crate::merge::state::FIRST_REJECTED;
 use crate::store::Source;
 use crate::store::sqlite::HeldCommit;
 
@@ -44,6 +46,7 @@ impl Database {
                 all.push(Held { id, ..describe(&held, &store.held_bodies(&held)?, 0)? });
             }
         }
+        all.append(&mut self.rejected(None, 0)?);
         Ok(all)
     }
 
@@ -69,15 +72,15 @@ impl Database {
 
     /// One held thing, with its changes in words. Blocks on storage.
     pub fn held_show(&self, id: i64) -> Result<Held> {
+        if id >= FIRST_REJECTED {
+            return self.rejected(Some(id), DETAIL)?.pop().ok_or_else(|| unknown(id));
+        }
         let (held, bodies) = self.held_one(id)?;
         Ok(Held { id, ..describe(&held, &bodies, DETAIL)? })
     }
 
     fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {
-        let unknown = || {
-            Error::invalid("HELD_UNKNOWN", format!("nothing is held under the id {id}"))
-                .hint("`syncline held list` shows what is")
-        };
+        let unknown = || unknown(id);
         let find = |all: Vec<HeldCommit>, id| all.into_iter().find(|held| held.id == id);
         if id > HELD_STORE_IDS {
             let store = held_store::existing(self.options())?.ok_or_else(unknown)?;
@@ -98,6 +101,7 @@ impl Database {
     /// Forgets a held thing. Blocks on storage.
     pub fn held_discard(&self, id: i64) -> Result<()> {
         match id > HELD_STORE_IDS {
+            true if id >= FIRST_REJECTED => complete(self.discard_rejected(id)),
             true => held_store::discard(self.shared(), id),
             false => self.with_replica(move |replica| replica.store.discard(id)),
         }
@@ -106,6 +110,9 @@ impl Database {
     /// Applies a held commit again as a new one, at the writer, and forgets it; or refuses with what is
     /// in its way (`REPLAY_CONFLICT`), nothing done.
     pub async fn held_replay(&self, id: i64) -> Result<Position> {
+        if id >= FIRST_REJECTED {
+            return self.replay_rejected(id).await;
+        }
         let body = self.blocking(move |database| database.held_body(id)).await?;
         let position = self.replay_acknowledged(body).await?;
         self.blocking(move |database| database.held_discard(id)).await?;
@@ -161,26 +168,38 @@ fn in_words(
     after: &[ValueRef<'_>],
 ) -> String {
     match change {
-        Change::Row(row) => {
-            let table = &reader.table(row.table).name;
-            match row.op {
-                Op::Insert => format!("insert into {table}: {}", list(after)),
-                Op::Delete => format!("delete from {table}: {}", list(before)),
-                Op::Update => format!("update {table}: {} -> {}", list(before), list(after)),
-            }
-        }
-        Change::Schema(SchemaStep::Create(object)) => format!("schema: {}", object.sql),
-        Change::Schema(SchemaStep::Drop(object)) => {
-            format!("schema: drop {} {}", object.kind.as_str(), object.name)
-        }
-        Change::Schema(SchemaStep::Alter { objects, .. }) => {
-            let names: Vec<_> = objects.iter().map(|(_, after)| after.sql.as_str()).collect();
-            format!("schema: now {}", names.join("; "))
-        }
+        Change::Row(row) => row_in_words(&reader.table(row.table).name, before, after),
+        Change::Schema(step) => step_in_words(step),
         Change::Sequence { table, after, .. } => format!("sequence of {table}: {after:?}"),
         Change::Setting { name, after, .. } => format!("{name} = {after}"),
         Change::Request { id, .. } => format!("request {}, {}", id.client, id.sequence),
     }
+}
+
+pub(super) fn row_in_words(table: &str, before: &[ValueRef<'_>], after: &[ValueRef<'_>]) -> String {
+    match (before, after) {
+        ([], _) => format!("insert into {table}: {}", list(after)),
+        (_, []) => format!("delete from {table}: {}", list(before)),
+        _ => format!("update {table}: {} -> {}", list(before), list(after)),
+    }
+}
+
+pub(super) fn step_in_words(step: &SchemaStep) -> String {
+    match step {
+        SchemaStep::Create(object) => format!("schema: {}", object.sql),
+        SchemaStep::Drop(object) => {
+            format!("schema: drop {} {}", object.kind.as_str(), object.name)
+        }
+        SchemaStep::Alter { objects, .. } => {
+            let names: Vec<_> = objects.iter().map(|(_, after)| after.sql.as_str()).collect();
+            format!("schema: now {}", names.join("; "))
+        }
+    }
+}
+
+pub(super) fn unknown(id: i64) -> Error {
+    Error::invalid("HELD_UNKNOWN", format!("nothing is held under the id {id}"))
+        .hint("`syncline held list` shows what is")
 }
 
 fn list(values: &[ValueRef<'_>]) -> String {

@@ -35,6 +35,7 @@ impl Database {
     /// Waits until this copy has reached `receipt`, or fails with `UNDONE` or (at the deadline)
     /// `BEHIND`.
     pub async fn reached(&self, receipt: Position, within: Duration) -> Result<()> {
+        self.ensure_own_receipt(receipt, self.role() == Role::Reader || self.has(receipt))?;
         let mut positions = self.watch();
         let deadline = tokio::time::Instant::now() + within;
         while self.is_before(*positions.borrow_and_update(), receipt) {
@@ -58,7 +59,9 @@ impl Database {
         let checked = tokio::task::spawn_blocking(move || database.is_in_history(receipt));
         match checked.await.map_err(|_| closing())?? {
             true => Ok(()),
-            false if self.is_history_final() => Err(undone(receipt)),
+            false if self.is_history_final() => {
+                self.ensure_own_receipt(receipt, false).and(Err(undone(receipt)))
+            }
             false => Err(Error::new(
                 Kind::Behind,
                 "BEHIND",
@@ -111,6 +114,25 @@ impl Database {
 
     /// What became of a write. Blocks on storage.
     pub fn receipt_state(&self, receipt: Position) -> Result<ReceiptState> {
+        let state = self.state_in_own_history(receipt)?;
+        self.ensure_own_receipt(
+            receipt,
+            !matches!(state, ReceiptState::Undone)
+                && (self.role() == Role::Reader || self.has(receipt)),
+        )?;
+        Ok(state)
+    }
+
+    /// Among many writers, a write that this history lacks may well be in the stream, and must not be called undone.
+    fn ensure_own_receipt(&self, receipt: Position, may_be_own: bool) -> Result<()> {
+        if may_be_own || self.shared().exchange.is_none() {
+            return Ok(());
+        }
+        Err(Error::invalid("RECEIPT_FOREIGN", format!("{receipt} is another writer's receipt, or from before a restore or failover of this one"))
+    .hint("show it to the writer that gave it, or look for the rows"))
+    }
+
+    fn state_in_own_history(&self, receipt: Position) -> Result<ReceiptState> {
         if self.is_of_later_leader(self.position(), receipt) {
             return Ok(ReceiptState::Pending);
         }

@@ -7,19 +7,24 @@
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | what an operator inspects and mends |
 //! | `status`, `replication_status`, `queue_status`, `metrics_snapshot` | what a node reports |
+//! | `confirmation`, `conflicts`, `rejected`, `writers_status` | one of many writers |
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
 mod acknowledge;
 mod admission;
+pub(super) mod confirmation;
+pub(super) mod conflicts;
 mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
 pub(super) mod metrics_snapshot;
 pub(super) mod queue_status;
+mod rejected;
 pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
 pub(super) mod verify;
+pub(super) mod writers_status;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -236,6 +241,10 @@ impl Database {
     }
 
     pub(super) fn lead(&self, writer: WriterRole) {
+        if let Some(exchange) = &self.shared().exchange {
+            exchange.is_starting.send_replace(true);
+            writer.queue.task(|leader| leader.start_merging());
+        }
         *lock(&self.0.writer) = Some(writer);
         self.shared().set_role(Role::Writer);
     }

@@ -25,6 +25,7 @@ use crate::engine::sql::program::{
 };
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
+use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::state::task::closing;
@@ -367,11 +368,10 @@ impl Session {
 
     /// A transaction that has read so far goes on at the writer: the same savepoints, and only if
     /// nothing was committed since its snapshot. Gives how many steps were put in front.
-    #[allow(clippy::type_complexity)]
     fn take_over_reading(
         &mut self,
         mut program: ClassifiedProgram,
-    ) -> Result<(ClassifiedProgram, Option<Option<Position>>, usize)> {
+    ) -> Result<(ClassifiedProgram, Option<ReadSnapshot>, usize)> {
         let Some(SessionTransaction::Reading(open)) = &mut self.open else {
             return Ok((program, None, 0));
         };
@@ -389,7 +389,7 @@ impl Session {
         let mut whole = ClassifiedProgram::of(Program { steps });
         whole.steps.append(&mut program.steps);
         whole.kinds.append(&mut program.kinds);
-        Ok((whole, Some(open.open.snapshot), passed))
+        Ok((whole, Some(open.snapshot()?), passed))
     }
 
     /// Runs a text of several statements, stopping at the first that fails.

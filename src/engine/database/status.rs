@@ -6,12 +6,15 @@ use std::time::Duration;
 use super::Database;
 use super::queue_status::QueueStatus;
 use super::replication_status::ReplicationStatus;
+use super::writers_status::WritersStatus;
 use crate::acknowledge::Level;
+use crate::change::layout::is_system_table;
 use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
 use crate::engine::options::Role;
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::error::Result;
+use crate::merge::state::{CONFLICTS, REJECTED};
 use crate::ship::registry::ReaderStatus;
 use crate::store::Source;
 
@@ -62,6 +65,8 @@ pub struct Status {
     pub replication: Option<ReplicationStatus>,
     /// Its queue, if it has one.
     pub queue: Option<QueueStatus>,
+    /// Set if this node leads one of many writers.
+    pub writers: Option<WritersStatus>,
 }
 
 impl Database {
@@ -70,7 +75,10 @@ impl Database {
         let shared = self.shared();
         let (counters, health) = (&shared.counters, shared.reported_health());
         let position = self.position();
-        let tables = self.tables().unwrap_or_default();
+        let mut tables = self.tables().unwrap_or_default();
+        let [conflicts, rejected] = [CONFLICTS, REJECTED]
+            .map(|wanted| tables.iter().find(|(name, ..)| name == wanted).map_or(0, |it| it.1));
+        tables.retain(|(name, ..)| !is_system_table(name));
         let source = shared.source.version.load(Ordering::Relaxed);
         let (role, has_copy) = (shared.role(), shared.serving.file().is_ok());
         Status {
@@ -88,13 +96,15 @@ impl Database {
             writer: self.writer_url(),
             tables,
             held: self.with_reader(|r| r.held_count()).unwrap_or(0)
-                + counters.held.load(Ordering::Relaxed),
+                + counters.held.load(Ordering::Relaxed)
+                + rejected,
             healed: [0, 1, 2, 3].map(|rung| counters.healed[rung].load(Ordering::Relaxed)),
             healed_at: [0, 1, 2, 3].map(|rung| moment(&counters.healed_when[rung])),
             mismatches: counters.mismatches.load(Ordering::Relaxed),
             readers: self.known_readers(),
             replication: self.replication_status(),
             queue: self.queue_status(),
+            writers: self.writers_status(conflicts),
         }
     }
 

@@ -19,7 +19,6 @@ use crate::ship::message::{IDLE_FETCH, LogRequest, PeerRequest, Stand};
 use crate::ship::transfer::{Download, download};
 use crate::ship::tunnel::PUSHING_SOURCE;
 use crate::store::answers::StoredResponse;
-use crate::store::sqlite::ReadConnection;
 use crate::store::{Encoding, Holder, SnapshotItem, Source, Standing, frames};
 
 /// A source that sends nothing for this long is given up. Reading the log or a snapshot may take it longer.
@@ -53,13 +52,6 @@ pub(super) fn call<T: DeserializeOwned>(
             response = response => response,
         }
     })
-}
-
-/// The copy that serves reads, in one read transaction.
-pub(super) fn local_snapshot(shared: &Shared) -> Result<ReadConnection> {
-    let (_, connection) = shared.serving.open(ReadConnection::open)?;
-    connection.db.execute_batch("BEGIN")?;
-    Ok(connection)
 }
 
 pub(super) struct RemoteSource {
@@ -110,7 +102,7 @@ impl RemoteSource {
             call::<Bytes>(shared, url, &PeerRequest::Transfer(request.into())).map(Vec::from)
         };
         let (mut local, spool) =
-            (local_snapshot(shared).ok(), shared.options.data_file("download"));
+            (shared.serving.snapshot().ok(), shared.options.data_file("download"));
         let snapshot = download(
             &mut send,
             local.as_mut().map(|local| local as _),
@@ -136,7 +128,7 @@ impl Drop for RemoteSource {
 
 impl Source for RemoteSource {
     fn encoding(&mut self) -> Result<Encoding> {
-        Ok(self.downloaded()?.encoding())
+        self.downloaded()?.encoding()
     }
 
     fn standing(&mut self) -> Result<Standing> {
@@ -156,7 +148,7 @@ impl Source for RemoteSource {
     }
 
     fn digests(&mut self) -> Result<DatabaseDigest> {
-        Ok(self.downloaded()?.digests())
+        self.downloaded()?.digests()
     }
 
     fn after(&mut self, version: Version, _bytes: usize) -> Result<Vec<Commit>> {
@@ -197,9 +189,9 @@ impl Source for RemoteSource {
 
     fn answers(
         &mut self,
-        _end: Version,
+        end: Version,
         each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.downloaded()?.answers(each)
+        self.downloaded()?.answers(end, each)
     }
 }

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::confirm::{hear, register};
-use super::remote_source::local_snapshot;
 use super::transitions::{ensure_by_hand, seal, try_lock_role};
 use crate::acknowledge::roster;
 use crate::change::Epoch;
@@ -192,16 +191,28 @@ impl Database {
         self.with_reader(|reader| in_snapshot(reader.db, || work(reader)))
     }
 
+    /// A copy comes without the log. So at one of many writers, all clients' commits must be in the outbox.
+    fn snapshot_for_peer(&self) -> Result<ReadConnection> {
+        if self.shared().exchange.is_none() || self.role() != Role::Writer {
+            return self.shared().serving.snapshot();
+        }
+        self.write_queue()?
+            .deferred_task(|leader| {
+                leader.merging(|_, _| Ok(())).and_then(|()| leader.shared().serving.snapshot())
+            })
+            .wait()
+    }
+
     fn pages(&self, request: &BlockRequest) -> Result<Bytes> {
         let shared = self.shared();
         Ok(encode_uncompressed(
-            &shared.membership.pages.answer(request, || local_snapshot(shared))?,
+            &shared.membership.pages.answer(request, || self.snapshot_for_peer())?,
         ))
     }
 
     fn transfer(&self, request: &[u8]) -> Result<Bytes> {
         let shared = self.shared();
-        let open = || Ok(Box::new(local_snapshot(shared)?) as _);
+        let open = || Ok(Box::new(self.snapshot_for_peer()?) as _);
         Ok(encode(&Bytes::from(shared.membership.transfers.answer(
             request,
             &shared.options.data_dir,

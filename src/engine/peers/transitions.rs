@@ -136,9 +136,9 @@ pub(crate) fn accept_followers(database: &Database) -> Result<()> {
 pub(super) fn check_before_leading(database: &Database) -> Result<()> {
     let (shared, me) = (database.shared(), database.shared().own_view());
     let roster = &me.record.roster;
-    // A backup with an empty roster may be older than the first follower.
-    let may_have_followers =
-        !roster.followers.is_empty() || (shared.membership.has_own_disk() && roster.serial > 0);
+    // A backup with an empty roster may be older than the first follower. One of many writers reads back what it lacks.
+    let may_have_followers = !roster.followers.is_empty()
+        || (shared.membership.has_own_disk() && roster.serial > 0 && shared.exchange.is_none());
     if roster.leader.id != me.contact.id && may_have_followers {
         return step_aside(database, Deposed::LostCommits, None);
     }

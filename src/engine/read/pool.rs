@@ -10,6 +10,7 @@
 //! A thread that has to wait for a slow client is replaced by a spare one, and the surplus thread ends afterwards. So
 //! slow clients cost a bounded number of threads and connections, and never delay other reads.
 
+use std::collections::BTreeSet;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -22,10 +23,12 @@ use crate::change::Position;
 use crate::engine::options::Limits;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Rights;
+use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::task::{Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
+use crate::store::Source;
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{Description, ReadConnection, ResultQuota};
 
@@ -60,6 +63,19 @@ pub(crate) struct ReadTransaction {
     pub open: OpenRead,
 }
 
+impl ReadTransaction {
+    pub fn snapshot(&mut self) -> Result<ReadSnapshot> {
+        let mut tables = None;
+        if let Some(read) = &self.open.tables {
+            let digests = self.reader.digests()?;
+            let found =
+                digests.tables().filter(|(name, _)| read.contains(&name.to_ascii_lowercase()));
+            tables = Some(found.map(|(name, digest)| (name.to_owned(), *digest)).collect());
+        }
+        Ok(ReadSnapshot { position: self.open.snapshot, tables })
+    }
+}
+
 /// What belongs to a transaction that reads.
 #[derive(Default)]
 pub(crate) struct OpenRead {
@@ -67,6 +83,8 @@ pub(crate) struct OpenRead {
     pub readonly: bool,
     /// Where its snapshot stands; none until its first read.
     pub snapshot: Option<Position>,
+    /// Among many writers: the tables that it has read, in lower case.
+    pub tables: Option<BTreeSet<String>>,
     /// The client's open savepoints.
     pub savepoints: Vec<String>,
     /// It began with the first of them, and ends with it.

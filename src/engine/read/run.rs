@@ -83,6 +83,12 @@ impl ReadRun<'_> {
         }
         if let Some(open) = &mut self.open {
             open.note_snapshot(self.reader)?;
+            if self.shared.exchange.is_some() {
+                let read = self.reader.client.tables_read(&statement.sql)?;
+                open.tables
+                    .get_or_insert_default()
+                    .extend(read.iter().map(|name| name.to_ascii_lowercase()));
+            }
             if open.readonly
                 && self.stream.rights > Rights::Read
                 && !self.reader.client.prepared(&statement.sql)?.readonly

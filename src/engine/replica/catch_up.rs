@@ -33,8 +33,8 @@ const MOST_STEPS: usize = 64;
 /// Places in [`heal::RUNGS`].
 const INCREMENTAL: usize = 0;
 const REWIND: usize = 1;
-const DIFF: usize = 2;
-const FULL: usize = 3;
+pub(crate) const DIFF: usize = 2;
+pub(crate) const FULL: usize = 3;
 
 /// How far a call of [`Replica::catch_up`] got.
 pub(crate) enum CatchUp {
@@ -244,7 +244,7 @@ impl Replica {
         }
     }
 
-    fn count_heal(&self, rung: usize) {
+    pub fn count_heal(&self, rung: usize) {
         let (shared, position) = (&self.shared, self.store.position());
         shared.counters.healed[rung].fetch_add(1, Ordering::Relaxed);
         shared.counters.healed_when[rung].store(shared.now().0, Ordering::Relaxed);

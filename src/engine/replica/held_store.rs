@@ -177,14 +177,14 @@ pub(crate) fn take_over(shared: &Shared, copy: &mut SqliteStore) -> Result<()> {
 }
 
 /// A copy of a source in the data directory, for as long as it is compared.
-struct Scratch {
+pub(crate) struct Scratch {
     copy: Option<SqliteStore>,
     disk: Arc<dyn Disk>,
     path: PathBuf,
 }
 
 impl Scratch {
-    fn of(shared: &Shared, which: &str, source: &mut dyn Source) -> Result<Scratch> {
+    pub fn of(shared: &Shared, which: &str, source: &mut dyn Source) -> Result<Scratch> {
         let options = &shared.options;
         let path = options.data_file(&format!("compared-{which}.db"));
         let disk = options.disk.clone();
@@ -202,7 +202,7 @@ impl Scratch {
         Ok(scratch)
     }
 
-    fn copy(&mut self) -> &mut SqliteStore {
+    pub fn copy(&mut self) -> &mut SqliteStore {
         self.copy.as_mut().expect("open until it is dropped")
     }
 }

@@ -11,5 +11,6 @@
 pub(super) mod program;
 pub(super) mod read_options;
 pub(super) mod rights;
+pub(super) mod snapshot;
 pub(super) mod stream;
 pub(super) mod stream_state;

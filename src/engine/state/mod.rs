@@ -5,11 +5,12 @@
 //! | `health` | the states of a database |
 //! | `serving` | which file serves reads |
 //! | `membership` | this node among nodes with disks of their own |
-//! | `queue_view` | this node and its queue |
+//! | `queue_view`, `exchange` | this node and its queue; one of many writers |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
 pub(super) mod commit_times;
+pub(super) mod exchange;
 pub(super) mod health;
 pub(super) mod membership;
 mod meters;
@@ -31,6 +32,7 @@ use crate::ship::registry::{ReaderStatus, Registry};
 use crate::ship::{Report, report_signature};
 use crate::store::Standing;
 use commit_times::CommitTimes;
+use exchange::Exchange;
 use health::{Health, State};
 use membership::{MemberState, Membership};
 use meters::Meters;
@@ -61,6 +63,8 @@ pub(crate) struct Shared {
     pub membership: Membership,
     pub readers: Mutex<Registry>,
     pub queue: Mutex<QueueView>,
+    /// Set under the preset `writers`.
+    pub exchange: Option<Box<Exchange>>,
     pub counters: Counters,
     pub meters: Meters,
     /// The exit code and reason, once the process must stop.
@@ -111,6 +115,7 @@ impl Shared {
         Shared {
             role: Mutex::new(options.role),
             meters: Meters::new(&options.name),
+            exchange: options.replication.writers.as_ref().map(|_| Box::default()),
             options,
             directory,
             position: watch::Sender::default(),

@@ -60,6 +60,13 @@ impl Serving {
         }
     }
 
+    /// A connection in one read transaction, which begins now.
+    pub fn snapshot(&self) -> Result<ReadConnection> {
+        let (_, connection) = self.open(ReadConnection::open)?;
+        connection.db.execute_batch("BEGIN")?;
+        connection.position().map(|_| connection)
+    }
+
     /// Recounts every row on a connection of its own, unless `stop` interrupts it.
     pub fn recount(&self, stop: &StopSignal) -> Result<VerifyReport> {
         recount_on(self.open(ReadConnection::open)?.1, stop)

@@ -86,6 +86,10 @@ impl Intake {
         all
     }
 
+    pub fn has_tasks(&self) -> bool {
+        !self.urgent.is_empty() || !self.deferred.is_empty()
+    }
+
     /// Whether a write or an urgent task waits for the open transaction to end.
     pub fn is_contended(&self) -> bool {
         !self.queue.is_empty() || !self.urgent.is_empty()

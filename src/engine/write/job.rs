@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 use super::idempotency::IdempotentRequest;
 use super::leader::Leader;
 use crate::acknowledge::Level;
-use crate::change::Position;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome};
+use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
 use crate::error::Result;
@@ -45,8 +45,8 @@ pub(crate) struct WriteJob {
     pub options: JobOptions,
     /// The open transaction that it belongs to.
     pub transaction: Option<u64>,
-    /// A transaction that began by reading: it may write only if nothing was committed since.
-    pub snapshot: Option<Option<Position>>,
+    /// A transaction that began by reading: it may write only if that is still current.
+    pub snapshot: Option<ReadSnapshot>,
     /// Whether it may join a group: it ends its own transactions, continues none, and has default settings.
     pub is_groupable: bool,
     pub reply: oneshot::Sender<JobReply>,
@@ -58,7 +58,7 @@ impl WriteJob {
         stream: Stream,
         options: JobOptions,
         transaction: Option<u64>,
-        snapshot: Option<Option<Position>>,
+        snapshot: Option<ReadSnapshot>,
     ) -> (Box<WriteJob>, oneshot::Receiver<JobReply>) {
         let (reply, answer) = oneshot::channel();
         let continues = transaction.is_some() || snapshot.is_some();

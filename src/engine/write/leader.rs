@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 
 use crate::acknowledge::Level;
-use crate::change::{Position, Version};
+use crate::change::{Position, Timestamp, Version};
 use crate::engine::replica::Replica;
 use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
@@ -61,6 +61,28 @@ pub(crate) trait Leader: Any + Send {
 impl dyn Leader {
     pub fn store(&mut self) -> &mut SqliteStore {
         &mut self.replica().store
+    }
+
+    /// Commits what `work` writes as a group of its own, with the time that it returns, or else nothing of it.
+    pub fn in_own_unit<T>(
+        &mut self,
+        level: Level,
+        work: impl FnOnce(&mut SqliteStore) -> Result<(T, Timestamp)>,
+    ) -> Result<T> {
+        self.begin(level)?;
+        let store = self.store();
+        let written = store.begin_unit(false).and_then(|()| work(store));
+        let sealed = store
+            .end_plain_writes()
+            .and(written)
+            .and_then(|(result, at)| store.commit_unit(at, None).map(|_| result));
+        let committed = sealed
+            .map_err(|error| self.failed(error))
+            .and_then(|result| self.commit(level).map(|_| result));
+        if committed.is_err() {
+            self.store().rollback()?;
+        }
+        committed
     }
 }
 

@@ -6,13 +6,14 @@
 //! ```
 //!
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
-//! write rows, and `recounter` checks the stored rows in the background.
+//! write rows, and `recounter` checks the stored rows in the background. `merging` is the writer's part among many.
 
 mod group;
 pub(super) mod idempotency;
 mod intake;
 pub(super) mod job;
 pub(super) mod leader;
+pub(super) mod merging;
 pub(super) mod recounter;
 pub(super) mod repair;
 mod run;

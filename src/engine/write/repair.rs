@@ -1,8 +1,10 @@
 //! Writes that an operator asks for: replaying a held commit, and adopting or repairing changed rows.
 
 use super::leader::Leader;
+use super::merging::collect::stamp_unit;
 use crate::acknowledge::Level;
 use crate::change::{BodyReader, Change, Decoder, Position};
+use crate::engine::replica::Replica;
 use crate::error::{Error, Kind, Result};
 
 impl dyn Leader {
@@ -23,10 +25,12 @@ impl dyn Leader {
 
     fn replay_inside(&mut self, body: &[u8]) -> Result<Position> {
         self.begin(Level::Disk)?;
-        self.store().begin_unit(false)?;
+        let is_one_of_many = self.shared().exchange.is_some();
+        self.store().begin_unit(is_one_of_many)?;
         let at = self.shared().now();
         self.store().replay_entries(body, at).map_err(replay_conflict)?;
-        let position = self.store().commit_unit(at, None)?;
+        let Replica { shared, store, .. } = self.replica();
+        let position = stamp_unit(shared, store).and_then(|at| store.commit_unit(at, None))?;
         self.commit(Level::Disk)?;
         Ok(position.unwrap_or(self.store().position()))
     }
@@ -81,7 +85,7 @@ pub(crate) fn check_sent(body: &[u8]) -> Result<()> {
     if changes == 0 { Err(wrong("it holds no change")) } else { Ok(()) }
 }
 
-fn replay_conflict(error: Error) -> Error {
+pub(crate) fn replay_conflict(error: Error) -> Error {
     if error.code() == "STEP_REFUSED" {
         return Error::invalid("STEP_REFUSED", error.message()).hint(error.hint_text());
     }

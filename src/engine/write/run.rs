@@ -12,8 +12,10 @@ use std::time::Instant;
 
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::leader::Leader;
+use super::merging::collect::stamp_unit;
 use crate::acknowledge::Level;
-use crate::change::{Position, quoted};
+use crate::change::{Position, Timestamp, quoted};
+use crate::engine::replica::Replica;
 use crate::engine::sql::program::{
     ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, write_in_readonly,
 };
@@ -201,13 +203,16 @@ impl<'a> Runner<'a> {
         ran
     }
 
-    fn open(&mut self, explicit: bool) -> Result<(), Stop> {
+    fn open(&mut self, needs_savepoint: bool) -> Result<(), Stop> {
         if self.mode == RunMode::Alone {
             self.leader.replica().set_stream(self.stream.settings)?;
             self.leader.begin(self.level)?;
         }
         let savepoints =
-            matches!(self.mode, RunMode::Grouped { savepoints } if savepoints || explicit);
+            matches!(self.mode, RunMode::Grouped { savepoints } if savepoints || needs_savepoint);
+        // `stamp_unit` may have to undo it.
+        let savepoints =
+            savepoints || (self.mode == RunMode::Alone && self.leader.shared().exchange.is_some());
         self.leader.store().begin_unit(savepoints)?;
         if std::mem::take(&mut self.stream.defer_next) {
             self.leader.replica().deferred_keys = true;
@@ -216,9 +221,19 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
+    /// The time of the unit's commit. A refusal ends the client's transaction.
+    fn admit_commit(&mut self) -> Result<Timestamp, Stop> {
+        let Replica { shared, store, .. } = self.leader.replica();
+        let admitted = stamp_unit(shared, store);
+        if admitted.is_err() && self.transaction.take().is_some() {
+            self.abort()?;
+        }
+        Ok(admitted?)
+    }
+
     /// Commits the unit; a deferred key that is broken fails it, with the unit still open.
     fn close(&mut self, last: &StatementResult) -> Result<(), Stop> {
-        let at = self.leader.shared().now();
+        let at = self.admit_commit()?;
         let response = self.request.map(|_| self.answers.ending_with(last));
         let request = self.request.map(|request| &request.id).zip(response.as_deref());
         let position = self.leader.store().commit_unit(at, request)?;
@@ -254,7 +269,7 @@ impl<'a> Runner<'a> {
     }
 
     fn autocommit(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
-        self.open(false)?;
+        self.open(*kind == StatementKind::Schema && self.leader.shared().exchange.is_some())?;
         match self.bounded(statement, kind) {
             Ok(result) => self.close_or_undo(&result).map(|()| result),
             // SQLite goes on counting the broken deferred keys of rows that it undid: only a savepoint takes the count

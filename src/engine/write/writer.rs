@@ -174,6 +174,9 @@ impl Writer {
             for job in alone {
                 self.run_alone(job);
             }
+            if receiver.is_some() && self.intake.has_tasks() {
+                break;
+            }
         }
         self.worked = Instant::now();
     }
@@ -186,9 +189,7 @@ impl Writer {
         if let Some(answer) = answered_before(self.leader.as_mut(), &job) {
             return self.intake.answer(job, answer);
         }
-        if let Some(snapshot) = job.snapshot
-            && snapshot.is_some_and(|seen| seen.chain != self.leader.store().position().chain)
-        {
+        if job.snapshot.as_ref().is_some_and(|seen| !seen.is_current(self.leader.store())) {
             return self.intake.answer(job, Err(stale_snapshot()));
         }
         self.run_in(job, None);

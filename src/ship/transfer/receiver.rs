@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::format::{self, SnapshotSummary, io_failed, malformed, parse, request};
 use super::tree::{LEVELS, MAX_NODES, RangeTree, range_size};
-use crate::change::{DatabaseDigest, Decoder};
+use crate::change::{Chain, Commit, DatabaseDigest, Decoder, Version};
 use crate::error::Result;
 use crate::store::answers::StoredResponse;
 use crate::store::{Encoding, SnapshotItem, Source, Standing};
@@ -261,31 +261,55 @@ fn read_hashes(input: &mut Decoder<'_>) -> Result<Vec<(u64, u64)>> {
     Ok(nodes)
 }
 
-impl Download {
-    pub fn encoding(&self) -> Encoding {
-        self.summary.encoding
+/// A snapshot has no log.
+impl Source for Download {
+    fn encoding(&mut self) -> Result<Encoding> {
+        Ok(self.summary.encoding)
     }
 
-    pub fn digests(&self) -> DatabaseDigest {
-        self.summary.digests.clone()
+    fn standing(&mut self) -> Result<Standing> {
+        Ok(self.standing.clone())
     }
 
-    pub fn snapshot(
+    fn digests(&mut self) -> Result<DatabaseDigest> {
+        Ok(self.summary.digests.clone())
+    }
+
+    fn snapshot(
         &mut self,
         each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
     ) -> Result<Standing> {
         let mut table = String::new();
         self.scan(0..self.summary.items_end, |body, _| format::read_item(body, &mut table, each))?;
-        Ok(self.standing.clone())
+        self.standing()
     }
 
-    pub fn answers(
+    fn answers(
         &mut self,
+        _: Version,
         each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
     ) -> Result<()> {
         self.scan(self.summary.items_end..self.total, |body, _| format::read_answer(body, each))
     }
 
+    fn after(&mut self, _: Version, _: usize) -> Result<Vec<Commit>> {
+        Ok(Vec::new())
+    }
+
+    fn part(&mut self, version: Version, _: u32) -> Result<Vec<u8>> {
+        Err(crate::store::frames::damaged(version))
+    }
+
+    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
+        Ok((version == self.standing.position.version).then_some(self.standing.position.chain))
+    }
+
+    fn oldest(&mut self) -> Result<Option<Version>> {
+        Ok(None)
+    }
+}
+
+impl Download {
     /// Removes the spool. A failure is ignored, because a stale spool only takes space.
     pub fn discard(self) {
         fs::remove_file(&self.spool).ok();

@@ -163,10 +163,10 @@ impl Nodes {
         let standing = source.snapshot(&mut |item| fold(&mut theirs, item)).unwrap();
         source.answers(standing.position.version, &mut |item| fold(&mut theirs, item)).unwrap();
         assert_eq!(got.snapshot(&mut |item| fold(&mut ours, item)).unwrap(), standing);
-        got.answers(&mut |item| fold(&mut ours, item)).unwrap();
+        got.answers(Default::default(), &mut |item| fold(&mut ours, item)).unwrap();
         assert_eq!(ours, theirs);
-        assert_eq!(got.digests(), source.digests().unwrap());
-        assert_eq!(got.encoding(), source.encoding().unwrap());
+        assert_eq!(got.digests().unwrap(), source.digests().unwrap());
+        assert_eq!(got.encoding().unwrap(), source.encoding().unwrap());
         (bytes, got)
     }
 }
@@ -266,7 +266,7 @@ fn malformed_messages_do_not_panic() {
         let call = |request| nodes.answer(rows(30), &damage(request)).map(&mut damage);
         let read = nodes.download((seed % 2 == 0).then_some(rows(20)), call).and_then(|mut got| {
             got.snapshot(&mut |_| Ok(()))?;
-            got.answers(&mut |_| Ok(()))
+            got.answers(Default::default(), &mut |_| Ok(()))
         });
         assert!(
             read.err().is_none_or(|error| error.code().starts_with("TRANSFER_")),

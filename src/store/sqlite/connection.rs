@@ -12,6 +12,7 @@ use super::client::functions::{self, Context};
 use super::client::like::PATTERN_LIMIT;
 use super::codes::from_rusqlite;
 use super::raw::Db;
+use crate::change::layout::system_tables_sql;
 use crate::error::{Error, Result};
 use crate::store::Encoding;
 use crate::store::disk::Disk;
@@ -181,7 +182,7 @@ pub(crate) fn set_up_for_clients(
     connection
         .set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, PATTERN_LIMIT)
         .map_err(from_rusqlite)?;
-    db.execute_batch(functions::VIEWS)?;
+    db.execute_batch(&functions::VIEWS.replace("{system}", &system_tables_sql()))?;
     let authorizer = Authorizer::install(connection)?;
     let context = functions::install(connection)?;
     Ok((StatementRunner::new(db, authorizer), context))

@@ -16,6 +16,7 @@
 //! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
 //! One struct both writes and applies, because any copy can be promoted: [`SqliteStore::serve_clients`] and
@@ -30,6 +31,7 @@ mod checkpoint;
 mod client;
 mod codes;
 mod connection;
+mod expression;
 mod meta;
 mod open;
 #[cfg(test)]
@@ -66,10 +68,11 @@ pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::text;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner};
 pub(crate) use connection::{in_memory, open_for_others};
-#[cfg(feature = "postgres")]
+pub(crate) use expression::Evaluator;
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use write::group::{Point, broken_key};
+pub(crate) use write::many_writers::WriterShare;
 pub(crate) use write::run::StatementFailure;
 
 use crate::change::{Lineage, Position, Tag, Version};
@@ -105,6 +108,9 @@ pub struct SqliteStore {
     // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
     statements: GroupStatements,
     appliers: apply::appliers::Appliers,
+    rows: write::rows::RowAccess,
+    /// Set while this copy is one of many writers.
+    pub(crate) writer_share: Option<WriterShare>,
     pub(crate) client: StatementRunner,
     db: Db,
     connection: Connection,

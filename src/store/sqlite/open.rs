@@ -80,6 +80,8 @@ impl SqliteStore {
             sequences: None,
             newest_held: None,
             releases_held: false,
+            rows: Default::default(),
+            writer_share: None,
             group: None,
             unit: None,
             path: path.to_owned(),

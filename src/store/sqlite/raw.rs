@@ -370,6 +370,12 @@ impl RawStatement {
         unsafe { ffi::sqlite3_stmt_status(self.stmt, ffi::SQLITE_STMTSTATUS_REPREPARE, 1) != 0 }
     }
 
+    /// A progress handler counts a statement's steps over all its runs, up to this call.
+    pub fn reset_step_count(&mut self) {
+        // SAFETY: plain getter, which sets its counter back.
+        unsafe { ffi::sqlite3_stmt_status(self.stmt, ffi::SQLITE_STMTSTATUS_VM_STEP, 1) };
+    }
+
     /// Whether it is EXPLAIN or EXPLAIN QUERY PLAN.
     pub fn is_explain(&self) -> bool {
         // SAFETY: plain getter.

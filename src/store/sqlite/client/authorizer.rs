@@ -9,6 +9,7 @@ use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
 use super::text::has_prefix;
+use crate::change::layout::is_system_table;
 use crate::change::{Object, ObjectKind};
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::codes::from_rusqlite;
@@ -152,6 +153,7 @@ struct AuthorizerState {
     /// True during the first prepare, false while the statement runs and virtual tables prepare their own statements.
     preparing: bool,
     facts: StatementEffects,
+    reads: Vec<String>,
     refusal: Option<Error>,
     autoincrement_tables: Vec<String>,
     /// The object that a schema step makes: nothing else may happen.
@@ -181,6 +183,7 @@ impl Authorizer {
 
     /// Prepares a client's statement and returns its effects, or the refusal.
     pub fn check<T>(&self, prepare: impl FnOnce() -> Result<T>) -> Result<(T, StatementEffects)> {
+        self.lock().reads.clear();
         self.lock().begin(true);
         let prepared = prepare();
         let (facts, refusal) = self.lock().end();
@@ -189,6 +192,11 @@ impl Authorizer {
             (Err(error), None) => Err(error),
             (Ok(prepared), None) => Ok((prepared, facts)),
         }
+    }
+
+    /// The tables that the statement of the last [`check`](Self::check) reads.
+    pub fn take_reads(&self) -> Vec<String> {
+        std::mem::take(&mut self.lock().reads)
     }
 
     /// Enables the checks while a client's statement runs, since SQLite may prepare it again.
@@ -277,6 +285,17 @@ fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
         | DropTempView { .. } => ("the views syncline_* are Syncline's own", TEMP),
         Function { function_name } if function_name.eq_ignore_ascii_case("load_extension") => {
             ("extensions cannot be loaded", "ask the operator")
+        }
+        Insert { table_name }
+        | Update { table_name, .. }
+        | Delete { table_name }
+        | AlterTable { table_name, .. }
+        | DropTable { table_name }
+        | CreateIndex { table_name, .. }
+        | CreateTrigger { table_name, .. }
+            if is_system_table(table_name) =>
+        {
+            return Some((format!("{table_name} is Syncline's own"), "clients may only read it"));
         }
         CreateVtable { module_name, .. } if !is_listed(MODULES, module_name) => {
             let message =
@@ -379,6 +398,11 @@ impl AuthorizerState {
             | CreateTrigger { .. }
             | CreateIndex { .. } => facts.creates = true,
             AlterTable { .. } => facts.alters = true,
+            Read { table_name, .. }
+                if self.preparing && !self.reads.iter().any(|it| it == table_name) =>
+            {
+                self.reads.push(table_name.into())
+            }
             DropTable { .. }
             | DropView { .. }
             | DropVtable { .. }

@@ -16,7 +16,7 @@ pub(crate) const VIEWS: &str = r"
 CREATE TEMP VIEW syncline_schema AS
     SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema
     WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\'
-      AND tbl_name NOT LIKE '\_syncline\_%' ESCAPE '\';
+      AND tbl_name NOT LIKE '\_syncline\_%' ESCAPE '\' AND tbl_name NOT IN {system};
 CREATE TEMP VIEW syncline_table_list AS
     SELECT * FROM pragma_table_list
     WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\' AND name NOT LIKE 'syncline\_%' ESCAPE '\';
@@ -24,7 +24,7 @@ CREATE TEMP VIEW syncline_database_list AS
     SELECT 0 AS seq, 'main' AS name, '' AS file;
 CREATE TEMP VIEW syncline_tables AS
     SELECT name, rows, lower(hex(digest)) AS digest FROM main._syncline_state
-    WHERE rows IS NOT NULL AND name <> '_syncline_position';
+    WHERE rows IS NOT NULL AND name <> '_syncline_position' AND name NOT IN {system};
 CREATE TEMP VIEW syncline_held AS
     SELECT id, at, reason, bytes FROM main._syncline_held;
 ";

@@ -125,6 +125,7 @@ pub(crate) struct Prepared {
     pub stores_like: bool,
     /// SQLite prepares it again after a schema change, so it is never stale.
     auto_reprepares: bool,
+    reads: Vec<String>,
     used: u64,
 }
 
@@ -135,7 +136,7 @@ impl Prepared {
         let tells_schema = stmt.is_explain() || sql.to_ascii_lowercase().contains("pragma");
         let auto_reprepares = readonly && stmt.columns() > 0 && !tells_schema;
         let stores_like = facts.is_schema() && text::has_word(sql, "LIKE");
-        Prepared { stmt, facts, readonly, stores_like, auto_reprepares, used: 0 }
+        Prepared { stmt, facts, readonly, stores_like, auto_reprepares, reads: Vec::new(), used: 0 }
     }
 
     /// Whether it touches more than rows: schema objects, what is kept about them, or the database's header.
@@ -220,6 +221,12 @@ impl StatementRunner {
         };
         prepared.used = self.uses;
         Ok(prepared)
+    }
+
+    /// The tables that a statement reads, also through views.
+    pub fn tables_read(&mut self, sql: &Arc<str>) -> Result<&[String]> {
+        self.refresh_schema()?;
+        Ok(&self.prepared(sql)?.reads)
     }
 
     /// Clears the cache, because a statement's effects depend on the schema: `DROP TABLE IF EXISTS t` has none until
@@ -372,7 +379,7 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     if !text::is_empty(&visible[tail..]) {
         return Err(many_statements());
     }
-    Ok(Prepared::new(stmt, facts, sql))
+    Ok(Prepared { reads: authorizer.take_reads(), ..Prepared::new(stmt, facts, sql) })
 }
 
 /// What to write instead of SQL that libSQL has and SQLite has not.

@@ -1,7 +1,7 @@
 //! Held commits: those that were undone or not applied. They stay until an operator replays or discards them.
 
 use super::state::int;
-use crate::change::{Commit, Decoder, Timestamp, ValueRef};
+use crate::change::{BodyReader, Change, Commit, Decoder, Timestamp, ValueRef};
 use crate::error::{Error, Result};
 use crate::store::Parts;
 use crate::store::sqlite::SqliteStore;
@@ -20,9 +20,22 @@ pub struct HeldCommit {
     pub commit: Commit,
 }
 
-/// Keeps a commit with its parts. The opening commit of an epoch has nothing to keep.
+/// Whether a commit holds no client's write. It opens an epoch, or it is a round of merging, which ends with the
+/// writer's progress and comes again from the stream.
+fn is_bookkeeping(body: &[u8]) -> bool {
+    let (mut reader, mut decoder, mut is_bookkeeping) =
+        (BodyReader::default(), Decoder(body), body.is_empty());
+    while let Ok(Some(change)) = reader.next(&mut decoder) {
+        if let Change::Row(row) = change {
+            is_bookkeeping = reader.table(row.table).name == "syncline_writer";
+        }
+    }
+    is_bookkeeping
+}
+
+/// Keeps a commit with its parts.
 fn hold(db: Db, commit: &Commit, reason: &str, at: Timestamp, parts: Parts<'_>) -> Result<()> {
-    if commit.parts() == 0 && commit.body().is_empty() {
+    if commit.parts() == 0 && is_bookkeeping(commit.body()) {
         return Ok(());
     }
     let sql = "INSERT INTO main._syncline_held (at, reason, bytes, frame) VALUES (?1, ?2, ?3, ?4)";

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`apply_schema`] | applies a schema step to a copy |
 //! | [`keys`] | how rows are addressed |
+//! | [`constraints`] | unique and foreign keys |
 //! | [`sequences`] | AUTOINCREMENT counters |
 //! | `catalogue` | a schema without rows, for stores on other engines |
 //!
@@ -13,8 +14,9 @@
 //! Left out: `sqlite_stat*` (ANALYZE stays local) and TEMP objects (refused).
 
 pub(super) mod apply_schema;
-#[cfg(feature = "postgres")]
+#[cfg_attr(not(feature = "postgres"), allow(dead_code))]
 pub(super) mod catalogue;
+pub(super) mod constraints;
 pub(super) mod keys;
 pub(super) mod sequences;
 

@@ -166,6 +166,20 @@ impl SqliteStore {
         !self.capture.spool.is_empty()
     }
 
+    pub(crate) fn unit_bytes(&self) -> usize {
+        self.capture.spool.len() as usize
+    }
+
+    /// The body that the unit's commit would have. The unit must be undone afterwards.
+    pub(crate) fn unit_body(&mut self) -> Result<Vec<u8>> {
+        if self.db.has_broken_keys() {
+            return Err(broken_key());
+        }
+        self.complete_capture()?;
+        self.capture_unreported()?;
+        self.capture.spool.read(0, self.capture.spool.len())
+    }
+
     pub(crate) fn has_savepoint(&self) -> bool {
         self.unit.as_ref().is_some_and(|unit| unit.savepoint)
     }
@@ -202,6 +216,7 @@ impl SqliteStore {
     pub(crate) fn schema_changed(&mut self) {
         self.capture.set_schema(self.db, &self.schema);
         self.appliers.clear();
+        self.rows.tables.clear();
         self.statements.sequences = None;
         let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
         self.client.schema_changed(counted.map(|shape| shape.name.clone()).collect());
@@ -290,7 +305,7 @@ impl SqliteStore {
         self.capture.spool.seal(header, |part| log::append_part(self.db, version, part))
     }
 
-    fn read_sequences(&mut self) -> Result<Sequences> {
+    pub(super) fn read_sequences(&mut self) -> Result<Sequences> {
         Sequences::read_by(&mut self.statements.sequences, self.db)
     }
 

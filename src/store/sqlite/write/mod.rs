@@ -9,7 +9,9 @@
 //! | [`restate`] | adopts or repairs rows that were changed externally |
 
 pub(super) mod group;
+pub(super) mod many_writers;
 mod replay;
 mod restate;
+pub(super) mod rows;
 pub(super) mod run;
 mod schema_steps;

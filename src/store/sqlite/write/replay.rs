@@ -15,6 +15,7 @@
 //! swapped since (a row has values, not names).
 
 use super::group::UnhookedChanges;
+use crate::change::layout::is_system_table;
 use crate::change::{
     BodyReader, Change, DeclaredTable, Decoder, Object, RequestId, RowChange, SchemaStep,
     Timestamp, Version,
@@ -67,6 +68,9 @@ impl SqliteStore {
         row: &RowChange<'_>,
         version: Version,
     ) -> Result<()> {
+        if is_system_table(&table.name) {
+            return Err(conflict(format!("it writes {}, which is Syncline's own", table.name)));
+        }
         let (mut before, mut after) = (Vec::new(), Vec::new());
         row.values(&mut before, &mut after)?;
         self.apply_row(table, row, &before, &after, version).map_err(|error| {
@@ -80,6 +84,9 @@ impl SqliteStore {
 
     fn replay_other(&mut self, change: &Change<'_>) -> Result<()> {
         match change {
+            Change::Schema(_) if self.writer_share.is_some() => {
+                Err(conflict("many writers cannot replay a schema step"))
+            }
             Change::Schema(step) => {
                 self.check_step_fits(step)?;
                 self.apply_step(step)?;

@@ -46,6 +46,13 @@ impl SqliteStore {
         }
         let (point, deadline) = (self.point(), budget.time.map(|time| budget.began + time));
         let StatementEffects { counts, sequence, pragma, .. } = facts;
+        let slot = self.writer_share.as_ref().filter(|_| counts).map(|share| share.slot);
+        let reserved = slot
+            .map_or(Ok(Vec::new()), |slot| self.reserve_keys(slot))
+            .map_err(StatementFailure::Unit)?;
+        if slot.is_some() {
+            self.context.stream().changed_before = self.db.total_changes();
+        }
         let watch = UnhookedChanges { counts, sequence, settings: pragma };
         self.watch(watch).map_err(StatementFailure::Unit)?;
         // Rows of created tables are read back afterwards, and ALTER reports no rows.
@@ -59,7 +66,10 @@ impl SqliteStore {
             stream.total_changes += self.db.total_changes() - stream.changed_before;
             stream.changed_before = self.db.total_changes();
         }
-        let hook_error = self.capture.take_failure();
+        let hook_error = self
+            .capture
+            .take_failure()
+            .or_else(|| self.check_generated_keys(&point, &reserved).err());
         let ran = match ran {
             Err(error) if error.code() == "SQLITE_CORRUPT" && error.kind() == Kind::Corrupt => {
                 return Err(StatementFailure::Transaction(self.confirm_damage(error)));

@@ -27,6 +27,9 @@ impl SqliteStore {
         }
         schema::check_names(&steps, before, &after)?;
         keys::check(self.db, &steps, before, &after)?;
+        self.writer_share
+            .iter()
+            .try_for_each(|share| share.check_steps(self.db, &steps, before, &after))?;
         self.deadline.set(deadline);
         let computed =
             steps.iter().try_for_each(|step| check_virtual_columns(self.db, step, &after));

@@ -1,0 +1,104 @@
+//! The preset `writers`. `docs/writers.md` backs these sentences.
+
+use super::explanation::{Explanation, FailureCost, cost, unsynced};
+use crate::acknowledge::Level;
+use crate::config::Database;
+use crate::config::units::show_duration;
+use crate::engine::WritersOptions;
+use crate::merge::Rule;
+
+fn rule_name(rule: &Rule) -> &str {
+    match rule {
+        Rule::LastWriter => "last-writer",
+        Rule::Versions => "versions",
+        Rule::Sum => "sum",
+        Rule::Expression(sql) => sql,
+    }
+}
+
+/// `local` explains this writer with its own followers.
+pub fn explain(
+    mut local: Explanation,
+    db: &Database,
+    options: &WritersOptions,
+    queue: &str,
+) -> Explanation {
+    let rules: String = options
+        .rules
+        .columns
+        .iter()
+        .map(|(column, rule)| format!("; {column}: {}", rule_name(rule)))
+        .collect();
+    for it in &mut local.answers {
+        (it.answer, it.means) = match it.question {
+            "ORDER" => (
+                "clock".into(),
+                "the stream's order decides keys and constraints, and stamps decide columns".into(),
+            ),
+            "ACKNOWLEDGE" if db.acknowledge == Level::All => {
+                ("all".into(), "a write is done when the stream has confirmed it".into())
+            }
+            "SHIP" => {
+                ("queue".into(), format!("writers exchange whole transactions through {queue}"))
+            }
+            "MERGE" => (
+                rule_name(&options.rules.default).into(),
+                format!("in a column that was written twice, the newest write shows{rules}"),
+            ),
+            _ => continue,
+        };
+    }
+    let promises = [
+        "All writers end with equal tables in which every constraint holds; `syncline status` says whether they have.",
+        "Until it is confirmed, a write may still lose against another writer's. It is then held, at every writer.",
+        "The receipt says whether a write is confirmed. `Syncline-Acknowledge: all` waits for that.",
+        &format!(
+            "The schema is changed at {}.",
+            options.schema_writer.as_deref().unwrap_or("any writer")
+        ),
+        "Not promised: invariants that no constraint states, and reads that see another writer's latest write.",
+    ];
+    Explanation {
+        preset: "writers",
+        promises: promises.map(String::from).into(),
+        failures: failures(db),
+        ..local
+    }
+}
+
+fn failures(db: &Database) -> Vec<FailureCost> {
+    let (expiry, others) = (show_duration(db.reader_expiry), "the other writers go on");
+    vec![
+        cost("loss of a writer's process", &unsynced(db), others, "restart it"),
+        cost(
+            "loss of a writer's disk",
+            "its writes that are neither in the stream nor at a follower of its own",
+            others,
+            "promote its follower, or start it empty or from a backup",
+        ),
+        cost(
+            "the queue is away",
+            "nothing; more writes will conflict",
+            "all go on writing, unconfirmed",
+            "they merge when it is back",
+        ),
+        cost(
+            "the queue loses messages",
+            "nothing; a confirmed write may be held after all",
+            "writers may differ, and say so",
+            "they publish again, or one takes another's rows",
+        ),
+        cost(
+            "a writer is away for long",
+            "nothing",
+            &format!("after {expiry} the others remove it"),
+            "its old writes apply where their rows are unchanged, and are held otherwise",
+        ),
+        cost(
+            "a wrong clock",
+            "if it is behind, its writes lose to concurrent ones",
+            "more than 5s ahead of the queue's, the writer refuses writes",
+            "correct the clock",
+        ),
+    ]
+}

@@ -1,0 +1,157 @@
+//! What the stream has made of a write, among many writers.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+
+use super::Database;
+use crate::acknowledge::Level;
+use crate::change::{Position, Value, ValueRef};
+use crate::dial::timer;
+use crate::engine::options::Role;
+use crate::engine::state::lock;
+use crate::engine::write::merging::collect::submit;
+use crate::error::{Error, Kind, Result};
+use crate::merge::message::{Operation, TransactionId, WriterBatch};
+use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
+use crate::merge::state::{self, REJECTED, Rejected, WRITERS, rejected_id};
+use crate::store::sqlite::SqliteStore;
+
+/// A list has no more rows of the state, and ends after so many bytes.
+const LISTED: (usize, usize) = (10_000, 256 << 20);
+
+/// Whether an acknowledged write stays.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Confirmation {
+    /// Its writer has not read it back from the stream. It may still be held.
+    Unconfirmed,
+    /// Every writer applies it.
+    Confirmed,
+    /// It lost, wholly or in part, and is held under this id.
+    Held(i64),
+}
+
+impl Database {
+    /// The row of a table of [`state`] with this key, or else its first rows. Blocks on storage.
+    pub(super) fn merge_state<T: DeserializeOwned>(
+        &self,
+        table: &str,
+        key: Option<i64>,
+    ) -> Result<Vec<(i64, T)>> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let sql = format!(
+            "SELECT key, value FROM {table} WHERE key BETWEEN ?1 AND ?2 LIMIT {}",
+            LISTED.0
+        );
+        let range = [key.unwrap_or(0), key.unwrap_or(i64::MAX)].map(Value::Integer);
+        let read = self.with_reader(|reader| {
+            reader.query(&sql, &range, |row| {
+                if let (ValueRef::Integer(key), ValueRef::Blob(value), true) =
+                    (row.get(0)?, row.get(1)?, bytes < LISTED.1)
+                {
+                    bytes += value.len();
+                    rows.push((key, state::decode(value)?));
+                }
+                Ok(())
+            })
+        });
+        // A database that never had many writers has no such table.
+        read.or_else(|error| if error.code() == "SQL_PARSE_ERROR" { Ok(()) } else { Err(error) })
+            .map(|()| rows)
+    }
+
+    /// What is held of a write. A DELETE that took unseen changes with it has not lost itself.
+    fn rejection_of(&self, receipt: Position) -> Result<Option<(i64, Rejected)>> {
+        let tag = lock(&self.shared().lineage).at(receipt.version).map_or(0, |epoch| epoch.tag.0);
+        let has_lost = |it: &Rejected| {
+            it.is_whole
+                || it
+                    .batch
+                    .operations()
+                    .any(|it| matches!(it, Operation::Row { before: Some(_), .. }))
+        };
+        let found = self
+            .merge_state(
+                REJECTED,
+                Some(rejected_id(TransactionId { tag, version: receipt.version.0 })),
+            )?
+            .pop();
+        Ok(found.filter(|(_, rejected)| has_lost(rejected)))
+    }
+
+    pub(super) fn is_kept(&self, receipt: Position) -> bool {
+        matches!(self.rejection_of(receipt), Ok(None))
+    }
+
+    /// For a receipt of this writer; none unless the preset is `writers`. Blocks on storage.
+    pub fn confirmation(&self, receipt: Position) -> Result<Option<Confirmation>> {
+        let Some(exchange) = &self.shared().exchange else { return Ok(None) };
+        let confirmed = match self.role() {
+            Role::Writer => exchange.confirmed.borrow().0,
+            Role::Reader => self
+                .merge_state::<OwnCursor>(WRITERS, Some(CURSOR_KEY as i64))?
+                .pop()
+                .map_or(0, |(_, it)| it.confirmed),
+        };
+        Ok(Some(match self.rejection_of(receipt)? {
+            _ if receipt.version.0 > confirmed || !self.has(receipt) => Confirmation::Unconfirmed,
+            Some((id, _)) => Confirmation::Held(id),
+            None => Confirmation::Confirmed,
+        }))
+    }
+
+    pub(super) async fn wait_until_confirmed(
+        &self,
+        receipt: Position,
+        within: Duration,
+    ) -> Result<()> {
+        let Some(mut confirmed) =
+            self.shared().exchange.as_ref().map(|it| it.confirmed.subscribe())
+        else {
+            return Ok(());
+        };
+        let is_confirmed = tokio::select! {
+            _ = confirmed.wait_for(|version| *version >= receipt.version) => self.has(receipt),
+            () = timer(within) => false,
+        };
+        if !is_confirmed {
+            return Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", format!("the write {receipt} is on this writer's disk, but the stream has not confirmed it"))
+                .hint("ask with this receipt later; `syncline status` shows the queue"));
+        }
+        self.rejection_of(receipt)?.map_or(Ok(()), |(id, Rejected { reason, is_whole, .. })| {
+            let what = if is_whole { "the write" } else { "a part of the write" };
+            Err(Error::diverged(
+                "WRITE_HELD",
+                format!("{what} lost against another writer's, and is held as {id}: {reason}"),
+            )
+            .hint("read again and decide; `syncline held` shows, replays or discards it"))
+        })
+    }
+
+    /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.
+    pub(super) async fn decide(
+        &self,
+        build: impl FnOnce(&mut SqliteStore) -> Result<(WriterBatch, Vec<Operation>)> + Send + 'static,
+    ) -> Result<Position> {
+        let shared = self.shared().clone();
+        let task = self.write_queue()?.task(move |leader| {
+            let exchange = shared.exchange.as_ref().ok_or_else(not_writers)?;
+            exchange.ensure_may_write(shared.now())?;
+            exchange.wake.notify_one();
+            leader.in_own_unit(Level::Disk, |store| {
+                let ((batch, operations), at) = (build(store)?, exchange.stamp(shared.now()));
+                submit(&shared, store, batch, operations, at).map(|()| ((), at))
+            })?;
+            Ok(leader.store().position())
+        });
+        let position = task.get().await?;
+        self.wait_until_confirmed(position, self.options().limits.busy_timeout)
+            .await
+            .map(|()| position)
+    }
+}
+
+pub(super) fn not_writers() -> Error {
+    Error::invalid("NOT_WRITERS", "this database does not run under the preset writers here")
+        .hint("give the admin address of one of its writers")
+}

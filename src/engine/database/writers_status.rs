@@ -1,0 +1,133 @@
+//! What one of many writers reports about itself and the others.
+
+use serde::{Deserialize, Serialize};
+
+use super::Database;
+use crate::change::{Digest, Timestamp};
+use crate::engine::options::Role;
+use crate::engine::state::exchange::MergeView;
+use crate::engine::state::lock;
+use crate::merge::agreement::{Comparison, OtherWriter};
+use crate::merge::progress::WriterProgress;
+
+/// One of many writers.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WritersStatus {
+    /// Its name.
+    pub writer: String,
+    /// How many transactions of the stream it has merged.
+    pub merged: u64,
+    /// How many of its own it has not read back yet.
+    pub unconfirmed: u64,
+    /// The digest of the user's tables.
+    pub digest: String,
+    /// Whether all writers that count have merged the same, have nothing unconfirmed, and have this digest.
+    pub equal: bool,
+    /// Stamps before this time are deleted.
+    pub horizon: String,
+    /// Columns with several versions.
+    pub conflicts: u64,
+    /// What keeps it from writing, merging or agreeing, with the next step.
+    pub problem: Option<String>,
+    /// The other writers, as of their last beats.
+    pub others: Vec<WriterStatus>,
+}
+
+/// Another writer.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct WriterStatus {
+    /// Its name.
+    pub writer: String,
+    /// `equal` now; `agrees` at the last place that both have compared; `differs`, `unknown`, `silent` or `removed`.
+    pub state: String,
+    /// None if it was not heard since this writer started.
+    pub merged: Option<u64>,
+    /// The same.
+    pub unconfirmed: Option<u64>,
+    /// The time of its last message.
+    pub heard: String,
+}
+
+fn state_of(
+    me: &MergeView,
+    progress: &WriterProgress,
+    other: Option<&OtherWriter>,
+) -> &'static str {
+    let Some(other) = other.filter(|other| !other.is_silent()) else {
+        return if progress.counts { "silent" } else { "removed" };
+    };
+    match other.comparison {
+        _ if !progress.counts && progress.heard >= other.beat.at => "removed",
+        Comparison::Agrees
+            if (other.beat.summary, other.beat.rows, me.unconfirmed)
+                == (me.summary, Some(me.rows), 0) =>
+        {
+            "equal"
+        }
+        Comparison::Agrees => "agrees",
+        Comparison::Unknown => "unknown",
+        Comparison::Ahead | Comparison::Lacking | Comparison::OtherRows => "differs",
+    }
+}
+
+impl Database {
+    /// None unless this node leads one of many writers.
+    pub(super) fn writers_status(&self, conflicts: u64) -> Option<WritersStatus> {
+        let exchange = self.shared().exchange.as_ref().filter(|_| self.role() == Role::Writer)?;
+        let (me, is_cut_off) =
+            (lock(&exchange.view).clone(), lock(&self.shared().queue).problem.is_some());
+        let describe = |(name, progress, other): &(String, WriterProgress, Option<OtherWriter>)| {
+            WriterStatus {
+                writer: name.clone(),
+                state: state_of(&me, progress, other.as_ref().filter(|_| !is_cut_off)).into(),
+                merged: other.as_ref().map(|other| other.beat.summary.count),
+                unconfirmed: other.as_ref().map(|other| other.beat.unconfirmed),
+                heard: Timestamp(
+                    other.as_ref().map_or(0, |other| other.beat.at).max(progress.heard),
+                )
+                .to_string(),
+            }
+        };
+        let others: Vec<_> =
+            me.writers.iter().filter(|(name, ..)| *name != me.name).map(describe).collect();
+        let differing = me
+            .writers
+            .iter()
+            .find(|(.., other)| other.as_ref().is_some_and(OtherWriter::differs_for_long));
+        let difference = differing.map(|(name, ..)| {
+            let why = lock(&exchange.obstacle).as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve --keep peer` at the one that is to give way")
+        });
+        let refusal =
+            exchange.ensure_may_write(self.shared().now()).err().map(|error| error.to_string());
+        let is_confirmed = *exchange.confirmed.borrow() >= self.position().version;
+        Some(WritersStatus {
+            merged: me.summary.count,
+            unconfirmed: me.unconfirmed,
+            digest: Digest(me.rows).to_string(),
+            equal: is_confirmed
+                && !is_cut_off
+                && others.iter().all(|other| ["equal", "removed"].contains(&other.state.as_str())),
+            horizon: Timestamp(me.horizon).to_string(),
+            conflicts,
+            problem: lock(&exchange.failure).clone().or(refusal).or(difference),
+            others,
+            writer: me.name,
+        })
+    }
+
+    /// Lets the horizon go on without another writer, from this one's next beat on. False if it knows none of that name.
+    pub fn remove_writer(&self, name: &str) -> bool {
+        let is_known = self
+            .writers_status(0)
+            .is_some_and(|status| status.others.iter().any(|other| other.writer == name));
+        self.shared()
+            .exchange
+            .iter()
+            .filter(|_| is_known)
+            .for_each(|exchange| lock(&exchange.removals).push(name.into()));
+        is_known
+    }
+}

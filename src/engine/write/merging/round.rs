@@ -1,0 +1,134 @@
+//! Work of the merger, as one commit between two groups of clients.
+//!
+//! The commit is not synced: the clients' part of it is in the log already, and the rest comes again from the stream.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::collect::{can_collect, collect, rules};
+use crate::acknowledge::Level;
+use crate::change::Version;
+use crate::change::layout::is_system_table;
+use crate::engine::options::Role;
+use crate::engine::state::exchange::{Exchange, MergeView};
+use crate::engine::state::{Shared, lock};
+use crate::engine::write::leader::Leader;
+use crate::error::Result;
+use crate::merge::merger::Merger;
+use crate::store::sqlite::{SqliteStore, WriterShare};
+
+const LARGEST_BACKLOG: usize = 1 << 30;
+
+impl dyn Leader {
+    /// To be run before the first client's write of a new leader.
+    pub fn start_merging(&mut self) -> Result<()> {
+        self.store().writer_share = None;
+        self.shared().exchange.iter().for_each(|exchange| *lock(&exchange.merger) = None);
+        self.merging(|_, _| Ok(()))
+    }
+
+    /// Collects the clients' commits, runs `work`, and commits.
+    pub fn merging<T>(
+        &mut self,
+        work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>,
+    ) -> Result<T> {
+        let shared = self.shared().clone();
+        let exchange = shared.exchange.as_deref().expect("this is one of many writers");
+        let loaded = lock(&exchange.merger).take();
+        let done = self.in_own_unit(Level::Memory, |store| {
+            let mut merger = match loaded {
+                Some(mut merger) => merger.refresh(store).map(|()| merger)?,
+                None => load(&shared, exchange, store)?,
+            };
+            let head = store.position().version.0;
+            collect(store, rules(&shared), merger.cursor.collected, |store, batch| {
+                merger.enqueue(store, batch)
+            })?;
+            let result = work(&mut merger, store)?;
+            if store.unit_moved()
+                || merger.cursor.collected < head
+                || merger.progress.has_unsaved_transactions()
+            {
+                merger.save(store, head + 1)?;
+            }
+            Ok(((merger, result), shared.now()))
+        });
+        *lock(&exchange.failure) = done.as_ref().err().map(ToString::to_string);
+        let (mut merger, result) = done?;
+        announce(&shared, exchange, &mut merger, self.store());
+        *lock(&exchange.merger) = Some(merger);
+        Ok(result)
+    }
+}
+
+fn load(shared: &Shared, exchange: &Exchange, store: &mut SqliteStore) -> Result<Merger> {
+    store.check_for_many_writers()?;
+    let (options, mut merger, head) =
+        (&shared.options, Merger::load(store)?, store.position().version.0);
+    let is_new = merger.cursor.name.is_empty();
+    let is_collectable = !is_new && can_collect(store, merger.cursor.collected)?;
+    let configured = options.replication.writers.as_ref().and_then(|writers| writers.name.clone());
+    if let Some(name) = configured
+        .or_else(|| (is_new || options.role == Role::Writer).then(|| options.node.clone()))
+    {
+        merger.cursor.name = name;
+    }
+    if is_collectable {
+        collect(store, rules(shared), merger.cursor.collected, |store, batch| {
+            merger.enqueue(store, batch)
+        })?;
+    } else if !is_new || store.objects().any(|object| !is_system_table(&object.name)) {
+        tracing::info!(database = %options.name, "this writer has rows that did not come through the stream: other writers need a copy of them");
+        let rows = store.users_digest().0;
+        merger.seed(store, rows)?;
+    }
+    merger.save(store, head + 1)?;
+    exchange.generation.fetch_add(1, Relaxed);
+    Ok(merger)
+}
+
+/// Tells clients' statements and the other threads what the round has changed.
+fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &mut SqliteStore) {
+    let (rows, summary) = (store.users_digest().0, merger.progress.summary);
+    if merger.unconfirmed.is_empty() {
+        merger.agreement.compare_rows(summary, rows);
+    }
+    lock(&shared.queue).resends += std::mem::take(&mut merger.resends);
+    let Merger { progress, cursor, agreement, unconfirmed, .. } = &*merger;
+    let schema_writer = shared
+        .options
+        .replication
+        .writers
+        .as_ref()
+        .and_then(|it| it.schema_writer.clone())
+        .filter(|it| *it != cursor.name);
+    store.writer_share = Some(WriterShare { slot: progress.slot_of(&cursor.name), schema_writer });
+    exchange.raise_clock(merger.clock());
+    exchange
+        .is_backlog_full
+        .store(unconfirmed.iter().map(|own| own.bytes).sum::<usize>() > LARGEST_BACKLOG, Relaxed);
+    let strangers = agreement.others.keys().filter(|name| !progress.writers.contains_key(*name));
+    let describe = |name: &String| {
+        (
+            name.clone(),
+            progress.writers.get(name).cloned().unwrap_or_default(),
+            agreement.others.get(name).cloned(),
+        )
+    };
+    *lock(&exchange.view) = MergeView {
+        name: cursor.name.clone(),
+        summary,
+        rows,
+        horizon: progress.horizon,
+        unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
+        writers: progress.writers.keys().chain(strangers).map(describe).collect(),
+    };
+    if agreement.ahead().next().is_none() {
+        exchange.confirmed.send_replace(Version(cursor.confirmed));
+    }
+    if agreement.returned > 0 {
+        exchange.is_starting.send_if_modified(std::mem::take);
+    }
+    if merger.has_outgoing() {
+        exchange.wake.notify_one();
+    }
+}

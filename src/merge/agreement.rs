@@ -1,0 +1,134 @@
+//! Compares this writer with the others, by their beats.
+//!
+//! A beat names the last beat that its writer had read, and the summary there. Writers that have read the same stream
+//! have the same. They can differ only if the queue lost or expired messages that some of them had read. Then each
+//! publishes again what the other lacks; if they still differ, the one with the lower summary reloads from the other.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::message::{Summary, WriterBeat};
+
+const CHECKPOINTS: usize = 4096;
+/// A writer whose beats differ so often in a row has not been helped by publishing again.
+const PATIENCE: u32 = 5;
+/// A writer is silent if so many own beats have come since its last.
+const SILENT_AFTER: u32 = 5;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Comparison {
+    #[default]
+    Unknown,
+    Agrees,
+    /// The other writer's summary is higher.
+    Ahead,
+    Lacking,
+    /// The summaries are equal, but the tables are not.
+    OtherRows,
+}
+
+#[derive(Default, Clone)]
+pub(crate) struct OtherWriter {
+    pub beat: WriterBeat,
+    pub comparison: Comparison,
+    /// Beats in a row that differed.
+    pub differences: u32,
+    own_beats_since: u32,
+}
+
+impl OtherWriter {
+    pub fn is_silent(&self) -> bool {
+        self.own_beats_since > SILENT_AFTER
+    }
+
+    pub fn differs_for_long(&self) -> bool {
+        self.differences >= PATIENCE && !self.is_silent()
+    }
+
+    /// The time of the last transaction of `writer` that this one has merged.
+    pub(super) fn merged(&self, writer: &str) -> u64 {
+        self.beat.merged.iter().find(|(name, _)| name == writer).map_or(0, |(_, at)| *at)
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Agreement {
+    pub others: BTreeMap<String, OtherWriter>,
+    /// Own beats that have come back. Before the first, this writer may be reading what it has merged already.
+    pub returned: u32,
+    pub(super) sent: VecDeque<u64>,
+    pub(super) checkpoints: VecDeque<(u64, Summary)>,
+}
+
+impl Agreement {
+    pub(super) fn send(&mut self, id: u64) {
+        self.sent.truncate(CHECKPOINTS);
+        self.sent.push_front(id);
+    }
+
+    /// Returns whether the beat is this process's own.
+    pub(super) fn pass(&mut self, beat: &WriterBeat, mine: Summary) -> bool {
+        let own = self.sent.iter().position(|id| *id == beat.id);
+        if let Some(place) = own {
+            self.sent.truncate(place);
+            self.returned = self.returned.saturating_add(1);
+            self.others
+                .values_mut()
+                .for_each(|other| other.own_beats_since = other.own_beats_since.saturating_add(1));
+        }
+        if self.returned > 0 && self.checkpoints.iter().all(|(id, _)| *id != beat.id) {
+            self.checkpoints.truncate(CHECKPOINTS);
+            self.checkpoints.push_front((beat.id, mine));
+        }
+        own.is_some()
+    }
+
+    pub(super) fn compare(&mut self, beat: &WriterBeat, mine: Summary) -> &OtherWriter {
+        let at_checkpoint = |(id, theirs)| {
+            Some((theirs, self.checkpoints.iter().find(|(known, _)| *known == id)?.1))
+        };
+        let comparison = match beat.checkpoint.and_then(at_checkpoint) {
+            _ if beat.summary == mine => Comparison::Agrees,
+            // It was published before this place, so it cannot have more.
+            _ if beat.summary.count > mine.count => Comparison::Ahead,
+            Some((theirs, mine)) if theirs == mine => Comparison::Agrees,
+            Some((theirs, mine)) if theirs > mine => Comparison::Ahead,
+            Some(_) => Comparison::Lacking,
+            None => Comparison::Unknown,
+        };
+        let other = self.others.entry(beat.writer.clone()).or_default();
+        // Only equal tables clear a difference of the tables.
+        let comparison =
+            if (other.comparison, comparison) == (Comparison::OtherRows, Comparison::Agrees) {
+                other.comparison
+            } else {
+                comparison
+            };
+        let differences = if matches!(comparison, Comparison::Agrees | Comparison::Unknown) {
+            0
+        } else {
+            other.differences + 1
+        };
+        *other = OtherWriter { beat: beat.clone(), comparison, differences, own_beats_since: 0 };
+        other
+    }
+
+    /// Compares the user's tables with those of the writers that stood at the same summary with nothing unconfirmed.
+    pub fn compare_rows(&mut self, mine: Summary, rows: u128) {
+        for other in self.others.values_mut().filter(|other| other.beat.summary == mine) {
+            match other.beat.rows {
+                Some(theirs) if theirs == rows => {
+                    (other.comparison, other.differences) = (Comparison::Agrees, 0)
+                }
+                Some(_) => other.comparison = Comparison::OtherRows,
+                None => {}
+            }
+        }
+    }
+
+    /// The writers that have more than this one. While there is one, what this writer confirms may not stay.
+    pub fn ahead(&self) -> impl Iterator<Item = &OtherWriter> {
+        self.others
+            .values()
+            .filter(|other| other.comparison == Comparison::Ahead && !other.is_silent())
+    }
+}

@@ -1,0 +1,348 @@
+//! One writer's side of merging. After an error, or if the caller's transaction fails, it must be loaded anew.
+
+use std::collections::VecDeque;
+
+use super::agreement::Agreement;
+use super::apply::{Applier, StreamPlace};
+use super::footprint::Footprint;
+use super::message::{StreamMessage, TransactionId, WriterBatch, WriterBeat};
+use super::outbox::{OwnBatch, OwnCursor, Presence};
+use super::progress::Progress;
+use super::state::{self, OUTBOX, RowStamps, STAMPS, UNDO};
+use super::tables::{Tables, Values};
+use crate::change::Value;
+use crate::error::Result;
+
+/// Confirmed batches are kept for writers that lack them, up to so many bytes.
+const KEPT_BYTES: usize = 64 << 20;
+/// A round releases at most so many of them, and looks at so many stamps beyond twice those that it wrote.
+const RELEASED: usize = 256;
+const SWEPT: usize = 512;
+
+#[derive(Default)]
+pub(crate) struct Merger {
+    pub progress: Progress,
+    pub cursor: OwnCursor,
+    pub agreement: Agreement,
+    pub unconfirmed: VecDeque<OwnBatch>,
+    pub(super) kept: VecDeque<OwnBatch>,
+    /// The number of the next batch to publish.
+    pub(super) unpublished: u64,
+    /// The horizon at which the last pass over the stamps began, and its place while it is under way.
+    swept_to: u64,
+    sweeping: Option<Values>,
+    /// The bytes of the batches that the last round had to undo.
+    pub undone_bytes: usize,
+    /// How often batches had to be published again.
+    pub resends: u64,
+}
+
+impl Merger {
+    pub fn load(tables: &mut dyn Tables) -> Result<Merger> {
+        state::create_tables(tables)?;
+        let mut merger = Merger { progress: Progress::load(tables)?, ..Merger::default() };
+        merger.refresh(tables)?;
+        merger.confirm(tables)?;
+        merger.unpublished = merger.first_unconfirmed();
+        Ok(merger)
+    }
+
+    /// Takes in the batches that were submitted through a cursor of their own.
+    pub fn refresh(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let mut next = self.cursor.next_batch;
+        self.cursor = OwnCursor::load(tables)?.unwrap_or_default();
+        while next < self.cursor.next_batch {
+            let row = tables.scan(OUTBOX, Some(&[Value::Integer(next as i64 - 1)]), 1)?.pop();
+            let Some([Value::Integer(number), Value::Blob(bytes)]) = row.as_deref() else { break };
+            self.unconfirmed.push_back(OwnBatch::load(tables, *number as u64, bytes)?);
+            next = *number as u64 + 1;
+        }
+        Ok(())
+    }
+
+    pub fn enqueue(&mut self, tables: &mut dyn Tables, mut batch: WriterBatch) -> Result<()> {
+        self.unconfirmed.extend(self.cursor.enqueue(
+            tables,
+            &mut batch,
+            self.progress.summary.count,
+        )?);
+        Ok(())
+    }
+
+    /// Declares the tables as they are to be confirmed. `rows` is their digest, so writers with equal seeds agree.
+    pub fn seed(&mut self, tables: &mut dyn Tables, rows: u128) -> Result<()> {
+        for batch in &self.unconfirmed {
+            batch
+                .batch(tables)?
+                .transactions
+                .iter()
+                .for_each(|transaction| self.progress.count(transaction.id, 0));
+        }
+        self.progress.count(
+            *self
+                .cursor
+                .last
+                .insert(TransactionId { tag: rows as u64, version: TransactionId::SEED }),
+            rows,
+        );
+        self.confirm(tables)
+    }
+
+    /// The writer's next time must be later than this.
+    pub fn clock(&self) -> u64 {
+        #[cfg(feature = "planted")]
+        if crate::planted("local-clock") {
+            return self.cursor.last_at;
+        }
+        self.progress.newest().max(self.cursor.last_at)
+    }
+
+    /// Merges the next messages of the stream. All of the clients' transactions must be enqueued.
+    pub fn round(&mut self, tables: &mut dyn Tables, messages: &[StreamMessage]) -> Result<()> {
+        self.undo_overlapping(tables, messages)?;
+        let mut applier = Applier::default();
+        for message in messages {
+            match message {
+                StreamMessage::Batch(batch) => self.apply(tables, &mut applier, batch)?,
+                StreamMessage::Beat(beat) => self.hear(beat),
+            }
+        }
+        let written = applier.overlay.flush(tables)?;
+        self.repeat(tables)?;
+        self.release(tables)?;
+        self.sweep(tables, SWEPT + 2 * written)
+    }
+
+    fn is_in_place(&self, batch: &WriterBatch) -> bool {
+        let Some(ends) = batch.ends() else { return false };
+        let found =
+            self.unconfirmed.binary_search_by_key(&ends[0].version, |own| own.ends[0].version);
+        found
+            .map(|place| &self.unconfirmed[place])
+            .is_ok_and(|own| own.ends == ends && own.presence == Presence::Original)
+    }
+
+    /// Undoes the batches that touch what comes, and those that touch an earlier one of them.
+    fn undo_overlapping(
+        &mut self,
+        tables: &mut dyn Tables,
+        messages: &[StreamMessage],
+    ) -> Result<()> {
+        let mut touched = Footprint::default();
+        for message in messages.iter().filter(|_| !self.unconfirmed.is_empty()) {
+            if let StreamMessage::Batch(batch) = message
+                && !self.progress.knows(batch.ends().map(|[_, last]| last))
+                && !self.is_in_place(batch)
+            {
+                touched.add_batch(tables, batch)?;
+            }
+        }
+        self.undone_bytes = 0;
+        if touched.is_empty() {
+            return Ok(());
+        }
+        let mut overlaps = Vec::new();
+        for own in &mut self.unconfirmed {
+            let footprint = own.footprint(tables)?;
+            touched.is_everything |= footprint.is_everything;
+            overlaps.push(touched.overlaps(footprint));
+            if overlaps.ends_with(&[true]) {
+                touched.extend(footprint);
+            }
+        }
+        for (own, _) in self
+            .unconfirmed
+            .iter_mut()
+            .zip(overlaps)
+            .rev()
+            .filter(|(_, overlaps)| *overlaps || touched.is_everything)
+        {
+            self.undone_bytes += own.bytes;
+            own.undo(tables)?;
+        }
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        tables: &mut dyn Tables,
+        applier: &mut Applier,
+        batch: &WriterBatch,
+    ) -> Result<()> {
+        let (is_in_place, progress, mut previous) =
+            (self.is_in_place(batch), &mut self.progress, batch.previous);
+        for transaction in batch.ends().iter().flat_map(|_| &batch.transactions) {
+            if progress.knows(previous.replace(transaction.id)) && !progress.knows(transaction.id) {
+                let place = StreamPlace {
+                    count: progress.summary.count,
+                    horizon: progress.horizon,
+                    is_in_place,
+                };
+                applier.apply(tables, batch, transaction, place)?;
+                progress.count(transaction.id, applier.journal.digest);
+                progress.hear_transaction(&batch.writer, transaction.at);
+            }
+        }
+        self.confirm(tables)
+    }
+
+    pub(super) fn confirm(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let confirmed =
+            self.unconfirmed.iter().take_while(|own| self.progress.knows(own.ends[1])).count();
+        for own in self.unconfirmed.drain(..confirmed) {
+            if own.presence != Presence::Original {
+                state::write(tables, UNDO, own.number, None)?;
+            }
+            self.kept.push_back(OwnBatch { footprint: None, ..own });
+        }
+        Ok(())
+    }
+
+    pub(super) fn repeat(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let mut tentative = Applier::default();
+        let mut undone = self.unconfirmed.iter_mut().filter(|own| own.presence == Presence::Undone);
+        undone.try_for_each(|own| own.repeat(tables, &mut tentative, &self.progress))
+    }
+
+    fn hear(&mut self, beat: &WriterBeat) {
+        self.progress.hear_beat(beat);
+        if self.agreement.pass(beat, self.progress.summary) && !self.progress.knows(beat.previous) {
+            // The beats that are still on their way would report the same gap.
+            self.agreement.sent.clear();
+            self.publish_again(u64::MAX);
+        } else if beat.writer != self.cursor.name {
+            let other = self.agreement.compare(beat, self.progress.summary);
+            let (is_due, merged) =
+                (other.differences.is_power_of_two(), other.merged(&self.cursor.name));
+            if is_due {
+                self.publish_again(merged);
+            }
+        }
+    }
+
+    pub(super) fn first_unconfirmed(&self) -> u64 {
+        self.unconfirmed.front().map_or(self.cursor.next_batch, |own| own.number)
+    }
+
+    /// Goes back to the unconfirmed batches, and to the kept ones after the time `at`.
+    pub fn publish_again(&mut self, at: u64) {
+        let first = self
+            .kept
+            .iter()
+            .find(|own| own.at > at)
+            .map_or(self.first_unconfirmed(), |own| own.number);
+        self.resends += u64::from(first < self.unpublished);
+        self.unpublished = self.unpublished.min(first);
+    }
+
+    /// The queue has lost this writer's place, and the next messages are its oldest.
+    pub fn restart(&mut self) {
+        self.agreement = Agreement::default();
+        self.publish_again(0);
+    }
+
+    /// The next encoded batches to publish, up to about `bytes`, and the number of their transactions.
+    pub fn outgoing(
+        &mut self,
+        tables: &mut dyn Tables,
+        mut bytes: usize,
+    ) -> Result<(Vec<Vec<u8>>, u64)> {
+        let (first, mut batches, mut count) = (self.unpublished, Vec::new(), 0);
+        for own in [&self.kept, &self.unconfirmed]
+            .into_iter()
+            .flat_map(|all| all.range(all.partition_point(|own| own.number < first)..))
+        {
+            if bytes == 0 {
+                return Ok((batches, count));
+            }
+            batches.push(own.encoded(tables)?);
+            count += own.transactions;
+            (self.unpublished, bytes) = (own.number + 1, bytes.saturating_sub(own.bytes));
+        }
+        self.unpublished = self.cursor.next_batch;
+        Ok((batches, count))
+    }
+
+    pub fn has_outgoing(&self) -> bool {
+        self.unpublished < self.cursor.next_batch
+    }
+
+    /// A beat to publish after all batches. The caller adds what only it knows.
+    pub fn beat(&mut self, id: u64, at: u64) -> WriterBeat {
+        self.agreement.send(id);
+        WriterBeat {
+            id,
+            writer: self.cursor.name.clone(),
+            at,
+            previous: self.cursor.last,
+            summary: self.progress.summary,
+            unconfirmed: self.unconfirmed.iter().map(|own| own.transactions).sum(),
+            checkpoint: self.agreement.checkpoints.front().copied(),
+            merged: self
+                .progress
+                .writers
+                .iter()
+                .map(|(name, writer)| (name.clone(), writer.wrote))
+                .collect(),
+            ..WriterBeat::default()
+        }
+    }
+
+    fn release(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let me = &self.cursor.name;
+        let others =
+            self.progress.writers.iter().filter(|(name, writer)| writer.counts && *name != me);
+        let merged = others
+            .map(|(name, _)| self.agreement.others.get(name).map_or(0, |other| other.merged(me)))
+            .min();
+        let mut bytes: usize = self.kept.iter().map(|own| own.bytes).sum();
+        for _ in 0..RELEASED {
+            let Some(own) = self
+                .kept
+                .front()
+                .filter(|own| merged.is_none_or(|at| own.at <= at) || bytes > KEPT_BYTES)
+            else {
+                break;
+            };
+            tables.put(OUTBOX, Some(&[Value::Integer(own.number as i64), Value::Null]), None)?;
+            bytes -= own.bytes;
+            self.kept.pop_front();
+        }
+        Ok(())
+    }
+
+    /// Whether a round without messages would delete stamps.
+    pub fn is_sweeping(&self) -> bool {
+        self.sweeping.is_some()
+    }
+
+    fn sweep(&mut self, tables: &mut dyn Tables, budget: usize) -> Result<()> {
+        let horizon = self.progress.horizon;
+        #[cfg(feature = "planted")]
+        let horizon =
+            if crate::planted("early-horizon") { self.progress.newest() } else { horizon };
+        if self.sweeping.is_none() && std::mem::replace(&mut self.swept_to, horizon) == horizon {
+            return Ok(());
+        }
+        let rows = tables.scan(STAMPS, self.sweeping.as_deref(), budget)?;
+        self.sweeping = rows.get(budget - 1).map(|last| last[..1].to_vec());
+        for row in rows {
+            if let Value::Blob(stamps) = &row[1]
+                && state::decode::<RowStamps>(stamps)?.newest() <= horizon
+            {
+                tables.put(STAMPS, Some(&row), None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a transaction that has written anything; `version` is that of its commit. Beats alone need not be saved,
+    /// for reading them again has the same effect.
+    pub fn save(&mut self, tables: &mut dyn Tables, version: u64) -> Result<()> {
+        self.cursor.collected = version;
+        self.cursor.confirmed =
+            self.unconfirmed.front().map_or(version, |own| own.ends[0].version - 1);
+        self.progress.save(tables)?;
+        self.cursor.save(tables)
+    }
+}

@@ -1,0 +1,195 @@
+//! A writer's own batches. They stay until every writer has merged them, in case the queue loses them.
+
+use serde::{Deserialize, Serialize};
+
+use super::apply::{Applier, StreamPlace};
+use super::footprint::Footprint;
+use super::journal::{Undo, undo};
+use super::message::{Operation, TransactionId, WriterBatch};
+use super::progress::Progress;
+use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
+use super::tables::Tables;
+use crate::error::Result;
+
+/// The row of [`WRITERS`].
+pub(crate) const CURSOR_KEY: u64 = 1;
+/// Bytes of rows in one transaction.
+pub(crate) const LARGEST_TRANSACTION: usize = 64 << 20;
+
+/// How far this writer's log has entered the outbox.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct OwnCursor {
+    pub name: String,
+    /// Versions of the own log: later commits are clients', and not in the outbox yet; earlier ones are confirmed.
+    pub collected: u64,
+    pub confirmed: u64,
+    pub last: Option<TransactionId>,
+    pub last_at: u64,
+    pub next_batch: u64,
+}
+
+impl OwnCursor {
+    pub fn load(tables: &mut dyn Tables) -> Result<Option<OwnCursor>> {
+        state::load(tables, WRITERS, CURSOR_KEY)
+    }
+
+    pub fn save(&self, tables: &mut dyn Tables) -> Result<()> {
+        state::write(tables, WRITERS, CURSOR_KEY, Some(state::encode(self)))
+    }
+
+    /// Adds transactions whose rows their clients have written. `seen` is the count of the writer's summary.
+    pub fn enqueue(
+        &mut self,
+        tables: &mut dyn Tables,
+        batch: &mut WriterBatch,
+        seen: u64,
+    ) -> Result<Option<OwnBatch>> {
+        let Some(last) = batch.transactions.last() else { return Ok(None) };
+        (batch.writer, batch.previous, batch.seen) =
+            (self.name.clone(), self.last.replace(last.id), seen);
+        let (number, bytes) = (self.next_batch, state::encode(batch));
+        (self.last_at, self.next_batch) = (self.last_at.max(last.at), number + 1);
+        let entry = OwnBatch::of(number, batch, bytes.len());
+        state::write(tables, OUTBOX, number, Some(bytes))?;
+        entry.map(Some)
+    }
+
+    /// Applies a batch of one transaction, adds it, and saves the cursor. Fails if the transaction would be held.
+    pub fn submit(
+        &mut self,
+        tables: &mut dyn Tables,
+        mut batch: WriterBatch,
+        seen: u64,
+    ) -> Result<()> {
+        let (mut applier, number) = (Applier::default(), self.next_batch);
+        applier.journal.room = Some(LARGEST_TRANSACTION);
+        self.enqueue(tables, &mut batch, seen)?;
+        self.save(tables)?;
+        match applier.apply(
+            tables,
+            &batch,
+            &batch.transactions[0],
+            StreamPlace { count: seen, horizon: 0, is_in_place: false },
+        )? {
+            Some(refusal) => Err(refusal),
+            None => {
+                state::write(tables, UNDO, number, Some(state::encode(&applier.journal.entries)))
+            }
+        }
+    }
+}
+
+/// What the tables show of a batch that is not confirmed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// The rows as its clients wrote them.
+    Original,
+    /// The result of applying it, which [`UNDO`] describes.
+    Repeated,
+    /// Nothing; only within a round.
+    Undone,
+}
+
+/// What is kept in memory of a row of [`OUTBOX`].
+pub(crate) struct OwnBatch {
+    pub number: u64,
+    pub ends: [TransactionId; 2],
+    pub at: u64,
+    pub transactions: u64,
+    pub bytes: usize,
+    pub(super) presence: Presence,
+    pub(super) footprint: Option<Footprint>,
+}
+
+impl OwnBatch {
+    fn of(number: u64, batch: &WriterBatch, bytes: usize) -> Result<OwnBatch> {
+        let (ends, last) = batch
+            .ends()
+            .zip(batch.transactions.last())
+            .ok_or_else(|| broken("a batch is malformed"))?;
+        let transactions = batch.transactions.len() as u64;
+        Ok(OwnBatch {
+            number,
+            ends,
+            at: last.at,
+            transactions,
+            bytes,
+            presence: Presence::Original,
+            footprint: None,
+        })
+    }
+
+    pub(super) fn load(tables: &mut dyn Tables, number: u64, bytes: &[u8]) -> Result<OwnBatch> {
+        let presence = if state::read(tables, UNDO, number)?.is_some() {
+            Presence::Repeated
+        } else {
+            Presence::Original
+        };
+        Ok(OwnBatch { presence, ..OwnBatch::of(number, &state::decode(bytes)?, bytes.len())? })
+    }
+
+    pub(super) fn encoded(&self, tables: &mut dyn Tables) -> Result<Vec<u8>> {
+        state::read(tables, OUTBOX, self.number)?.ok_or_else(|| broken("a batch is missing"))
+    }
+
+    pub(super) fn batch(&self, tables: &mut dyn Tables) -> Result<WriterBatch> {
+        state::decode(&self.encoded(tables)?)
+    }
+
+    pub(super) fn footprint(&mut self, tables: &mut dyn Tables) -> Result<&Footprint> {
+        if self.footprint.is_none() {
+            let (mut footprint, batch) = (Footprint::default(), self.batch(tables)?);
+            let effects: Vec<Undo> = state::load(tables, UNDO, self.number)?.unwrap_or_default();
+            footprint.add_batch(tables, &batch)?;
+            footprint.add_effects(tables, &effects)?;
+            self.footprint = Some(footprint);
+        }
+        Ok(self.footprint.get_or_insert_default())
+    }
+
+    pub(super) fn undo(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let entries = match state::load(tables, UNDO, self.number)? {
+            Some(effects) => effects,
+            None => original_effects(self.batch(tables)?),
+        };
+        (self.presence, self.footprint) = (Presence::Undone, None);
+        undo(tables, &entries)
+    }
+
+    /// Applies the transactions that the stream has not brought yet.
+    pub(super) fn repeat(
+        &mut self,
+        tables: &mut dyn Tables,
+        applier: &mut Applier,
+        progress: &Progress,
+    ) -> Result<()> {
+        let (batch, mut effects) = (self.batch(tables)?, Vec::new());
+        let place = StreamPlace {
+            count: progress.summary.count,
+            horizon: progress.horizon,
+            is_in_place: false,
+        };
+        for transaction in batch.transactions.iter().filter(|it| !progress.knows(it.id)) {
+            #[cfg(feature = "planted")]
+            if crate::planted("no-repeat") {
+                continue;
+            }
+            applier.apply(tables, &batch, transaction, place)?;
+            effects.append(&mut applier.journal.entries);
+        }
+        self.presence = Presence::Repeated;
+        state::write(tables, UNDO, self.number, Some(state::encode(&effects)))
+    }
+}
+
+fn original_effects(WriterBatch { tables, transactions, .. }: WriterBatch) -> Vec<Undo> {
+    let effect = |operation| match operation {
+        Operation::Row { table, before, after } => {
+            Some(Undo::Row { table: tables[table].name.clone(), before, after })
+        }
+        Operation::Setting { name, before, .. } => Some(Undo::Setting(name, before)),
+        // These are always submitted, and so have their effects recorded.
+        Operation::Schema(_) | Operation::Discard(_) | Operation::Decide(_) => None,
+    };
+    transactions.into_iter().flat_map(|it| it.operations).filter_map(effect).collect()
+}

@@ -1,0 +1,104 @@
+//! Takes over another writer's confirmed state, and keeps the own unconfirmed transactions on top of it.
+//!
+//! That is how a writer goes on when the stream no longer has all that it lacks: a new one, or one that was away.
+
+use super::merger::Merger;
+use super::message::TransactionId;
+use super::outbox::Presence;
+use super::progress::Progress;
+use super::state::{self, OUTBOX, UNDO, WRITERS};
+use super::tables::{Tables, each_row};
+use crate::change::{ObjectKind, SchemaStep};
+use crate::error::Result;
+
+/// Removes the unconfirmed transactions from a scratch copy of another writer, and returns its progress.
+pub(crate) fn confirmed_state(copy: &mut dyn Tables) -> Result<Progress> {
+    let mut theirs = Merger::load(copy)?;
+    theirs.unconfirmed.iter_mut().rev().try_for_each(|own| own.undo(copy))?;
+    Ok(theirs.progress)
+}
+
+/// Why only an operator may replace `mine` with `theirs`.
+pub(crate) fn obstacle(mine: &Progress, theirs: &Progress) -> Option<&'static str> {
+    if mine.beyond(theirs).next().is_some() {
+        return Some("it lacks writes that this writer has");
+    }
+    let brings_seed = theirs.beyond(mine).any(|id| id.version == TransactionId::SEED);
+    (brings_seed && mine.summary.count > 0)
+        .then_some("it has rows that did not come through the stream")
+}
+
+impl Merger {
+    /// `source` and `progress` are from [`confirmed_state`]. The stream is read on from that progress's bookmark.
+    pub fn reload(
+        &mut self,
+        tables: &mut dyn Tables,
+        source: &mut dyn Tables,
+        progress: Progress,
+    ) -> Result<()> {
+        make_equal(tables, source)?;
+        (self.progress, self.agreement) = (progress, Default::default());
+        self.unconfirmed
+            .iter_mut()
+            .for_each(|own| (own.presence, own.footprint) = (Presence::Undone, None));
+        self.confirm(tables)?;
+        self.drop_lost_predecessors(tables)?;
+        self.unpublished = self.first_unconfirmed();
+        self.repeat(tables)
+    }
+
+    /// An operator may have given up confirmed transactions of this writer. Its later ones must not wait for them.
+    fn drop_lost_predecessors(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        while let Some(lost) = self.kept.back().filter(|own| !self.progress.knows(own.ends[1])) {
+            state::write(tables, OUTBOX, lost.number, None)?;
+            self.kept.pop_back();
+        }
+        let Some(first) = self.unconfirmed.front() else {
+            self.cursor.last.take_if(|id| !self.progress.knows(*id));
+            return Ok(());
+        };
+        let mut batch = first.batch(tables)?;
+        batch.previous.take_if(|id| !self.progress.knows(*id));
+        state::write(tables, OUTBOX, first.number, Some(state::encode(&batch)))
+    }
+}
+
+/// Writes only what differs.
+fn make_equal(tables: &mut dyn Tables, source: &mut dyn Tables) -> Result<()> {
+    let (mut present, mut wanted) = (tables.objects(), source.objects());
+    [&mut present, &mut wanted]
+        .into_iter()
+        .for_each(|objects| objects.sort_by_key(|object| object.kind));
+    for object in present.into_iter().rev().filter(|object| !wanted.contains(object)) {
+        tables.change_schema(&SchemaStep::Drop(object))?;
+    }
+    let present = tables.objects();
+    for object in wanted {
+        if !present.contains(&object) {
+            tables.change_schema(&SchemaStep::Create(object.clone()))?;
+        }
+        if object.kind == ObjectKind::Table
+            && ![WRITERS, OUTBOX, UNDO].contains(&object.name.as_str())
+        {
+            make_rows_equal(tables, source, &object.name)?;
+        }
+    }
+    for name in ["user_version", "application_id"] {
+        tables.replace_setting(name, source.replace_setting(name, 0)?)?;
+    }
+    Ok(())
+}
+
+/// Deletes first, so that no unique value is there twice.
+fn make_rows_equal(tables: &mut dyn Tables, source: &mut dyn Tables, table: &str) -> Result<()> {
+    let layout =
+        source.layout(table)?.ok_or_else(|| state::broken(format_args!("{table} has no key")))?;
+    each_row(tables, &layout, |tables, row| match source.get(table, &layout.key_of(&row))? {
+        Some(theirs) if theirs == row => Ok(()),
+        _ => tables.put(table, Some(&row), None),
+    })?;
+    each_row(source, &layout, |_, row| match tables.get(table, &layout.key_of(&row))? {
+        Some(_) => Ok(()),
+        None => tables.put(table, None, Some(&row)),
+    })
+}

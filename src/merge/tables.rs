@@ -1,0 +1,74 @@
+//! What merging needs of a database.
+
+use std::sync::Arc;
+
+use crate::change::layout::Layout;
+use crate::change::{Object, SchemaStep, Value};
+use crate::error::{Error, Kind, Result};
+
+/// A row's stored values.
+pub(crate) type Values = Vec<Value>;
+
+/// An open transaction. A call that [is refused](is_refusal) must have had no effect, and must be refused in the same
+/// words by every copy with equal rows.
+pub(crate) trait Tables {
+    fn layout(&mut self, table: &str) -> Result<Option<Arc<Layout>>>;
+
+    fn get(&mut self, table: &str, key: &[Value]) -> Result<Option<Values>>;
+
+    /// The next rows after a key, in key order.
+    fn scan(&mut self, table: &str, after: Option<&[Value]>, limit: usize) -> Result<Vec<Values>>;
+
+    /// Replaces the row with the key of `before`. Checks all constraints but foreign keys, and fires no trigger.
+    fn put(&mut self, table: &str, before: Option<&[Value]>, after: Option<&[Value]>)
+    -> Result<()>;
+
+    /// Whether the foreign keys hold now that an earlier [`put`](Self::put) could have broken.
+    fn keeps_references(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<bool>;
+
+    /// For each column, the value of a row that was written before the column existed.
+    fn defaults(&mut self, table: &str) -> Result<Values>;
+
+    fn objects(&self) -> Vec<Object>;
+
+    fn change_schema(&mut self, step: &SchemaStep) -> Result<()>;
+
+    /// The column that an alteration appends, if that is all it does, no row can violate it, and it can be dropped again.
+    fn appended_column(&mut self, was: &Object, is: &Object) -> Option<String>;
+
+    /// Sets `user_version` or `application_id`, and returns the former value.
+    fn replace_setting(&mut self, name: &str, value: i64) -> Result<i64>;
+
+    fn evaluate(&mut self, expression: &str, older: &Value, newer: &Value) -> Result<Value>;
+}
+
+/// Whether an error is a verdict on a transaction, and not a failure of this node.
+pub(super) fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::Diverged | Kind::Forbidden)
+        && error.code() != "COMMIT_TOO_LARGE"
+}
+
+pub(crate) fn refusal(why: impl std::fmt::Display) -> Error {
+    Error::invalid("MERGE_REFUSED", format!("{why}"))
+        .hint("nothing was changed; put right what is in its way, and repeat it")
+}
+
+/// Visits all rows of a table. `each` may delete the row that it is given.
+pub(super) fn each_row(
+    tables: &mut dyn Tables,
+    layout: &Layout,
+    mut each: impl FnMut(&mut dyn Tables, Values) -> Result<()>,
+) -> Result<()> {
+    let mut after = None;
+    loop {
+        let rows = tables.scan(&layout.name, after.as_deref(), 256)?;
+        let Some(last) = rows.last() else { return Ok(()) };
+        after = Some(layout.key_of(last));
+        rows.into_iter().try_for_each(|row| each(tables, row))?;
+    }
+}

@@ -1,0 +1,304 @@
+//! Reads and writes single rows in the open unit, with checks but without triggers and foreign keys.
+//!
+//! Switching those off makes SQLite prepare every statement anew, so it happens only for a table that has any.
+//! [`SqliteStore::end_plain_writes`] switches them back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rusqlite::ffi::{
+    SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_FKEY, SQLITE_DBCONFIG_ENABLE_TRIGGER,
+};
+
+use super::group::UnhookedChanges;
+use crate::change::layout::{Layout, is_system_table};
+use crate::change::{
+    Digest, Object, ObjectKind, SchemaStep, TableDigest, TableShape, Value, ValueRef, quoted,
+};
+use crate::error::{Error, Result};
+use crate::store::sqlite::apply::appliers::TableStatements;
+use crate::store::sqlite::capture::CaptureMode;
+use crate::store::sqlite::raw::{Db, RawStatement};
+use crate::store::sqlite::schema::constraints::{self, foreign_keys, places};
+use crate::store::sqlite::schema::keys::{key_condition, key_names};
+use crate::store::sqlite::schema::{SETTINGS, Schema, settings};
+use crate::store::sqlite::{Catalogue, Evaluator, SqliteStore};
+
+#[derive(Default)]
+pub(crate) struct RowAccess {
+    pub tables: BTreeMap<String, KeyedTable>,
+    /// Set while triggers and foreign keys are off: whether the keys were on before.
+    enforced_keys: Option<bool>,
+    evaluator: Option<Evaluator>,
+}
+
+/// A foreign key that a write to a table can break.
+struct ReferenceCheck {
+    is_parent: bool,
+    columns: Vec<usize>,
+    violation: RawStatement,
+}
+
+pub(crate) struct KeyedTable {
+    layout: Arc<Layout>,
+    writes: TableStatements,
+    one: RawStatement,
+    first: RawStatement,
+    after: RawStatement,
+    references: Vec<ReferenceCheck>,
+    has_side_effects: bool,
+    counts: bool,
+    defaults: Option<Vec<Value>>,
+}
+
+impl KeyedTable {
+    fn new(db: Db, schema: &Schema, shape: &TableShape) -> Result<KeyedTable> {
+        let (keys, mut references) = (foreign_keys(db, schema)?, Vec::new());
+        let mut has_side_effects = schema.entries.iter().any(|it| {
+            it.object.kind == ObjectKind::Trigger
+                && it.object.table.eq_ignore_ascii_case(&shape.name)
+        });
+        for key in &keys {
+            let sides = [(false, Some(key.child), &key.from), (true, key.parent, &key.to)];
+            for (is_parent, _, names) in sides
+                .into_iter()
+                .filter(|(_, table, _)| table.is_some_and(|it| it.name == shape.name))
+            {
+                has_side_effects = true;
+                let violation = db.prepare(&key.violation(db)?)?;
+                references.extend(places(shape, names).map(|columns| ReferenceCheck {
+                    is_parent,
+                    columns,
+                    violation,
+                }));
+            }
+        }
+        let layout = Arc::new(constraints::layout(db, shape, &keys)?);
+        let (columns, key) = (
+            layout.columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", "),
+            key_names(shape).join(", "),
+        );
+        let select = |rest: String| {
+            db.prepare(&format!("SELECT {columns} FROM main.{} {rest}", quoted(&shape.name)))
+        };
+        // A foreign key to a missing table would keep the statements from compiling.
+        let is_enforcing = !references.is_empty() && db.enforces_keys();
+        let enforce =
+            |on| if is_enforcing { db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, on) } else { Ok(()) };
+        let writes = enforce(false).and_then(|()| TableStatements::new(db, shape));
+        Ok(KeyedTable {
+            writes: enforce(true).and(writes)?,
+            one: select(format!("WHERE {}", key_condition(shape, 1)))?,
+            first: select(format!("ORDER BY {key}"))?,
+            after: select(format!(
+                "WHERE ({key}) > ({}) ORDER BY {key}",
+                vec!["?"; layout.key.len()].join(", ")
+            ))?,
+            counts: shape.autoincrement,
+            defaults: None,
+            layout,
+            references,
+            has_side_effects,
+        })
+    }
+}
+
+fn borrowed(values: &[Value]) -> Vec<ValueRef<'_>> {
+    values.iter().map(Value::as_ref).collect()
+}
+
+fn select(
+    statement: &mut RawStatement,
+    arguments: &[Value],
+    limit: usize,
+) -> Result<Vec<Vec<Value>>> {
+    let mut run = || {
+        let mut rows = Vec::new();
+        arguments.iter().zip(1..).try_for_each(|(value, n)| statement.bind(n, value.as_ref()))?;
+        while rows.len() < limit && statement.step()? {
+            rows.push(
+                (0..statement.columns())
+                    .map(|column| Ok(statement.value(column)?.to_owned()))
+                    .collect::<Result<_>>()?,
+            );
+        }
+        Ok(rows)
+    };
+    let rows = run();
+    statement.reset();
+    rows
+}
+
+fn missing(what: &str, table: &str) -> Error {
+    Error::diverged("ROW_MISSING", format!("{what} {table} is not there"))
+        .hint("`syncline verify` recounts this copy")
+}
+
+impl SqliteStore {
+    fn keyed(&mut self, table: &str) -> Result<&mut KeyedTable> {
+        if !self.rows.tables.contains_key(table) {
+            let shape = self.schema.shapes.get(table).filter(|shape| !shape.keyed_by_rowid());
+            let keyed = KeyedTable::new(
+                self.db,
+                &self.schema,
+                shape.ok_or_else(|| missing("the table", table))?,
+            )?;
+            self.rows.tables.insert(table.into(), keyed);
+        }
+        Ok(self.rows.tables.get_mut(table).expect("it was just prepared"))
+    }
+
+    /// None if there is no such table, or it has no usable key.
+    pub(crate) fn layout(&mut self, table: &str) -> Result<Option<Arc<Layout>>> {
+        let is_keyed = self.rows.tables.contains_key(table)
+            || self.schema.shapes.get(table).is_some_and(|it| !it.keyed_by_rowid());
+        is_keyed.then(|| Ok(self.keyed(table)?.layout.clone())).transpose()
+    }
+
+    pub(crate) fn get_row(&mut self, table: &str, key: &[Value]) -> Result<Option<Vec<Value>>> {
+        Ok(select(&mut self.keyed(table)?.one, key, 1)?.pop())
+    }
+
+    pub(crate) fn scan_rows(
+        &mut self,
+        table: &str,
+        after: Option<&[Value]>,
+        limit: usize,
+    ) -> Result<Vec<Vec<Value>>> {
+        let keyed = self.keyed(table)?;
+        select(
+            if after.is_some() { &mut keyed.after } else { &mut keyed.first },
+            after.unwrap_or_default(),
+            limit,
+        )
+    }
+
+    /// Of `before`, only the key is used.
+    pub(crate) fn put_row(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<()> {
+        let writes = &mut self.before_writing(table)?.writes;
+        match (before.map(borrowed), after.map(borrowed)) {
+            (None, None) => return Ok(()),
+            (None, Some(new)) => writes.insert.execute(&new)?,
+            (Some(old), None) => writes.run_delete(&old)?,
+            (Some(old), Some(new)) => writes.run_update(&old, new)?,
+        }
+        self.check_hook()?;
+        if self.db.changes() == 1 {
+            self.capture.read_back_uncertain(self.db)
+        } else {
+            Err(missing("a row of", table))
+        }
+    }
+
+    fn before_writing(&mut self, table: &str) -> Result<&mut KeyedTable> {
+        let KeyedTable { has_side_effects, counts, .. } = *self.keyed(table)?;
+        self.unit().watch.counts |= counts;
+        if has_side_effects {
+            self.begin_plain_writes()?;
+        }
+        self.keyed(table)
+    }
+
+    pub(super) fn begin_plain_writes(&mut self) -> Result<()> {
+        if self.rows.enforced_keys.is_some() {
+            return Ok(());
+        }
+        self.rows.enforced_keys = Some(self.db.enforces_keys());
+        self.switch_side_effects(false, false)
+    }
+
+    pub(crate) fn end_plain_writes(&mut self) -> Result<()> {
+        self.rows.enforced_keys.take().map_or(Ok(()), |keys| self.switch_side_effects(true, keys))
+    }
+
+    /// Unlike the PRAGMA, this also works within a transaction.
+    fn switch_side_effects(&self, on: bool, keys: bool) -> Result<()> {
+        self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, keys)?;
+        self.db.configure(SQLITE_DBCONFIG_ENABLE_TRIGGER, on)?;
+        self.db.configure(SQLITE_DBCONFIG_DEFENSIVE, on)
+    }
+
+    /// Whether the foreign keys hold that such a write could have broken.
+    pub(crate) fn keeps_references(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<bool> {
+        for ReferenceCheck { is_parent, columns, violation } in &mut self.keyed(table)?.references {
+            let [old, new] = [before, after].map(|row| {
+                row.map(|row| columns.iter().map(|it| row[*it].clone()).collect::<Vec<_>>())
+            });
+            let values = if *is_parent { &old } else { &new }
+                .as_ref()
+                .filter(|values| old != new && !values.contains(&Value::Null));
+            if let Some(values) = values
+                && !select(violation, values, 1)?.is_empty()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// The constant defaults of the stored columns, and NULL for the others.
+    pub(crate) fn defaults(&mut self, table: &str) -> Result<Vec<Value>> {
+        if self.keyed(table)?.defaults.is_none() {
+            let catalogue = Catalogue::of(
+                self.objects().filter(|it| it.kind == ObjectKind::Table && it.name == table),
+            )?;
+            let shape = &self.schema.shapes[table];
+            let defaults = shape
+                .stored_columns()
+                .map(|(column, _)| catalogue.default_of(shape, column))
+                .collect::<Result<_>>()?;
+            self.keyed(table)?.defaults = Some(defaults);
+        }
+        Ok(self.keyed(table)?.defaults.clone().unwrap_or_default())
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.schema.entries.iter().map(|entry| &entry.object)
+    }
+
+    pub(crate) fn write_step(&mut self, step: &SchemaStep) -> Result<()> {
+        self.begin_plain_writes()?;
+        (self.unit().schema_changed, self.unit().watch.counts) = (true, true);
+        let applied = self.apply_step(step);
+        self.capture.mode = CaptureMode::Record;
+        applied?;
+        self.capture.record_step(step);
+        self.capture.spool.entry_ended()
+    }
+
+    pub(crate) fn replace_setting(&mut self, name: &str, value: i64) -> Result<i64> {
+        let place = SETTINGS
+            .iter()
+            .position(|known| *known == name)
+            .ok_or_else(|| missing("the setting", name))?;
+        self.watch(UnhookedChanges { settings: true, ..UnhookedChanges::default() })?;
+        let former = settings(self.db)?[place];
+        self.set_setting(name, value).map(|()| former)
+    }
+
+    pub(crate) fn evaluator(&mut self) -> Result<&mut Evaluator> {
+        let evaluator = self.rows.evaluator.take().map_or_else(Evaluator::new, Ok)?;
+        Ok(self.rows.evaluator.insert(evaluator))
+    }
+
+    /// As of the last unit.
+    pub(crate) fn table_digest(&self, table: &str) -> Option<TableDigest> {
+        self.ledger.get(table).copied()
+    }
+
+    /// The digest of the user's tables, as of the last unit.
+    pub(crate) fn users_digest(&self) -> Digest {
+        let tables = self.ledger.digest().tables().filter(|(name, _)| !is_system_table(name));
+        tables.fold(Digest::default(), |sum, (name, table)| sum + table.term(name))
+    }
+}
