@@ -355,6 +355,14 @@ fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
     );
 }
 
+#[test]
+fn the_relay_and_writers_demos_end_equal() {
+    for preset in ["relay", "writers"] {
+        let out = ok(&["demo", preset, "--port", &free_ports(4).to_string(), "--for", "1s"]);
+        assert!(out.contains("cut") && out.ends_with("are equal\n"), "{out}");
+    }
+}
+
 /// However the demo dies, its nodes end with it.
 #[test]
 fn the_demos_nodes_end_when_the_demo_is_killed() {

@@ -282,7 +282,7 @@ const ENGINE: &[&[&str]] = &[
     &["replica"],
     &["read", "write", "follow"],
     &["database"],
-    &["backing", "peers", "relay", "writers"],
+    &["backing", "peers", "relay", "writers", "spanning"],
     &["roles"],
     &["cluster"],
 ];

@@ -29,6 +29,7 @@ use super::http::handler::{ApiRequest, panicked};
 use super::http::headers::NODE;
 use super::http::reply::{self, ApiResult, Body, Response};
 use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
+use super::locks;
 use super::node::Node;
 use super::request_log::RequestLog;
 use super::{admin, cluster, console, feed, health, hrana, metrics, replicate, wake};
@@ -228,6 +229,12 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
             super::queue::answer(node, matched.database.unwrap_or_default(), call).await
         }
         Route::Replay => admin::replay_here(node, database()?, call).await,
+        Route::LockAcquire => locks::acquire(node, database()?, item, call).await,
+        Route::LockRelease | Route::LockEnd => locks::release(node, database()?, item, call).await,
+        Route::Transaction => hrana::spanning::answer(node, call).await,
+        Route::TransactionPhase => hrana::spanning::answer_phase(node, database()?, call).await,
+        Route::TransactionEnd => admin::end_transaction(node, database()?, item, call).await,
+
         Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
         Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
         Route::SessionEnd => gateway()?.end(item, &call),
@@ -302,11 +309,11 @@ fn unsupported_protocol(head: &Parts) -> Option<Error> {
 fn allow_origin(response: &mut Response, origin: HeaderValue) {
     let headers = response.headers_mut();
     let allowed = "content-type, authorization, idempotency-key, syncline-read, \
-                   syncline-acknowledge, syncline-timeout, traceparent, tracestate";
+                   syncline-acknowledge, syncline-timeout, syncline-lock, traceparent, tracestate";
     let exposed = "syncline-receipt, syncline-position, syncline-node, syncline-stale-ms, \
                    syncline-acknowledged, traceresponse";
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST"));
+    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, DELETE"));
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(allowed));
     headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
     headers.insert(VARY, HeaderValue::from_static("origin"));

@@ -13,6 +13,7 @@ use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
+use super::http::headers::LOCK;
 use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
 use super::http::reply::{self, ApiResult};
 use super::metrics;
@@ -33,7 +34,8 @@ const CLUSTER_RETRY_EVERY: Duration = Duration::from_millis(10);
 const MOST_HOPS: usize = 4;
 
 /// The headers that go with a request.
-const PASSED_ON: [HeaderName; 8] = [
+const PASSED_ON: [HeaderName; 9] = [
+    LOCK,
     READ,
     ACKNOWLEDGE,
     TIMEOUT,

@@ -45,6 +45,8 @@ mod gateway;
 mod health;
 mod hrana;
 mod http;
+mod locks;
+
 mod metrics;
 mod names;
 mod node;

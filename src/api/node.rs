@@ -20,6 +20,7 @@ use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::tls::Tls;
 use super::topics::QueueDatabase;
+use crate::engine::Coordinator;
 use crate::engine::{Cluster, Database};
 use crate::error::{Error, Result};
 
@@ -38,6 +39,8 @@ pub(super) struct Node {
     /// Streams that outlive their request.
     pub streams: Arc<Streams>,
     pub forwarder: Forwarder,
+
+    pub coordinator: Coordinator,
     /// Limits concurrent snapshots.
     pub snapshots: Arc<Semaphore>,
     /// Limits concurrent reads for change feeds.

@@ -31,6 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::dial::Peers;
+use crate::engine::Coordinator;
 use crate::engine::{Cluster, Database};
 use crate::error::{Error, Result};
 
@@ -187,6 +188,8 @@ impl Server {
             histories: Histories::of(&self.databases),
             guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
             advertise: self.advertise.trim_end_matches('/').to_owned(),
+            coordinator: Coordinator::start(self.databases.values().cloned()),
+
             databases: self.databases,
             default,
             opening: self.opening,

@@ -57,7 +57,7 @@ pub enum Op {
 }
 
 /// A client's idempotency key for a write.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct RequestId {
     /// Identifies the client.
     pub client: String,

@@ -2,6 +2,8 @@
 
 use clap::{Parser, Subcommand};
 
+use super::end;
+use super::lock;
 use super::{arguments, cluster, conflicts, diff, forward, gateway, import, sync, token};
 
 /// Keeps SQL tables in step: across processes, servers and datacenters.
@@ -61,6 +63,11 @@ pub enum Command {
     Forward(forward::ForwardArgs),
     /// Lists or decides the conflicts between many writers.
     Conflicts(conflicts::ConflictsArgs),
+
+    /// Runs a command while it holds a lock, so on one machine at a time.
+    Lock(lock::LockArgs),
+    /// Ends a lock or a prepared transaction.
+    End(end::EndArgs),
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 /// The machine's name, or `node` if it has none that can be read.
-fn host_name() -> String {
+pub fn host_name() -> String {
     let mut buffer = [0u8; 256];
     // SAFETY: the buffer is ours, and its length is given.
     let got = unsafe { libc::gethostname(buffer.as_mut_ptr().cast(), buffer.len()) };

@@ -9,6 +9,8 @@
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
 //! token      access tokens               cluster             a leader's followers
 //! forward    a log to a queue            conflicts           columns that many writers wrote
+
+//! lock       a command under a lock      end                 a lock or a prepared transaction
 //! ```
 //!
 //! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
@@ -26,6 +28,9 @@ mod configure;
 mod conflicts;
 mod demo;
 mod diff;
+mod end;
+mod lock;
+
 mod exit;
 mod explain;
 mod followers;
@@ -78,6 +83,9 @@ pub fn run(command: Command) -> Outcome {
         Command::Gateway(arguments) => gateway::run(&arguments),
         Command::Forward(arguments) => forward::run(&arguments),
         Command::Conflicts(arguments) => conflicts::run(&arguments),
+
+        Command::Lock(arguments) => lock::run(&arguments),
+        Command::End(arguments) => end::run(&arguments),
     }
 }
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
+use crate::engine::Lock;
+use crate::engine::PreparedTransaction;
 use crate::engine::{ClusterStatus, QueueStatus, ReplicationStatus, WritersStatus};
 
 /// `GET /v1/status`.
@@ -71,6 +73,12 @@ pub struct DatabaseStatus {
     pub queue: Option<QueueStatus>,
     /// Set if the node leads one of many writers.
     pub writers: Option<WritersStatus>,
+
+    /// The locks that are held.
+    #[serde(default)]
+    pub locks: Vec<Lock>,
+    /// The spanning transaction that waits for its decision.
+    pub prepared: Option<PreparedTransaction>,
 }
 
 /// A table in a status.
@@ -110,6 +118,7 @@ impl DatabaseStatus {
             && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
             && self.queue.as_ref().is_none_or(|queue| queue.problem.is_none())
             && self.writers.as_ref().is_none_or(|writers| writers.problem.is_none())
+            && self.prepared.as_ref().is_none_or(|prepared| !prepared.is_stuck())
     }
 }
 

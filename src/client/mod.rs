@@ -16,6 +16,8 @@
 
 mod admin;
 mod failure;
+mod locks;
+
 mod sql;
 mod transaction;
 

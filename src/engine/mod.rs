@@ -7,6 +7,8 @@
 //!         roles            open, promote, demote: puts a system together from the parts below
 //!    backing   peers       the systems: a shared backing database; nodes with disks of their own;
 //!     relay   writers      a queue between datacenters; many writers
+//!        spanning          transactions over several databases
+
 //!        database          the handle: sessions, history, status, held commits, verify
 //! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
 //!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
@@ -27,6 +29,8 @@ mod read;
 mod relay;
 mod replica;
 mod roles;
+mod spanning;
+
 mod sql;
 mod state;
 mod write;
@@ -49,11 +53,12 @@ pub use database::confirmation::Confirmation;
 pub use database::conflicts::{Conflict, ConflictVersion, Resolution};
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
+pub use database::locks::{Lock, LockOutcome};
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
 pub use database::queue_status::{DestinationStatus, Lag, QueueStatus};
 pub use database::replication_status::{FollowerStatus, ReplicationStatus};
 pub use database::session::{RequestOptions, Session};
-pub use database::status::Status;
+pub use database::status::{PreparedTransaction, Status};
 pub use database::verify::VerifyMode;
 pub use database::writers_status::{WriterStatus, WritersStatus};
 pub use options::{
@@ -63,6 +68,9 @@ pub use options::{
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};
 pub use read::row_stream::Sink;
+pub use spanning::{Coordinator, TransactionPart};
+pub(crate) use spanning::{Phase, PhaseRequest, Requester};
+pub use sql::fence::{Fence, LockToken};
 pub use sql::program::{Condition, Outcome, Program, Step, StepOutcome};
 pub use sql::read_options::{ReadOptions, duration};
 pub use sql::rights::{Caller, Rights};

@@ -6,6 +6,8 @@
 //! | `GET …/held`, `GET …/held/ID` | lists what is held; shows one with its changes in words |
 //! | `POST …/held/ID/replay` | applies it again as a new commit, at the writer |
 //! | `DELETE …/held/ID`, `POST …/held/ID/discard` | forgets it |
+//! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
+
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
 //! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer"}` |
@@ -83,6 +85,9 @@ fn database_json(status: &Status) -> Value {
         "replication": status.replication,
         "queue": status.queue,
         "writers": status.writers,
+
+        "locks": status.locks,
+        "prepared": status.prepared,
         "healed": healed,
         "healed_at": healed_at,
         "mismatches": status.mismatches,
@@ -139,6 +144,25 @@ pub(super) async fn held_discard(database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
     on_database(database, move |db| db.held_discard(id)).await?;
     Ok(reply::json(StatusCode::OK, &json!({"discarded": id})))
+}
+
+/// `POST …/transactions/ID/end`.
+pub(super) async fn end_transaction(
+    node: &Node,
+    database: &Database,
+    item: &str,
+    call: ApiRequest,
+) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct EndBody {
+        commit: Option<bool>,
+    }
+    let (id, principal) =
+        (item.parse().map_err(|_| reply::not_found(item))?, call.principal.clone());
+    let EndBody { commit } = read_options(node, call).await?;
+    let committed = node.coordinator.end_for(&principal, database, id, commit).await?;
+    Ok(reply::json(StatusCode::OK, &json!({"committed": committed})))
 }
 
 fn held_json(held: &Held) -> Value {

@@ -6,6 +6,8 @@ import { showCluster } from "./cluster.js";
 import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
+import { showLocks } from "./locks.js";
+
 import { showQueue } from "./queue.js";
 import { lookAtConflicts, showWriters } from "./writers.js";
 import { queryBox } from "./query.js";
@@ -175,6 +177,8 @@ function showAll() {
   showCopies({ status, database: current, comparison, now: now(), moves });
   showQueue(current);
   showWriters(current);
+
+  showLocks(current);
   showTables(current, comparison);
 }
 

@@ -225,6 +225,8 @@ impl PipelineRun<'_> {
         requests: Vec<Request<'_>>,
         stream: &mut SqlStream,
     ) -> Result<Option<Box<Response>>> {
+        stream.set_fence(self.headers)?;
+
         self.out.raw(r#"{"results":["#);
         if belongs_to_writer(self.database, &self.options, stream) {
             return Box::pin(self.forward(stream, 0)).await;

@@ -157,27 +157,29 @@ pub(super) fn batch(batch: Option<Batch<'_>>, texts: &StoredSql) -> Result<Progr
     let batch = batch.ok_or_else(|| missing("batch"))?;
     let mut steps = Vec::with_capacity(batch.steps.len());
     for step in batch.steps {
-        let condition = step.condition.map(|c| condition(c, steps.len())).transpose()?;
+        let earlier = |it: &Condition| {
+            it.step.filter(|step| *step < steps.len()).ok_or_else(|| no_step_before(steps.len()))
+        };
+        let condition = step.condition.map(|c| condition(c, &earlier)).transpose()?;
         steps.push(Step { statement: statement(Some(step.stmt), texts)?, condition });
     }
     Ok(Program { steps })
 }
 
-/// A condition on steps before `here`.
-fn condition(given: Condition, here: usize) -> Result<When> {
-    let step = |step: Option<usize>| match step {
-        Some(step) if step < here => Ok(step),
-        _ => Err(no_step_before(here)),
-    };
+/// `step` gives the number of the step that an `ok` or `error` names.
+pub(super) fn condition(
+    given: Condition,
+    step: &dyn Fn(&Condition) -> Result<usize>,
+) -> Result<When> {
     let all = |conds: Option<Vec<Condition>>| -> Result<Vec<When>> {
-        conds.unwrap_or_default().into_iter().map(|c| condition(c, here)).collect()
+        conds.unwrap_or_default().into_iter().map(|c| condition(c, step)).collect()
     };
     Ok(match given.kind {
-        ConditionType::Ok => When::Ok(step(given.step)?),
-        ConditionType::Error => When::Error(step(given.step)?),
+        ConditionType::Ok => When::Ok(step(&given)?),
+        ConditionType::Error => When::Error(step(&given)?),
         ConditionType::Not => {
             let inner = given.cond.ok_or_else(|| missing("cond"))?;
-            When::Not(Box::new(condition(*inner, here)?))
+            When::Not(Box::new(condition(*inner, step)?))
         }
         ConditionType::And => When::And(all(given.conds)?),
         ConditionType::Or => When::Or(all(given.conds)?),

@@ -21,10 +21,13 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use hyper::HeaderMap;
+
 use tokio::sync::Notify;
 
 use super::program::StoredSql;
 use crate::api::auth::principal::{Principal, SqlCaller};
+use crate::api::http::headers;
 use crate::engine::{Database, Rights, Session};
 use crate::error::{Error, Kind, Result};
 
@@ -70,6 +73,14 @@ impl SqlStream {
             session.set_caller(rights, Arc::new(SqlCaller { principal, database }));
         }
         self.principal = principal.clone();
+    }
+
+    pub(super) fn set_fence(&mut self, headers: &HeaderMap) -> Result<()> {
+        let fence = headers::fence(headers)?;
+        if let StreamLocation::Local(session) = &mut self.place {
+            session.set_fence(fence);
+        }
+        Ok(())
     }
 
     pub(super) fn principal(&self) -> &Principal {

@@ -14,12 +14,16 @@ use bytes::Bytes;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::change::{Position, RequestId};
+use crate::engine::Fence;
 use crate::engine::{RequestOptions, duration};
 use crate::error::{Error, Result};
 
 pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");
 /// Raised or lowered acknowledgement.
 pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-acknowledge");
+/// `NAME=TOKEN`: writes happen only while that token holds the lock.
+pub(crate) const LOCK: HeaderName = HeaderName::from_static("syncline-lock");
+
 /// How long the caller waits.
 pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("syncline-timeout");
 /// The client's own id of a write.
@@ -51,6 +55,15 @@ pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
         options.request = Some(request_id(key)?);
     }
     Ok(options)
+}
+
+pub(crate) fn fence(headers: &HeaderMap) -> Result<Option<Fence>> {
+    let mut values = headers.get_all(LOCK).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    if values.next().is_some() {
+        return Err(Error::invalid("LOCK_INVALID", "a request names one lock at most"));
+    }
+    String::from_utf8_lossy(value.as_bytes()).parse().map(Some)
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>> {

@@ -12,6 +12,11 @@ pub(crate) fn query<'a>(uri: &'a Uri, key: &str) -> Option<Cow<'a, str>> {
     pairs.into_iter().find(|(name, _)| *name == key).map(|(_, value)| decode(value))
 }
 
+/// A segment of a path, in which `+` is no space.
+pub(crate) fn segment(text: &str) -> String {
+    decode(&text.replace('+', "%2B")).into_owned()
+}
+
 /// Undoes percent-encoding, and leaves invalid escapes as they are.
 fn decode(text: &str) -> Cow<'_, str> {
     if !text.contains(['%', '+']) {

@@ -118,8 +118,13 @@ pub(crate) fn error(error: &Error) -> Response {
 pub(crate) fn status(error: &Error) -> StatusCode {
     match error.code() {
         "AUTH_REQUIRED" => StatusCode::UNAUTHORIZED,
-        "STREAM_EXPIRED" | "SESSION_EXPIRED" | "NOT_FOUND" | "DATABASE_UNKNOWN"
-        | "HELD_UNKNOWN" | "CONFLICT_UNKNOWN" => StatusCode::NOT_FOUND,
+        "STREAM_EXPIRED"
+        | "SESSION_EXPIRED"
+        | "NOT_FOUND"
+        | "DATABASE_UNKNOWN"
+        | "HELD_UNKNOWN"
+        | "CONFLICT_UNKNOWN"
+        | "TRANSACTION_UNKNOWN" => StatusCode::NOT_FOUND,
         "METHOD_NOT_ALLOWED" => StatusCode::METHOD_NOT_ALLOWED,
         "TIMEOUT" | "BODY_TIMEOUT" => StatusCode::REQUEST_TIMEOUT,
         "COMPACTED" => StatusCode::GONE,

@@ -78,6 +78,13 @@ pub(crate) enum Route {
     Replicate,
     Queue,
     Replay,
+    LockAcquire,
+    LockRelease,
+    LockEnd,
+    Transaction,
+    TransactionPhase,
+    TransactionEnd,
+
     SessionBegin,
     SessionCall,
     SessionEnd,
@@ -112,6 +119,9 @@ impl Route {
             Route::HeldDiscard => Some("held_discard"),
             Route::Verify => Some("verify"),
             Route::ConflictResolve => Some("conflict_resolve"),
+            Route::LockEnd => Some("lock_end"),
+            Route::TransactionEnd => Some("transaction_end"),
+
             Route::Promote => Some("promote"),
             Route::Resolve => Some("resolve"),
             Route::RemoveFollower => Some("remove_follower"),
@@ -157,6 +167,8 @@ const CLIENTS: &[Listener] = &[Listener::Clients];
 const OPERATORS: &[Listener] = &[Listener::Operators];
 const BOTH: &[Listener] = &[Listener::Clients, Listener::Operators];
 const READ: Permission = Permission::On(Scopes::READ);
+const WRITE: Permission = Permission::On(Scopes::WRITE);
+
 const SEE: Permission = Permission::On(Scopes::READ.or(Scopes::REPLICATE));
 const REPLICATE: Permission = Permission::On(Scopes::REPLICATE);
 const ADMIN: Permission = Permission::On(Scopes::ADMIN);
@@ -187,6 +199,13 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Post,    "/v1/databases/{db}/replicate",           Route::Replicate,    REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/queue",               Route::Queue,        REPLICATE),
     row(CLIENTS,   Post,    "/v1/databases/{db}/replay",              Route::Replay,       ADMIN),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/locks/{item}",        Route::LockAcquire,  WRITE),
+    row(CLIENTS,   Delete,  "/v1/databases/{db}/locks/{item}",        Route::LockRelease,  WRITE),
+    row(CLIENTS,   Post,    "/v1/locks/{item}",                       Route::LockAcquire,  WRITE),
+    row(CLIENTS,   Delete,  "/v1/locks/{item}",                       Route::LockRelease,  WRITE),
+    row(CLIENTS,   Post,    "/v1/transactions",                       Route::Transaction,  Permission::Token),
+    row(CLIENTS,   Post,    "/v1/databases/{db}/transaction",         Route::TransactionPhase, Permission::On(Scopes::WRITE.or(Scopes::REPLICATE))),
+
     row(CLIENTS,   Post,    "/v1/gateway",                            Route::SessionBegin, REPLICATE),
     row(CLIENTS,   Post,    "/v1/gateway/{item}",                     Route::SessionCall,  REPLICATE),
     row(CLIENTS,   Delete,  "/v1/gateway/{item}",                     Route::SessionEnd,   REPLICATE),
@@ -206,6 +225,9 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Get,     "/v1/databases/{db}/conflicts",           Route::ConflictList, ADMIN),
     row(OPERATORS, Get,     "/v1/databases/{db}/conflicts/{item}",    Route::ConflictShow, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/conflicts/{item}/resolve", Route::ConflictResolve, ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/locks/{item}/end",    Route::LockEnd,      ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/transactions/{item}/end", Route::TransactionEnd, ADMIN),
+
     row(OPERATORS, Post,    "/v1/databases/{db}/verify",              Route::Verify,       ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/promote",             Route::Promote,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/resolve",             Route::Resolve,      ADMIN),

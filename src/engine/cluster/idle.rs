@@ -11,6 +11,7 @@ use crate::change::Position;
 use crate::engine::database::Database;
 use crate::engine::peers::fall_asleep;
 use crate::engine::state::health::State;
+use crate::engine::state::lock;
 use crate::error::Kind;
 use crate::heal::schedule::recount_pause;
 
@@ -47,9 +48,7 @@ impl LastSeen {
         if !database.is_asleep() {
             let is_idle = self.awake_at.replace(position) == Some(position)
                 && database.shared().reported_health().state == State::Ok;
-            return is_idle
-                && database.shared().exchange.is_none()
-                && fall_asleep(database).is_ok();
+            return is_idle && !has_duties(database) && fall_asleep(database).is_ok();
         }
         self.awake_at = None;
         let is_due = |(counted, at, took): (Position, Instant, Duration)| {
@@ -63,6 +62,11 @@ impl LastSeen {
         }
         database.readers().release_if_unused()
     }
+}
+
+fn has_duties(database: &Database) -> bool {
+    let shared = database.shared();
+    shared.exchange.is_some() || lock(&shared.coordination.prepared_since).is_some()
 }
 
 /// A copy that differs is woken and stays awake, so that its own checks deal with it.

@@ -8,6 +8,8 @@
 //! | `held`, `verify` | what an operator inspects and mends |
 //! | `status`, `replication_status`, `queue_status`, `metrics_snapshot` | what a node reports |
 //! | `confirmation`, `conflicts`, `rejected`, `writers_status` | one of many writers |
+//! | `locks`, `system_write` | locks, and what they share with spanning transactions |
+
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
 mod acknowledge;
@@ -17,12 +19,15 @@ pub(super) mod conflicts;
 mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
+pub(super) mod locks;
 pub(super) mod metrics_snapshot;
 pub(super) mod queue_status;
 mod rejected;
 pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
+pub(super) mod system_write;
+
 pub(super) mod verify;
 pub(super) mod writers_status;
 

@@ -20,6 +20,7 @@ use crate::change::{Position, RequestId, quoted};
 use crate::engine::options::Role;
 use crate::engine::read::pool::{ReadResult, ReadTransaction};
 use crate::engine::read::row_stream::Sink;
+use crate::engine::sql::fence::Fence;
 use crate::engine::sql::program::{
     ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome,
 };
@@ -30,6 +31,7 @@ use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::state::task::closing;
 use crate::engine::write::idempotency::IdempotentRequest;
+use crate::engine::write::job::SystemWrite;
 use crate::engine::write::job::{JobOptions, JobResult, WriteJob};
 use crate::engine::write::leader::outcome_unknown;
 use crate::engine::write::writer::transaction_gone;
@@ -68,6 +70,9 @@ pub struct Session {
     may_block: bool,
     /// The level that was asked for when the last write transaction began.
     began_at: Option<Level>,
+
+    /// Taken by the next write.
+    system: Option<SystemWrite>,
 }
 
 impl Drop for Session {
@@ -94,6 +99,8 @@ impl Database {
             admission: None,
             may_block: false,
             began_at: None,
+
+            system: None,
         }
     }
 }
@@ -114,6 +121,30 @@ impl Session {
     /// From now on its SQL is that of `caller`, and may do no more than `rights`.
     pub fn set_caller(&mut self, rights: Rights, caller: Arc<dyn Caller>) {
         (self.stream.rights, self.stream.caller) = (rights, Some(caller));
+    }
+
+    /// From now on its writes fail with `LOCK_LOST` unless `fence` holds when they commit. `None` has no effect within
+    /// a transaction.
+    pub fn set_fence(&mut self, fence: Option<Fence>) {
+        if fence.is_some() || self.open.is_none() {
+            self.stream.request_fence = fence.map(Box::new);
+        }
+    }
+
+    /// `description` stands for the program in the fingerprint of an idempotency key.
+    pub(super) async fn write_system(
+        mut self,
+        system: SystemWrite,
+        description: &str,
+        options: &RequestOptions,
+    ) -> Result<Outcome> {
+        self.system = Some(system);
+        self.write(
+            ClassifiedProgram::of(Program::single(Statement::new(description, []))),
+            options,
+            None,
+        )
+        .await
     }
 
     /// A read-only caller never reaches the writer: the read connections refuse its writes.
@@ -321,7 +352,12 @@ impl Session {
         if transaction.is_none() {
             self.began_at = asked;
         }
-        let options = JobOptions { level, request, deadline: Instant::now() + deadline };
+        let options = JobOptions {
+            system: self.system.take(),
+            level,
+            request,
+            deadline: Instant::now() + deadline,
+        };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
         let ran = match if self.may_block { queue.run_here(job) } else { queue.run(job) } {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Database;
+use super::locks::Lock;
 use super::queue_status::QueueStatus;
 use super::replication_status::ReplicationStatus;
 use super::writers_status::WritersStatus;
@@ -13,6 +14,9 @@ use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
 use crate::engine::options::Role;
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
+use crate::engine::write::locks::LOCKS;
+use crate::engine::write::prepared::PREPARED;
+use crate::engine::write::prepared::PreparedRow;
 use crate::error::Result;
 use crate::merge::state::{CONFLICTS, REJECTED};
 use crate::ship::registry::ReaderStatus;
@@ -67,6 +71,29 @@ pub struct Status {
     pub queue: Option<QueueStatus>,
     /// Set if this node leads one of many writers.
     pub writers: Option<WritersStatus>,
+
+    /// The locks that are held.
+    pub locks: Vec<Lock>,
+    /// The spanning transaction that waits for its decision.
+    pub prepared: Option<PreparedTransaction>,
+}
+
+/// This database's part of a spanning transaction. No other write runs until it is decided.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct PreparedTransaction {
+    /// The version at which it was prepared.
+    pub id: i64,
+    /// The database whose commit decides it.
+    pub decider: String,
+    /// Time since it was prepared.
+    pub age_ms: u64,
+}
+
+impl PreparedTransaction {
+    /// Whether it is older than a failover explains.
+    pub fn is_stuck(&self) -> bool {
+        self.age_ms > 10_000
+    }
 }
 
 impl Database {
@@ -76,7 +103,7 @@ impl Database {
         let (counters, health) = (&shared.counters, shared.reported_health());
         let position = self.position();
         let mut tables = self.tables().unwrap_or_default();
-        let [conflicts, rejected] = [CONFLICTS, REJECTED]
+        let [conflicts, rejected, locks, prepared] = [CONFLICTS, REJECTED, LOCKS, PREPARED]
             .map(|wanted| tables.iter().find(|(name, ..)| name == wanted).map_or(0, |it| it.1));
         tables.retain(|(name, ..)| !is_system_table(name));
         let source = shared.source.version.load(Ordering::Relaxed);
@@ -105,7 +132,21 @@ impl Database {
             replication: self.replication_status(),
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
+
+            locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
+            prepared: (prepared > 0).then(|| self.prepared().ok()?).flatten().map(|row| {
+                PreparedTransaction {
+                    id: row.id.version,
+                    decider: row.decider,
+                    age_ms: shared.now().since(row.at).as_millis() as u64,
+                }
+            }),
         }
+    }
+
+    /// Blocks on storage.
+    pub(crate) fn prepared(&self) -> Result<Option<PreparedRow>> {
+        Ok(self.system_rows(PreparedRow::SELECT, 5, PreparedRow::of)?.pop())
     }
 
     /// The readers that registered, each compared with this history.

@@ -8,6 +8,8 @@
 //! | `read_options` | the consistency that a read asks for |
 //! | `rights` | what a caller's SQL may do |
 
+pub(super) mod fence;
+
 pub(super) mod program;
 pub(super) mod read_options;
 pub(super) mod rights;

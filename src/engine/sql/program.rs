@@ -7,7 +7,7 @@ use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{Statement, StatementResult};
 
 /// When a step of a program runs.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub enum Condition {
     /// That step ran and did not fail.
     Ok(usize),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::fence::Fence;
 use super::read_options::ReadOptions;
 use super::rights::{Caller, Rights};
 use crate::acknowledge::Level;
@@ -78,6 +79,11 @@ pub(crate) struct Stream {
     pub read: Option<ReadOptions>,
     /// Set by `syncline_acknowledge('…')`.
     pub acknowledge: Option<Level>,
+
+    /// Set by `syncline_lock('…')`.
+    pub fence: Option<Box<Fence>>,
+    /// Set for a request, and kept until its transaction ends.
+    pub request_fence: Option<Box<Fence>>,
 }
 
 /// PRAGMAs that clients set out of habit. Their values are fixed.
@@ -178,16 +184,22 @@ impl Stream {
         }
         stream.read = None;
         stream.acknowledge = None;
+
+        stream.lock = None;
     }
 
     /// Takes over what a statement asked through our SQL functions.
     pub fn leave(&mut self, context: &Context) -> Result<()> {
-        let (read, acknowledge) = {
+        let (read, acknowledge, lock) = {
             let mut stream = context.stream();
             self.changes = stream.changes;
             self.total_changes = stream.total_changes;
-            (stream.read.take(), stream.acknowledge.take())
+            (stream.read.take(), stream.acknowledge.take(), stream.lock.take())
         };
+        if let Some(lock) = lock {
+            self.fence = (!lock.is_empty()).then(|| lock.parse().map(Box::new)).transpose()?;
+        }
+
         if let Some(options) = read {
             self.read = Some(options.parse()?);
         }

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::fence::Fence;
 use super::stream::{Settings, Stream};
 use crate::error::Result;
 
@@ -21,11 +22,16 @@ pub struct StreamState {
     receipt: Option<String>,
     read: Option<String>,
     acknowledge: Option<String>,
+
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lock: Option<Box<Fence>>,
 }
 
 impl StreamState {
     pub(crate) fn of(stream: &Stream) -> StreamState {
         StreamState {
+            lock: stream.fence.clone(),
+
             settings: stream.settings,
             defer_foreign_keys: stream.defer_next,
             last_insert_rowid: stream.last_insert_rowid,
@@ -42,6 +48,8 @@ impl StreamState {
         stream.read = self.read.as_deref().map(str::parse).transpose()?;
         stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
         stream.settings = self.settings;
+
+        stream.fence.clone_from(&self.lock);
         stream.defer_next = self.defer_foreign_keys;
         stream.last_insert_rowid = self.last_insert_rowid;
         stream.changes = self.changes;

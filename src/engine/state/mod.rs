@@ -10,6 +10,8 @@
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
 pub(super) mod commit_times;
+pub(super) mod coordination;
+
 pub(super) mod exchange;
 pub(super) mod health;
 pub(super) mod membership;
@@ -65,6 +67,8 @@ pub(crate) struct Shared {
     pub queue: Mutex<QueueView>,
     /// Set under the preset `writers`.
     pub exchange: Option<Box<Exchange>>,
+    pub coordination: coordination::Coordination,
+
     pub counters: Counters,
     pub meters: Meters,
     /// The exit code and reason, once the process must stop.
@@ -131,6 +135,8 @@ impl Shared {
             membership,
             readers: Mutex::default(),
             queue: Mutex::default(),
+            coordination: Default::default(),
+
             counters: Counters::default(),
             stop: watch::Sender::default(),
         }

@@ -220,7 +220,7 @@ impl CommitGroup<'_> {
         let request = member.job.options.request.as_ref();
         let mut runner =
             Runner::new(self.leader, &mut stream, &mut transaction, mode, level, request);
-        let ran = runner.program(&member.job.program);
+        let ran = runner.program(&member.job.program, member.job.options.system.as_ref());
         let (units, receipt, room) = (runner.units, runner.receipt, runner.room);
         match ran {
             Ok(steps) if transaction.is_none() => {

@@ -46,6 +46,10 @@ pub(super) struct Intake {
     pub queue: VecDeque<Box<WriteJob>>,
     /// Programs of a transaction that has the writer.
     pub continued: VecDeque<Box<WriteJob>>,
+    pub urgent_jobs: VecDeque<Box<WriteJob>>,
+    /// While it is set, `queue` has to wait.
+    pub is_prepared: bool,
+
     /// Transactions whose streams are gone.
     pub abandoned: Vec<u64>,
     /// Work within open transactions.
@@ -63,6 +67,8 @@ impl Intake {
     pub fn take(&mut self, message: WriterMessage) {
         match message {
             WriterMessage::Run(job) if job.transaction.is_some() => self.continued.push_back(job),
+            WriterMessage::Run(job) if job.is_urgent() => self.urgent_jobs.push_back(job),
+
             WriterMessage::Run(job) => self.queue.push_back(job),
             WriterMessage::Abandon(id) => self.abandoned.push(id),
             WriterMessage::Within(id, work) => self.within.push((id, work)),
@@ -87,12 +93,14 @@ impl Intake {
     }
 
     pub fn has_tasks(&self) -> bool {
-        !self.urgent.is_empty() || !self.deferred.is_empty()
+        !self.urgent.is_empty() || !self.urgent_jobs.is_empty() || !self.deferred.is_empty()
     }
 
     /// Whether a write or an urgent task waits for the open transaction to end.
     pub fn is_contended(&self) -> bool {
-        !self.queue.is_empty() || !self.urgent.is_empty()
+        (!self.queue.is_empty() && !self.is_prepared)
+            || !self.urgent.is_empty()
+            || !self.urgent_jobs.is_empty()
     }
 
     /// Whether work was received during a group and can be done now. New programs and tasks wait for an `open`
@@ -106,7 +114,7 @@ impl Intake {
 
     /// Whether nothing waits, and the last sync was not shared.
     pub fn is_alone(&self) -> bool {
-        !self.is_contended() && self.expected <= 1 && !self.closing
+        !self.is_contended() && self.expected <= 1 && !self.closing && !self.is_prepared
     }
 
     /// The first of those that wait, if `fits`.
@@ -167,17 +175,26 @@ impl Intake {
         let (late, rest): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.queue).into_iter().partition(|job| late(job));
         self.queue = rest;
-        late.into_iter().for_each(|job| self.answer(job, Err(busy())));
+        late.into_iter().for_each(|job| self.answer(job, Err(busy(self.is_prepared))));
     }
 
     pub fn refuse_all(&mut self) {
         let all = std::mem::take(&mut self.queue).into_iter();
-        let all = all.chain(std::mem::take(&mut self.continued));
+        let all = all
+            .chain(std::mem::take(&mut self.continued))
+            .chain(std::mem::take(&mut self.urgent_jobs));
         all.for_each(|job| self.answer(job, Err(closing())));
     }
 }
 
-fn busy() -> Error {
+pub(super) fn busy(is_prepared: bool) -> Error {
+    if is_prepared {
+        return Error::retry(
+            "SQLITE_BUSY",
+            "the database waits for the decision of a spanning transaction",
+        )
+        .hint("try again; `syncline status` shows the transaction");
+    }
     Error::retry("SQLITE_BUSY", "the writer was busy for the whole time this write could wait")
         .hint("try again; keep transactions short, or raise limits.busy_timeout")
 }

@@ -6,6 +6,7 @@ use tokio::sync::oneshot;
 
 use super::idempotency::IdempotentRequest;
 use super::leader::Leader;
+use super::run::Runner;
 use crate::acknowledge::Level;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome};
 use crate::engine::sql::snapshot::ReadSnapshot;
@@ -13,9 +14,28 @@ use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
 use crate::error::Result;
 
+/// When a [`SystemWrite`] runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Schedule {
+    /// In a group, which may run it several times.
+    Grouped,
+    Alone,
+    /// Alone, ahead of other writes, and even while the database is prepared.
+    Urgent,
+}
+
+pub(crate) type SystemWork = dyn Fn(&mut Runner<'_>) -> Result<()> + Send + Sync;
+
+/// A transaction of the engine's own, which is admitted and acknowledged like a client's.
+pub(crate) struct SystemWrite {
+    pub schedule: Schedule,
+    pub work: Box<SystemWork>,
+}
+
 /// What a program runs under.
-#[derive(Debug, Clone)]
 pub(crate) struct JobOptions {
+    /// Runs in place of the program.
+    pub system: Option<SystemWrite>,
     pub level: Level,
     pub request: Option<IdempotentRequest>,
     /// If it has not begun by then, it is refused.
@@ -53,6 +73,10 @@ pub(crate) struct WriteJob {
 }
 
 impl WriteJob {
+    pub fn is_urgent(&self) -> bool {
+        self.options.system.as_ref().is_some_and(|it| it.schedule == Schedule::Urgent)
+    }
+
     pub fn new(
         program: ClassifiedProgram,
         stream: Stream,
@@ -62,7 +86,10 @@ impl WriteJob {
     ) -> (Box<WriteJob>, oneshot::Receiver<JobReply>) {
         let (reply, answer) = oneshot::channel();
         let continues = transaction.is_some() || snapshot.is_some();
-        let is_groupable = !continues && stream.has_default_settings() && program.ends_by_itself();
+        let is_groupable = !continues
+            && stream.has_default_settings()
+            && program.ends_by_itself()
+            && options.system.as_ref().is_none_or(|it| it.schedule == Schedule::Grouped);
         let job = WriteJob { program, stream, options, transaction, snapshot, is_groupable, reply };
         (Box::new(job), answer)
     }

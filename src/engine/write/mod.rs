@@ -7,15 +7,19 @@
 //!
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
 //! write rows, and `recounter` checks the stored rows in the background. `merging` is the writer's part among many.
+//! `locks` and `prepared` are the tables behind locks and spanning transactions.
 
 mod group;
 pub(super) mod idempotency;
 mod intake;
 pub(super) mod job;
 pub(super) mod leader;
+pub(super) mod locks;
 pub(super) mod merging;
+pub(super) mod prepared;
+
 pub(super) mod recounter;
 pub(super) mod repair;
-mod run;
+pub(super) mod run;
 pub(super) mod write_queue;
 pub(super) mod writer;

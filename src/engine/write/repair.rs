@@ -1,7 +1,9 @@
 //! Writes that an operator asks for: replaying a held commit, and adopting or repairing changed rows.
 
+use super::intake::busy;
 use super::leader::Leader;
 use super::merging::collect::stamp_unit;
+use super::prepared::is_prepared;
 use crate::acknowledge::Level;
 use crate::change::{BodyReader, Change, Decoder, Position};
 use crate::engine::replica::Replica;
@@ -10,6 +12,9 @@ use crate::error::{Error, Kind, Result};
 impl dyn Leader {
     /// Applies the entries of a commit as a new one, if everything is as it was before it.
     pub fn replay(&mut self, body: &[u8]) -> Result<Position> {
+        if is_prepared(self.store()) {
+            return Err(busy(true));
+        }
         self.store().follow()?;
         let replayed = self.replay_inside(body);
         let undone = if replayed.is_err() { self.store().rollback() } else { Ok(()) };

@@ -11,7 +11,9 @@
 use std::time::Instant;
 
 use super::idempotency::{IdempotentRequest, StoredAnswers};
+use super::job::SystemWrite;
 use super::leader::Leader;
+use super::locks;
 use super::merging::collect::stamp_unit;
 use crate::acknowledge::Level;
 use crate::change::{Position, Timestamp, quoted};
@@ -115,11 +117,23 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Runs the steps whose conditions hold.
-    pub fn program(&mut self, program: &ClassifiedProgram) -> Result<Vec<StepOutcome>, GroupAbort> {
+    /// Runs the steps whose conditions hold, or else `system`, which has an outcome only if it fails.
+    pub fn program(
+        &mut self,
+        program: &ClassifiedProgram,
+        system: Option<&SystemWrite>,
+    ) -> Result<Vec<StepOutcome>, GroupAbort> {
         let context = self.leader.store().context.clone();
         let position = self.leader.store().position();
         self.stream.enter(&context, &self.leader.shared().options.node, position);
+        if let Some(system) = system {
+            return match self.system_write(system) {
+                Ok(_) => Ok(Vec::new()),
+                Err(Stop::Step(error)) => Ok(vec![StepOutcome::Failed(error)]),
+                Err(Stop::Group(abort)) => Err(abort),
+            };
+        }
+
         let mut outcomes: Vec<StepOutcome> = Vec::with_capacity(program.steps.len());
         for (step, kind) in program.iter() {
             let mut outcome = self.conditional(step, kind, &outcomes)?;
@@ -132,6 +146,31 @@ impl<'a> Runner<'a> {
             outcomes.push(outcome);
         }
         Ok(outcomes)
+    }
+
+    fn system_write(&mut self, system: &SystemWrite) -> Stepped {
+        self.open(true)?;
+        let (written, nothing) = ((system.work)(self), StatementResult::default());
+        match self.leader.store().end_plain_writes().and(written) {
+            Ok(()) => self.close_or_undo(&nothing).map(|()| nothing),
+            Err(error) if self.leader.store().db().is_autocommit() => self.lost(error),
+            Err(error) => self.undo_for(error.into()),
+        }
+    }
+
+    /// Runs a client's statement within a system write. After the inner error, the unit can go on.
+    pub fn statement(&mut self, statement: &Statement) -> Result<Result<StatementResult>> {
+        self.authorize(statement)?;
+        match self.bounded(statement, &StatementKind::Other) {
+            Ok(result) => Ok(Ok(result)),
+            Err(StatementFailure::Statement(error)) => Ok(Err(error)),
+            Err(StatementFailure::Unit(error) | StatementFailure::Transaction(error)) => Err(error),
+        }
+    }
+
+    fn check_fences(&mut self) -> Result<()> {
+        let mut fences = self.stream.fence.iter().chain(&self.stream.request_fence);
+        fences.try_for_each(|fence| locks::check(self.leader.replica(), fence).map(drop))
     }
 
     fn conditional(
@@ -204,6 +243,7 @@ impl<'a> Runner<'a> {
     }
 
     fn open(&mut self, needs_savepoint: bool) -> Result<(), Stop> {
+        self.check_fences()?;
         if self.mode == RunMode::Alone {
             self.leader.replica().set_stream(self.stream.settings)?;
             self.leader.begin(self.level)?;
@@ -223,8 +263,10 @@ impl<'a> Runner<'a> {
 
     /// The time of the unit's commit. A refusal ends the client's transaction.
     fn admit_commit(&mut self) -> Result<Timestamp, Stop> {
+        let fenced = self.check_fences();
+
         let Replica { shared, store, .. } = self.leader.replica();
-        let admitted = stamp_unit(shared, store);
+        let admitted = fenced.and_then(|()| stamp_unit(shared, store));
         if admitted.is_err() && self.transaction.take().is_some() {
             self.abort()?;
         }

@@ -18,6 +18,8 @@ use super::idempotency::answered_before;
 use super::intake::Intake;
 use super::job::{JobResult, WriteJob, WriterMessage};
 use super::leader::{Leader, outcome_unknown};
+use super::locks;
+use super::prepared::is_prepared;
 use super::run::{GroupAbort, RunMode, Runner, WriteTransaction};
 use crate::acknowledge::Level;
 use crate::engine::sql::program::Outcome;
@@ -50,7 +52,20 @@ pub(super) struct Writer {
 impl Writer {
     pub fn new(leader: Box<dyn Leader>, intake: Intake) -> Writer {
         let now = Instant::now();
-        Writer { leader, intake, open: None, worked: now, renewed: now, flushed: now }
+        // Inherited locks count their time from here.
+        leader.shared().lock_time();
+        let mut writer =
+            Writer { leader, intake, open: None, worked: now, renewed: now, flushed: now };
+        writer.note_prepared();
+        writer
+    }
+
+    /// A prepared database takes no other writes, so that its part still fits when the decision comes.
+    fn note_prepared(&mut self) {
+        let is_prepared = is_prepared(self.leader.store());
+        if std::mem::replace(&mut self.intake.is_prepared, is_prepared) != is_prepared {
+            *lock(&self.shared().coordination.prepared_since) = is_prepared.then(Instant::now);
+        }
     }
 
     /// Takes in what has arrived and works it off; false at the end.
@@ -85,6 +100,11 @@ impl Writer {
             for task in self.intake.take_tasks() {
                 task(self.leader.as_mut());
             }
+            self.note_prepared();
+            while let Some(job) = self.intake.urgent_jobs.pop_front() {
+                self.run_alone(job);
+            }
+
             self.work(Some(receiver));
         }
         self.flush_and_renew();
@@ -95,6 +115,8 @@ impl Writer {
         self.abandon_open();
         let _ = self.leader.flush();
         self.intake.take_all(receiver);
+        *lock(&self.shared().coordination.prepared_since) = None;
+
         self.intake.refuse_all();
     }
 
@@ -121,14 +143,12 @@ impl Writer {
 
     /// When the writer has to act even if no message arrives.
     pub fn next_deadline(&self) -> Instant {
+        let deadlines = self.intake.queue.iter().map(|job| job.options.deadline);
         match &self.open {
             open if self.intake.is_due(open.is_some()) => Instant::now(),
             // The lease and what is not flushed have to wait for it.
-            Some(open) => {
-                let deadlines = self.intake.queue.iter().map(|job| job.options.deadline);
-                deadlines.fold(self.expires(open), Instant::min)
-            }
-            None => self.due(),
+            Some(open) => deadlines.fold(self.expires(open), Instant::min),
+            None => deadlines.fold(self.due(), Instant::min),
         }
     }
 
@@ -165,6 +185,7 @@ impl Writer {
             return;
         }
         while self.open.is_none()
+            && !self.intake.is_prepared
             && let Some(job) = self.intake.queue.front()
         {
             let alone = match job.is_groupable {
@@ -193,6 +214,8 @@ impl Writer {
             return self.intake.answer(job, Err(stale_snapshot()));
         }
         self.run_in(job, None);
+
+        self.note_prepared();
     }
 
     /// Goes on with the open transaction.
@@ -217,7 +240,7 @@ impl Writer {
         let (leader, request) = (self.leader.as_mut(), job.options.request.as_ref());
         let mut runner =
             Runner::new(leader, &mut job.stream, &mut transaction, RunMode::Alone, level, request);
-        let ran = runner.program(&job.program);
+        let ran = runner.program(&job.program, job.options.system.as_ref());
         let (receipt, room) = (runner.receipt, runner.room);
         if transaction.is_none() {
             self.reset_settings();
@@ -291,6 +314,8 @@ impl Writer {
             self.renewed = now;
             if let Err(error) = self.leader.renew() {
                 tracing::warn!(%error, "could not renew the lease");
+            } else if let Err(error) = locks::sweep(self.leader.as_mut()) {
+                tracing::warn!(%error, "could not delete expired locks");
             }
         }
     }

@@ -52,6 +52,9 @@ pub(crate) struct StreamVariables {
     pub read: Option<String>,
     /// `syncline_acknowledge('…')` was called with this.
     pub acknowledge: Option<String>,
+
+    /// `syncline_lock('…')` was called with this.
+    pub lock: Option<String>,
 }
 
 impl Context {
@@ -107,6 +110,8 @@ pub(crate) fn install(connection: &Connection) -> Result<Context> {
     };
     setter("syncline_read", |s, option| s.read = Some(option))?;
     setter("syncline_acknowledge", |s, option| s.acknowledge = Some(option))?;
+    setter("syncline_lock", |s, option| s.lock = Some(option))?;
+
     Ok(context)
 }
 

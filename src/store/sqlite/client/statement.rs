@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::change::Value;
 
 /// The arguments of one statement.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq, Default, serde::Serialize, serde::Deserialize)]
 pub enum Arguments {
     /// None.
     #[default]
@@ -37,7 +37,7 @@ impl Statement {
 }
 
 /// A column of a result.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ResultColumn {
     /// Its name.
     pub name: String,
@@ -46,7 +46,7 @@ pub struct ResultColumn {
 }
 
 /// The result of a statement.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, PartialEq, Default, serde::Serialize, serde::Deserialize)]
 pub struct StatementResult {
     /// The columns; empty for a statement that returns no rows.
     pub columns: Vec<ResultColumn>,

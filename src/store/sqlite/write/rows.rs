@@ -11,6 +11,9 @@ use rusqlite::ffi::{
 };
 
 use super::group::UnhookedChanges;
+use crate::change::BodyReader;
+use crate::change::Change;
+use crate::change::Decoder;
 use crate::change::layout::{Layout, is_system_table};
 use crate::change::{
     Digest, Object, ObjectKind, SchemaStep, TableDigest, TableShape, Value, ValueRef, quoted,
@@ -18,9 +21,11 @@ use crate::change::{
 use crate::error::{Error, Result};
 use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::capture::CaptureMode;
+use crate::store::sqlite::client::text::has_word;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::constraints::{self, foreign_keys, places};
 use crate::store::sqlite::schema::keys::{key_condition, key_names};
+use crate::store::sqlite::schema::sequences;
 use crate::store::sqlite::schema::{SETTINGS, Schema, settings};
 use crate::store::sqlite::{Catalogue, Evaluator, SqliteStore};
 
@@ -274,6 +279,64 @@ impl SqliteStore {
         applied?;
         self.capture.record_step(step);
         self.capture.spool.entry_ended()
+    }
+
+    /// Creates one of Syncline's own tables in the open unit, unless it is there.
+    pub(crate) fn ensure_table(&mut self, name: &str, columns: &str) -> Result<()> {
+        if self.schema.shapes.contains_key(name) {
+            return Ok(());
+        }
+        let sql = format!("CREATE TABLE {name} ({columns}) WITHOUT ROWID");
+        self.write_step(&SchemaStep::Create(Object {
+            kind: ObjectKind::Table,
+            name: name.into(),
+            table: name.into(),
+            sql,
+        }))
+    }
+
+    /// As of the last unit; 0 if there is no such table.
+    pub(crate) fn row_count(&self, table: &str) -> u64 {
+        self.table_digest(table).map_or(0, |digest| digest.rows)
+    }
+
+    /// Writes the rows of a [`unit_body`](Self::unit_body) again. Nothing may have changed since that was undone.
+    pub(crate) fn redo_unit(&mut self, body: &[u8]) -> Result<()> {
+        if self.schema.has_virtual
+            || self
+                .objects()
+                .any(|it| it.kind == ObjectKind::Trigger || has_word(&it.sql, "REFERENCES"))
+        {
+            self.begin_plain_writes()?;
+        }
+        let (mut reader, mut decoder, version) =
+            (BodyReader::default(), Decoder(body), self.position.version.next());
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        while let Some(change) = reader.next(&mut decoder)? {
+            match change {
+                Change::Row(row) => {
+                    row.values(&mut before, &mut after)?;
+                    self.apply_row(reader.table(row.table), &row, &before, &after, version)?;
+                    self.check_hook()?;
+                    self.capture.read_back_uncertain(self.db)?;
+                }
+                Change::Sequence { table, before, after } => {
+                    self.watch(UnhookedChanges {
+                        counts: true,
+                        sequence: before == after,
+                        settings: false,
+                    })?;
+                    sequences::set(self.db, &table, after)?;
+                }
+                _ => {
+                    return Err(Error::diverged(
+                        "STEP_REFUSED",
+                        "the prepared transaction changes more than rows",
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn replace_setting(&mut self, name: &str, value: i64) -> Result<i64> {

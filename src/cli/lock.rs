@@ -1,0 +1,213 @@
+//! `lock`: runs a command while a lock is held.
+
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Child, Command, ExitStatus};
+use std::time::Duration;
+
+use clap::Args;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::arguments::NodeArgs;
+use super::configure::host_name;
+use super::exit::{Exit, Failure, Outcome};
+use super::output::{note, printable};
+use super::runtime::block_on;
+use crate::client::{self, Client};
+use crate::engine::{Fence, duration};
+
+const LONGEST_WAIT: Duration = Duration::from_secs(600);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_EVERY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Args)]
+pub struct LockArgs {
+    /// A node's address for clients: http(s)://HOST:PORT/DATABASE. SYNCLINE_TOKEN holds a token for it.
+    url: String,
+    /// The lock.
+    name: String,
+    /// How long the lock outlives this process. It is renewed after a third of that.
+    #[arg(long, default_value = "30s", value_parser = duration)]
+    ttl: Duration,
+    /// How long to wait in line before exiting with 1.
+    #[arg(long, default_value = "0s", value_parser = duration)]
+    wait: Duration,
+    /// Gets the token in SYNCLINE_LOCK, and gives the exit code. If the lock is lost, it is ended, and the code is 4.
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+}
+
+pub fn run(arguments: &LockArgs) -> Outcome {
+    let code = block_on(async {
+        let client = NodeArgs { url: arguments.url.clone() }
+            .client(arguments.wait.min(LONGEST_WAIT) + RESPONSE_TIMEOUT)?;
+        // Containers share host names and process ids.
+        let owner = format!(
+            "{}:{}:{:08x}",
+            host_name(),
+            std::process::id(),
+            getrandom::u32().map_err(|error| std::io::Error::other(error.to_string()))?
+        );
+        let holder = LockHolder { arguments, client, owner };
+        let (fence, asked_at) = holder.acquire().await?;
+        holder.run_command(&fence, asked_at).await
+    })?;
+    std::process::exit(code)
+}
+
+struct LockHolder<'a> {
+    arguments: &'a LockArgs,
+    client: Client,
+    owner: String,
+}
+
+fn is_passing(failure: &client::Failure) -> bool {
+    !matches!(failure, client::Failure::Refused(refusal) if refusal.retry == "no" && refusal.status < 500)
+}
+
+impl LockHolder<'_> {
+    async fn ask(&self, wait: Duration) -> client::Result<Fence> {
+        self.client.acquire_lock(&self.arguments.name, &self.owner, self.arguments.ttl, wait).await
+    }
+
+    /// Also returns a moment before the lock's time began to run.
+    async fn acquire(&self) -> Result<(Fence, Instant), Failure> {
+        let (began, mut wait) = (Instant::now(), Duration::ZERO);
+        let left = || self.arguments.wait.saturating_sub(began.elapsed()).min(LONGEST_WAIT);
+        loop {
+            let asked_at = Instant::now();
+            match self.ask(wait).await {
+                Ok(fence) if wait.is_zero() => return Ok((fence, asked_at)),
+                // It was acquired at some time during the wait; a renewal says when it ends.
+                Ok(_) => wait = Duration::ZERO,
+                Err(held) if held.code() == "LOCK_HELD" && left().is_zero() => {
+                    return Err(Failure::new(
+                        Exit::No,
+                        "LOCK_HELD",
+                        &printable(&held.to_string()),
+                        "the command was not run; --wait waits in line",
+                    ));
+                }
+                Err(held) if held.code() == "LOCK_HELD" => {
+                    note(format!("waiting: {}", printable(&held.to_string())));
+                    wait = left();
+                }
+                Err(failure) if left().is_zero() || !is_passing(&failure) => {
+                    return Err(failure.into());
+                }
+                Err(_) => {
+                    sleep(RETRY_EVERY).await;
+                    wait = wait.min(left());
+                }
+            }
+        }
+    }
+
+    /// Renews the lock, and returns why that has failed. A sixth of its time is left then, unless it was taken away.
+    async fn keep(&self, fence: &Fence, mut renewed_at: Instant) -> String {
+        let (ttl, mut pause) = (self.arguments.ttl, self.arguments.ttl / 3);
+        loop {
+            let asked_at = Instant::now() + pause;
+            let renewal = async {
+                sleep(pause).await;
+                self.ask(Duration::ZERO).await
+            };
+            match timeout_at(renewed_at + ttl * 5 / 6, renewal).await {
+                Ok(Ok(renewed)) if renewed == *fence => (renewed_at, pause) = (asked_at, ttl / 3),
+                Ok(Ok(unwanted)) => {
+                    let _ = timeout(ttl / 6, self.client.release_lock(&unwanted)).await;
+                    return "it had expired or was ended".into();
+                }
+                Ok(Err(held)) if held.code() == "LOCK_HELD" => return printable(&held.to_string()),
+                Ok(Err(_)) => pause = RETRY_EVERY,
+                Err(_) => return "it could not be renewed in time".into(),
+            }
+        }
+    }
+
+    async fn run_command(&self, fence: &Fence, asked_at: Instant) -> Result<i32, Failure> {
+        let code = match RunningCommand::start(&self.arguments.command, fence) {
+            Err(error) => {
+                note(format!(
+                    "error: {:?} cannot be run: {error} (COMMAND_FAILED)",
+                    self.arguments.command[0]
+                ));
+                if error.kind() == std::io::ErrorKind::NotFound { 127 } else { 126 }
+            }
+            Ok(mut command) => tokio::select! {
+                status = command.wait() => status.map(|status| status.code().unwrap_or(128 + status.signal().unwrap_or(0)))?,
+                why = self.keep(fence, asked_at) => {
+                    command.end(self.arguments.ttl / 6).await;
+                    return Err(Failure::new(Exit::Decision, "LOCK_LOST", &format!("the lock was lost, and the command was ended: {why}"), "a longer --ttl outlasts longer outages"));
+                }
+            },
+        };
+        if let Ok(Err(failure)) = timeout(RESPONSE_TIMEOUT, self.client.release_lock(fence)).await {
+            note(format!(
+                "warning: the lock was not released: {}",
+                printable(&failure.to_string())
+            ));
+        }
+        Ok(code)
+    }
+}
+
+struct RunningCommand {
+    child: Child,
+    /// Not at a terminal, from which only the foreground group may read.
+    has_own_group: bool,
+}
+
+impl RunningCommand {
+    fn start(words: &[OsString], fence: &Fence) -> std::io::Result<RunningCommand> {
+        let (mut command, has_own_group) =
+            (Command::new(&words[0]), !std::io::stdin().is_terminal());
+        command.args(&words[1..]).env("SYNCLINE_LOCK", fence.token.to_string());
+        if has_own_group {
+            command.process_group(0);
+        }
+        // SAFETY: the closure makes one system call, and allocates nothing.
+        #[cfg(target_os = "linux")]
+        unsafe {
+            command.pre_exec(|| {
+                Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?)
+            })
+        };
+        Ok(RunningCommand { child: command.spawn()?, has_own_group })
+    }
+
+    fn signal(&self, signal: Signal) {
+        let send = if self.has_own_group { kill_process_group } else { kill_process };
+        let _ = send(Pid::from_child(&self.child), signal);
+    }
+
+    /// Passes signals on meanwhile.
+    async fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        let (mut ended, mut terminate, mut interrupt) = (
+            signal(SignalKind::child())?,
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::interrupt())?,
+        );
+        loop {
+            if let Some(status) = self.child.try_wait()? {
+                return Ok(status);
+            }
+            tokio::select! {
+                _ = ended.recv() => {}
+                _ = terminate.recv() => self.signal(Signal::TERM),
+                _ = interrupt.recv(), if self.has_own_group => self.signal(Signal::INT),
+            }
+        }
+    }
+
+    async fn end(&mut self, grace: Duration) {
+        self.signal(Signal::TERM);
+        if timeout(grace, self.wait()).await.is_err() || self.has_own_group {
+            self.signal(Signal::KILL);
+        }
+        let _ = self.child.wait();
+    }
+}

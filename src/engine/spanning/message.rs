@@ -1,0 +1,118 @@
+//! What a coordinator asks of a database's leader: `POST /v1/databases/{db}/transaction`, in postcard.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::change::{Position, RequestId};
+use crate::endpoint::wire::Fault;
+use crate::engine::sql::fence::Fence;
+use crate::engine::sql::program::{Condition, Step, StepOutcome};
+use crate::engine::write::prepared::PreparedId;
+use crate::error::{Error, Result};
+use crate::store::sqlite::{Arguments, Statement, StatementResult};
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct PhaseRequest {
+    pub phase: Phase,
+    pub timeout: Duration,
+    pub acknowledge: Option<String>,
+    pub fence: Option<Fence>,
+    /// An idempotency key, with a hash of the whole transaction.
+    pub key: Option<(RequestId, String)>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    Prepare {
+        steps: Vec<PartStep>,
+        decider: String,
+    },
+    /// Runs the last part, and commits it together with the decision. `earlier` is stored under the key.
+    Decide {
+        steps: Vec<PartStep>,
+        prepared: Vec<PreparedId>,
+        earlier: Vec<StepResult>,
+    },
+    /// Asks for the decision, and makes it "aborted" if there is none.
+    Inquire(PreparedId),
+    Finish {
+        id: PreparedId,
+        commit: bool,
+    },
+    /// Writes nothing: waits until the database is not prepared, and looks up the key.
+    Recall,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct PhaseReply {
+    pub position: Position,
+    pub results: Vec<StepResult>,
+    pub prepared: Option<PreparedId>,
+    pub is_committed: bool,
+    /// The key came before, and `results` are those of the whole transaction.
+    pub is_repeated: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct PartStep {
+    sql: String,
+    arguments: Arguments,
+    want_rows: bool,
+    /// As JSON, whose parser limits the depth of nesting.
+    condition: String,
+    /// A condition handles its failure, which otherwise aborts the transaction.
+    pub may_fail: bool,
+}
+
+impl PartStep {
+    pub fn new(statement: &Statement, condition: Option<&Condition>, may_fail: bool) -> PartStep {
+        let condition = serde_json::to_string(&condition).expect("it is plain data");
+        PartStep {
+            sql: statement.sql.to_string(),
+            arguments: statement.arguments.clone(),
+            want_rows: statement.want_rows,
+            condition,
+            may_fail,
+        }
+    }
+
+    pub fn step(&self) -> Result<Step> {
+        let condition = serde_json::from_str(&self.condition)
+            .map_err(|error| invalid(format!("a condition cannot be read: {error}")))?;
+        Ok(Step {
+            statement: Statement {
+                sql: self.sql.as_str().into(),
+                arguments: self.arguments.clone(),
+                want_rows: self.want_rows,
+            },
+            condition,
+        })
+    }
+}
+
+/// None for a step that was skipped.
+pub(crate) type StepResult = Option<Result<StatementResult, Fault>>;
+
+pub(super) fn result_of(outcome: StepOutcome) -> StepResult {
+    match outcome {
+        StepOutcome::Skipped => None,
+        StepOutcome::Done(result) => Some(Ok(result)),
+        StepOutcome::Failed(error) => Some(Err(Fault::from(&error))),
+    }
+}
+
+pub(super) fn outcome_of(result: StepResult) -> StepOutcome {
+    result.map_or(StepOutcome::Skipped, |ran| {
+        ran.map_or_else(|fault| StepOutcome::Failed(fault.into_error()), StepOutcome::Done)
+    })
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> Error {
+    Error::invalid("TRANSACTION_INVALID", message)
+}
+
+pub(super) fn aborted(why: &str) -> Error {
+    Error::retry("TRANSACTION_ABORTED", format!("the transaction was aborted: {why}"))
+        .hint("nothing was written; send it again")
+}

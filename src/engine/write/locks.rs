@@ -1,0 +1,172 @@
+//! The table `syncline_locks`. Its row with the empty name keeps the last token.
+
+use std::time::Duration;
+
+use super::leader::Leader;
+use crate::acknowledge::Level;
+use crate::change::member::term_of;
+use crate::change::{Timestamp, Value};
+use crate::engine::replica::Replica;
+use crate::engine::sql::fence::{Fence, LockToken};
+use crate::engine::state::coordination::LockTime;
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::SqliteStore;
+
+pub(crate) const LOCKS: &str = "syncline_locks";
+const COLUMNS: &str = "name TEXT PRIMARY KEY, owner TEXT, token TEXT, acquired INTEGER, ttl INTEGER, clock INTEGER, renewed INTEGER";
+const MOST_LOCKS: u64 = 10_000;
+
+#[derive(Clone)]
+pub(crate) struct LockRow {
+    pub name: String,
+    pub owner: String,
+    pub token: LockToken,
+    pub acquired: Timestamp,
+    ttl_ms: i64,
+    renewed: LockTime,
+}
+
+impl LockRow {
+    pub fn of(row: &[Value]) -> Option<LockRow> {
+        use Value::{Integer, Text};
+        let [
+            Text(name),
+            Text(owner),
+            Text(token),
+            Integer(acquired),
+            Integer(ttl),
+            Integer(clock),
+            Integer(ms),
+        ] = row
+        else {
+            return None;
+        };
+        Some(LockRow {
+            name: name.clone(),
+            owner: owner.clone(),
+            token: token.parse().ok()?,
+            acquired: Timestamp(*acquired as u64),
+            ttl_ms: *ttl,
+            renewed: LockTime { clock: *clock, ms: *ms },
+        })
+    }
+
+    fn values(&self) -> Vec<Value> {
+        let texts =
+            [self.name.clone(), self.owner.clone(), self.token.to_string()].map(Value::Text);
+        texts
+            .into_iter()
+            .chain(
+                [self.acquired.0 as i64, self.ttl_ms, self.renewed.clock, self.renewed.ms]
+                    .map(Value::Integer),
+            )
+            .collect()
+    }
+
+    /// None once it has expired. A lock from another clock has its full time from the start of this one.
+    pub fn remaining(&self, now: LockTime) -> Option<Duration> {
+        let renewed = if self.renewed.clock == now.clock { self.renewed.ms } else { 0 };
+        let ms = renewed + self.ttl_ms - now.ms;
+        (ms > 0).then(|| Duration::from_millis(ms as u64))
+    }
+}
+
+fn find(store: &mut SqliteStore, name: &str) -> Result<Option<LockRow>> {
+    if store.row_count(LOCKS) == 0 {
+        return Ok(None);
+    }
+    Ok(store.get_row(LOCKS, &[Value::Text(name.into())])?.as_deref().and_then(LockRow::of))
+}
+
+fn replace(store: &mut SqliteStore, old: Option<&LockRow>, new: Option<&LockRow>) -> Result<()> {
+    store.put_row(LOCKS, old.map(LockRow::values).as_deref(), new.map(LockRow::values).as_deref())
+}
+
+/// Renews the owner's lock, or takes a free one if `may_take`. Returns the lock as it then is, whoever holds it.
+pub(crate) fn acquire(
+    Replica { shared, store, .. }: &mut Replica,
+    name: &str,
+    owner: &str,
+    ttl: Duration,
+    may_take: bool,
+) -> Result<Option<LockRow>> {
+    let (stored, renewed, ttl_ms) =
+        (find(store, name)?, shared.lock_time(), ttl.as_millis() as i64);
+    let row = match stored.clone().filter(|row| row.remaining(renewed).is_some()) {
+        Some(held) if held.owner == owner => LockRow { ttl_ms, renewed, ..held },
+        None if may_take => {
+            if stored.is_none() && store.row_count(LOCKS) > MOST_LOCKS {
+                return Err(Error::retry(
+                    "LOCKS_FULL",
+                    format!("this database has {MOST_LOCKS} locks already"),
+                )
+                .hint("release some, or let them expire"));
+            }
+            store.ensure_table(LOCKS, COLUMNS)?;
+            let (last, acquired) = (find(store, "")?, shared.now());
+            let token = last
+                .as_ref()
+                .map(|row| row.token)
+                .unwrap_or_default()
+                .next(term_of(shared.highest_epoch()), acquired);
+            let counter = LockRow {
+                name: String::new(),
+                owner: String::new(),
+                token,
+                acquired,
+                ttl_ms: 0,
+                renewed,
+            };
+            replace(store, last.as_ref(), Some(&counter))?;
+            LockRow { name: name.into(), owner: owner.into(), ttl_ms, ..counter }
+        }
+        other => return Ok(other),
+    };
+    replace(store, stored.as_ref(), Some(&row)).map(|()| Some(row))
+}
+
+/// Fails with `LOCK_LOST` unless the token holds the lock now.
+pub(crate) fn check(
+    Replica { shared, store, .. }: &mut Replica,
+    Fence { name, token }: &Fence,
+) -> Result<LockRow> {
+    let state = match find(store, name)?.filter(|row| row.remaining(shared.lock_time()).is_some()) {
+        Some(row) if row.token == *token => return Ok(row),
+        Some(row) => format!("{} has it with another one", row.owner),
+        None => "it has expired or was released".into(),
+    };
+    Err(Error::new(
+        Kind::Conflict,
+        "LOCK_LOST",
+        format!("the token {token} does not hold the lock {name:?}: {state}"),
+    )
+    .hint("nothing was written; acquire the lock again, and read anew"))
+}
+
+pub(crate) fn release(replica: &mut Replica, fence: &Fence) -> Result<()> {
+    let row = check(replica, fence)?;
+    replace(&mut replica.store, Some(&row), None)
+}
+
+/// Deletes expired locks, to which the next leader would give their full time again.
+pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
+    if leader.store().row_count(LOCKS) <= 1
+        || leader.shared().exchange.is_some()
+        || leader.ensure_leader().is_err()
+    {
+        return Ok(());
+    }
+    let (now, at) = (leader.shared().lock_time(), leader.shared().now());
+    let mut expired = leader.store().scan_rows(
+        LOCKS,
+        Some(&[Value::Text(String::new())]),
+        MOST_LOCKS as usize,
+    )?;
+    expired.retain(|row| LockRow::of(row).is_some_and(|row| row.remaining(now).is_none()));
+    if expired.is_empty() {
+        return Ok(());
+    }
+    leader.in_own_unit(Level::Disk, |store| {
+        Ok((expired.iter().try_for_each(|row| store.put_row(LOCKS, Some(row), None))?, at))
+    })
+}

@@ -1,0 +1,116 @@
+//! The tables of two-phase commit: `syncline_prepared` at a participant, `syncline_decisions` at the decider.
+//!
+//! A database prepares one transaction at a time. A later one in the same epoch proves that the earlier is finished,
+//! so the decider keeps one row for each participant and epoch.
+
+use serde::{Deserialize, Serialize};
+
+use crate::change::{Timestamp, Value};
+use crate::engine::replica::Replica;
+use crate::engine::state::lock;
+use crate::error::{Error, Result};
+use crate::store::sqlite::SqliteStore;
+
+pub(crate) const PREPARED: &str = "syncline_prepared";
+const DECISIONS: &str = "syncline_decisions";
+
+/// Names a prepared part by the commit that stored it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PreparedId {
+    pub database: String,
+    pub tag: i64,
+    pub version: i64,
+}
+
+pub(crate) struct PreparedRow {
+    pub id: PreparedId,
+    pub decider: String,
+    pub at: Timestamp,
+}
+
+impl PreparedRow {
+    pub const SELECT: &str = "SELECT version, tag, participant, decider, at FROM syncline_prepared";
+
+    pub fn of(row: &[Value]) -> Option<PreparedRow> {
+        use Value::{Integer, Text};
+        let [Integer(version), Integer(tag), Text(database), Text(decider), Integer(at), ..] = row
+        else {
+            return None;
+        };
+        Some(PreparedRow {
+            id: PreparedId { database: database.clone(), tag: *tag, version: *version },
+            decider: decider.clone(),
+            at: Timestamp(*at as u64),
+        })
+    }
+}
+
+pub(crate) fn is_prepared(store: &SqliteStore) -> bool {
+    store.row_count(PREPARED) > 0
+}
+
+/// Must be the only unit of its group.
+pub(crate) fn prepare(
+    Replica { shared, store, .. }: &mut Replica,
+    decider: &str,
+    body: Vec<u8>,
+) -> Result<PreparedId> {
+    use Value::{Blob, Integer, Text};
+    store.ensure_table(PREPARED, "version INTEGER PRIMARY KEY, tag INTEGER, participant TEXT, decider TEXT, at INTEGER, body BLOB")?;
+    let (tag, version) = (
+        lock(&shared.lineage).last().map_or(0, |epoch| epoch.tag.0 as i64),
+        store.position().version.next().0 as i64,
+    );
+    let database = shared.options.name.clone();
+    let row = [
+        Integer(version),
+        Integer(tag),
+        Text(database.clone()),
+        Text(decider.into()),
+        Integer(shared.now().0 as i64),
+        Blob(body),
+    ];
+    store.put_row(PREPARED, None, Some(&row)).map(|()| PreparedId { database, tag, version })
+}
+
+/// Does nothing if the part is finished already.
+pub(crate) fn finish(store: &mut SqliteStore, id: &PreparedId, commit: bool) -> Result<()> {
+    let stored = if is_prepared(store) {
+        store.get_row(PREPARED, &[Value::Integer(id.version)])?
+    } else {
+        None
+    };
+    let Some(row) = stored.filter(|row| PreparedRow::of(row).is_some_and(|row| row.id == *id))
+    else {
+        return Ok(());
+    };
+    if let (Some(Value::Blob(body)), true) = (row.last(), commit) {
+        store.redo_unit(body)?;
+    }
+    store.put_row(PREPARED, Some(&row), None)
+}
+
+/// Records `commit` unless there is a decision, and returns the one that stands. It always writes, so that
+/// acknowledging this commit also covers an earlier decision that followers may lack.
+pub(crate) fn decide(store: &mut SqliteStore, id: &PreparedId, commit: bool) -> Result<bool> {
+    use Value::{Integer, Text};
+    store.ensure_table(DECISIONS, "participant TEXT, tag INTEGER, version INTEGER, committed INTEGER, asked INTEGER, PRIMARY KEY (participant, tag)")?;
+    let key = [Text(id.database.clone()), Integer(id.tag)];
+    let stored = store.get_row(DECISIONS, &key)?;
+    let (committed, asked) = match stored.as_deref() {
+        Some([_, _, Integer(version), Integer(committed), Integer(asked)])
+            if *version == id.version =>
+        {
+            (*committed == 1, asked + 1)
+        }
+        // Only an abort can have finished the part before its own decision came.
+        Some([_, _, Integer(version), ..]) if *version > id.version && commit => return Ok(false),
+        Some([_, _, Integer(version), ..]) if *version > id.version => {
+            return Err(Error::diverged("DECISION_FORGOTTEN", format!("{} had finished the transaction {}, and has gone back since", id.database, id.version))
+                .hint("look at the other databases, then `syncline end transaction` with --commit or --abort"));
+        }
+        _ => (commit, 0),
+    };
+    let row = [&key[..], &[id.version, committed.into(), asked].map(Integer)].concat();
+    store.put_row(DECISIONS, stored.as_deref(), Some(&row)).map(|()| committed)
+}
