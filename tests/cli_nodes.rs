@@ -388,7 +388,7 @@ fn the_demos_nodes_end_when_the_demo_is_killed() {
 fn free_ports(range: u16) -> u16 {
     let free = |port: u16| std::net::TcpListener::bind(("127.0.0.1", port)).is_ok();
     let all = |port: &u16| (*port..port + 3).chain(port + 10..port + 13).all(free);
-    let start = 20_000 + range * 3_000 + (std::process::id() % 100) as u16 * 20;
+    let start = 20_000 + range * 2_400 + (std::process::id() % 100) as u16 * 20;
     (start..start + 2_000).step_by(20).find(all).expect("six free ports")
 }
 

@@ -11,6 +11,9 @@
 //! | `postgres` | a writer and a reader over PostgreSQL | plain tokio-postgres; `COPY … TO STDOUT` |
 //! | `leader` | a leader and a follower with disks of their own | PostgreSQL and MariaDB with a synchronous replica; copying the file |
 //! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
+//! | `relay` | a leader and a destination, joined by NATS | NATS alone |
+//! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
+
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
@@ -53,6 +56,9 @@ mod plain;
 mod postgres;
 mod read;
 mod reader;
+mod relay;
+mod writers;
+
 mod report;
 mod served;
 mod sync;
@@ -148,6 +154,11 @@ enum Bench {
     Leader(leader::Args),
     /// Three nodes under `quorum`.
     Cluster(cluster::Args),
+    /// A leader and a destination, joined by NATS.
+    Relay(relay::Args),
+    /// Many writers.
+    Writers(writers::Args),
+
     /// Comparing and syncing two databases.
     Sync(sync::Args),
     /// A CSV file into a node.
@@ -193,6 +204,9 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Postgres(args) => backed::run(settings, &args),
         Bench::Leader(args) => leader::run(settings, &args),
         Bench::Cluster(args) => cluster::run(settings, &args),
+        Bench::Relay(args) => relay::run(settings, &args),
+        Bench::Writers(args) => writers::run(settings, &args),
+
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),

@@ -1,4 +1,4 @@
-//! A private MariaDB with one semi-synchronous replica, and mariadb-slap against it.
+//! A private MariaDB with one semi-synchronous replica, or three under Galera, and mariadb-slap against it.
 //!
 //! The primary syncs its redo log and its binary log at each commit. The replica applies without a
 //! sync, and [`RELAY_SYNCS`] says whether it syncs before it confirms.
@@ -17,6 +17,9 @@ use crate::{Result, Settings};
 pub const RELAY_SYNCS: [(u32, &str); 2] = [(1, "replica syncs"), (10_000, "replica does not sync")];
 
 const WITHIN: Duration = Duration::from_secs(60);
+
+const CREATE: &str = "CREATE DATABASE bench; CREATE TABLE bench.bench \
+    (id bigint AUTO_INCREMENT PRIMARY KEY, client bigint NOT NULL, body text NOT NULL)";
 
 const PRIMARY: &[&str] = &[
     "--server-id=1",
@@ -61,10 +64,7 @@ impl MariaDb {
         wait_until("MariaDB's replica", WITHIN, || {
             Ok(primary.status("Rpl_semi_sync_master_clients")? == 1.0)
         })?;
-        primary.sql(
-            "CREATE DATABASE bench; CREATE TABLE bench.bench \
-             (id bigint AUTO_INCREMENT PRIMARY KEY, client bigint NOT NULL, body text NOT NULL)",
-        )?;
+        primary.sql(CREATE)?;
         let version = primary.sql("SELECT substring_index(version(), '-', 1)")?;
         Ok(MariaDb { primary, replica, version })
     }
@@ -77,13 +77,7 @@ impl MariaDb {
     /// Inserts about `rows` rows, each in a transaction of its own, and returns rows a second.
     pub fn slap(&self, clients: usize, rows: usize) -> Result<f64> {
         let rows = rows.max(1).next_multiple_of(clients);
-        let mut slap = self.primary.client("mariadb-slap")?;
-        slap.args(["--create-schema=bench", "--no-drop"]);
-        slap.arg(format!("--query=INSERT INTO bench (client, body) VALUES (1, '{BODY}')"));
-        slap.args([format!("--concurrency={clients}"), format!("--number-of-queries={rows}")]);
-        let output = checked(&mut slap)?;
-        let seconds = number_after(&output, "Average number of seconds to run all queries:");
-        let seconds = seconds.ok_or_else(|| format!("mariadb-slap said: {output}"))?;
+        let seconds = self.primary.slap(clients, rows)?;
         if self.primary.status("Rpl_semi_sync_master_no_tx")? > 0.0 {
             return Err("MariaDB acknowledged commits that its replica had not confirmed".into());
         }
@@ -93,6 +87,53 @@ impl MariaDb {
             "0" => Ok(rows as f64 / seconds.max(0.001)),
             _ => Err("MariaDB's replica did not catch up".into()),
         }
+    }
+}
+
+/// Three servers that all take writes.
+pub struct Galera(Vec<Server>);
+
+impl Galera {
+    /// All begin empty, so none needs a state transfer.
+    pub fn start(settings: &Settings) -> Result<Galera> {
+        let (first, mut servers) = (free_address()?, Vec::<Server>::new());
+        for i in 0..3 {
+            let (own, join) =
+                if i == 0 { (first, String::new()) } else { (free_address()?, first.to_string()) };
+            let options = format!(
+                "--wsrep-on --wsrep-provider=/usr/lib/galera/libgalera_smm.so --binlog-format=ROW --innodb-autoinc-lock-mode=2 \
+                 --innodb-flush-log-at-trx-commit=1 --wsrep-slave-threads=4 --wsrep-sst-method=skip --wsrep-node-address={own} \
+                 --wsrep-cluster-address=gcomm://{join} --wsrep-provider-options=gmcast.listen_addr=tcp://{own};ist.recv_addr={}",
+                free_address()?
+            );
+            servers.push(Server::start(settings, &options.split(' ').collect::<Vec<_>>())?);
+            wait_until("Galera", WITHIN, || Ok(servers[i].status("wsrep_local_state")? == 4.0))?;
+        }
+        servers[0].sql(CREATE)?;
+        let galera = Galera(servers);
+        galera.wait_applied().map(|()| galera)
+    }
+
+    fn wait_applied(&self) -> Result<()> {
+        self.0.iter().try_for_each(|server| {
+            server.sql("SET wsrep_sync_wait = 1; SELECT max(id) FROM bench.bench").map(drop)
+        })
+    }
+
+    /// Inserts about `rows` rows at each server, and returns rows a second of all together.
+    pub fn rate(&self, clients: usize, rows: usize) -> Result<f64> {
+        let rows = rows.max(1).next_multiple_of(clients);
+        let seconds = std::thread::scope(|scope| {
+            let loads: Vec<_> = self
+                .0
+                .iter()
+                .map(|server| scope.spawn(move || server.slap(clients, rows)))
+                .collect();
+            loads.into_iter().try_fold(0.001, |most, load| {
+                load.join().expect("it does not panic").map(|it| it.max(most))
+            })
+        })?;
+        self.wait_applied().map(|()| 3.0 * rows as f64 / seconds)
     }
 }
 
@@ -118,6 +159,18 @@ impl Server {
         let server = Server { _process: Process(child), _dir: dir, port };
         wait_until("MariaDB", WITHIN, || Ok(server.sql("SELECT 1")? == "1"))?;
         Ok(server)
+    }
+
+    /// Returns the seconds that it took.
+    fn slap(&self, clients: usize, rows: usize) -> Result<f64> {
+        let mut slap = self.client("mariadb-slap")?;
+        slap.args(["--create-schema=bench", "--no-drop"]);
+        slap.arg(format!("--query=INSERT INTO bench (client, body) VALUES (1, '{BODY}')"));
+        slap.args([format!("--concurrency={clients}"), format!("--number-of-queries={rows}")]);
+        let output = checked(&mut slap)?;
+        let seconds = number_after(&output, "Average number of seconds to run all queries:");
+        let seconds = seconds.ok_or_else(|| format!("mariadb-slap said: {output}"))?;
+        Ok(seconds)
     }
 
     fn client(&self, name: &str) -> Result<Command> {

@@ -24,6 +24,24 @@ pub struct Row {
 }
 
 impl Row {
+    /// Two rates and their ratio.
+    pub fn rates(
+        settings: &Settings,
+        what: &str,
+        [ours, base]: [f64; 2],
+        baseline: &str,
+        asked: &str,
+    ) -> Row {
+        Row {
+            what: format!("{what}, {}", settings.sync_label()),
+            ours: per_second(ours),
+            baseline: format!("{} {baseline}", per_second(base)),
+            ratio: Some(ours / base),
+            asked: asked.into(),
+            notes: String::new(),
+        }
+    }
+
     /// Prints the row, and appends it to the results.
     pub fn publish(&self, settings: &Settings) -> Result<()> {
         let ratio = self.ratio.map(|r| format!("{r:.2}")).unwrap_or_default();
@@ -37,7 +55,17 @@ impl Row {
     }
 }
 
+/// Takes several figures in turn, once for each run, and returns the median of each.
+pub fn medians<const N: usize>(
+    settings: &Settings,
+    mut take: impl FnMut() -> Result<[f64; N]>,
+) -> Result<[f64; N]> {
+    let runs = (0..settings.runs).map(|_| take()).collect::<Result<Vec<_>>>()?;
+    Ok(std::array::from_fn(|i| median(&runs.iter().map(|run| run[i]).collect::<Vec<_>>())))
+}
+
 /// The median; the lower one of an even number.
+
 pub fn median(samples: &[f64]) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -106,6 +106,16 @@ export async function startCluster(program, folder) {
   return nodes;
 }
 
+/** Two of many writers, whose stream is on the node `queue`. */
+export function startWriters(program, folder, queue) {
+  return Promise.all(["east", "west"].map(async (name) => {
+    const node = await new Node(program, folder, name, `preset = "writers"\n queue = "${queue.url}"\n merge = "versions"`).prepare();
+    await node.start();
+    return node;
+  }));
+}
+
+
 /** A writer and a reader in a folder that goes with them. */
 export class Pair {
   static async start(program) {

@@ -8,7 +8,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { Chromium } from "./chromium.mjs";
 import { contrast, names, overflow } from "./looks.mjs";
-import { Pair, startCluster, door, traffic, until } from "./nodes.mjs";
+import { Pair, startCluster, startWriters, door, traffic, until } from "./nodes.mjs";
 
 const [program, chromium, folder] = process.argv.slice(2);
 const NARROW = { width: 360, height: 740 };
@@ -275,6 +275,48 @@ async function ofACluster(browser, { folder }) {
   }
 }
 
+async function confirm(page, button) {
+  await page.click(button);
+  await page.until(`document.querySelector("#ask").open`);
+  await page.click("#ask-yes");
+}
+
+async function ofLocks(browser, { writer }) {
+  await fetch(`${writer.url}/v1/locks/nightly%2Freport`, { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ owner: EVIL, ttl: "10m" }) });
+  await test("a lock is shown, and can be ended", { browser, url: writer.admin }, async (page) => {
+    await page.until(shows("#locks", EVIL));
+    await wellMade(page);
+    await picture(page, "locks", WIDE, false);
+    await confirm(page, "#locks button");
+    await page.until(`document.querySelector("#locks-card").hidden`);
+  });
+}
+
+async function ofWriters(browser, { folder, writer: queue }) {
+  const [east, west] = await startWriters(program, folder, queue);
+  const note = async (node) => (await node.run("SELECT note FROM t")).rows[0][0].value;
+  try {
+    await east.run("CREATE TABLE t (id INT NOT NULL PRIMARY KEY, note)");
+    await east.run("INSERT INTO t VALUES (1, 'first')");
+    await until("west has the row", () => note(west));
+    await queue.stop();
+    await east.run("UPDATE t SET note = ?", EVIL);
+    await west.run("UPDATE t SET note = 'newer'");
+    await queue.start();
+    await test("many writers are shown, and a conflict is decided", { browser, url: east.admin }, async (page) => {
+      await page.until(shows("#conflicts", EVIL));
+      await page.until(shows("#writers", "equal"));
+      await wellMade(page);
+      await picture(page, "writers", WIDE, false);
+      await confirm(page, "#conflicts button:last-child");
+      await until("west has the chosen value", async () => (await note(west)) === EVIL);
+    });
+  } finally {
+    await Promise.all([east, west].map((node) => node.stop("SIGKILL")));
+  }
+}
+
+
 const pair = await Pair.start(program);
 const browser = new Chromium(chromium);
 try {
@@ -290,6 +332,9 @@ try {
   await ofAToken(browser, pair);
   await ofSilence(browser, pair);
   await ofACluster(browser, pair);
+
+  await ofLocks(browser, pair);
+  await ofWriters(browser, pair);
 } catch (error) {
   failed += 1;
   console.log(`FAIL the console in a browser: ${error.stack}`);

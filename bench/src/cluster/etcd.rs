@@ -19,18 +19,22 @@ pub struct Etcd {
 }
 
 /// A gRPC message of short strings in the fields 1, 2, …: a `PutRequest`, or a linearizable `RangeRequest`.
-fn message(fields: &[&str]) -> Bytes {
+fn message(fields: &[&str]) -> Vec<u8> {
     let field = |(text, number): (&&str, u8)| {
         [&[number << 3 | 2, text.len() as u8], text.as_bytes()].concat()
     };
-    let body: Vec<u8> = fields.iter().zip(1..).flat_map(field).collect();
-    [&[0][..], &(body.len() as u32).to_be_bytes(), &body].concat().into()
+    fields.iter().zip(1..).flat_map(field).collect()
 }
 
-async fn call(connection: SendRequest<Bytes>, uri: &hyper::Uri, message: Bytes) -> Result<()> {
-    let request = hyper::Request::post(uri).header("content-type", "application/grpc").body(())?;
-    let (response, mut sending) = connection.ready().await?.send_request(request, false)?;
-    sending.send_data(message, true)?;
+async fn call(connection: &SendRequest<Bytes>, method: &str, message: Vec<u8>) -> Result<()> {
+    let request = hyper::Request::post(format!("http://localhost/{method}"))
+        .header("content-type", "application/grpc")
+        .body(())?;
+    let (response, mut sending) = connection.clone().ready().await?.send_request(request, false)?;
+    sending.send_data(
+        [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat().into(),
+        true,
+    )?;
     let mut body = response.await?.into_body();
     while let Some(data) = body.data().await {
         body.flow_control().release_capacity(data?.len())?;
@@ -84,10 +88,44 @@ impl Etcd {
 
     /// Requests a second: puts, or linearizable reads of keys that were put before.
     pub fn rate(&self, settings: &Settings, clients: usize, writes: bool) -> Result<f64> {
+        self.turns(settings, clients, async |connection, client, done| {
+            let key = format!("{client}/{}", if writes { done } else { done % 32 });
+            let (method, request) = if writes {
+                ("etcdserverpb.KV/Put", message(&[&key, BODY]))
+            } else {
+                ("etcdserverpb.KV/Range", message(&[&key]))
+            };
+            call(connection, method, request).await
+        })
+    }
+
+    /// Pairs of Lock and Unlock a second. Each client has one lease, whose id is its number plus 1.
+    pub fn lock_rate(&self, settings: &Settings, clients: usize, locks: usize) -> Result<f64> {
+        self.turns(settings, clients, async |connection, client, done| {
+            let (name, lease) = (format!("lock{}", client % locks), [2 << 3, client as u8 + 1]);
+            if done == 0 {
+                // For 16,383 seconds. It is refused if an earlier run has made the lease.
+                let _ = call(
+                    connection,
+                    "etcdserverpb.Lease/LeaseGrant",
+                    [&[1 << 3, 0xff, 0x7f][..], &lease].concat(),
+                )
+                .await;
+            }
+            call(connection, "v3lockpb.Lock/Lock", [message(&[&name]), lease.into()].concat())
+                .await?;
+            call(connection, "v3lockpb.Lock/Unlock", message(&[&format!("{name}/{:x}", lease[1])]))
+                .await
+        })
+    }
+
+    fn turns(
+        &self,
+        settings: &Settings,
+        clients: usize,
+        turn: impl AsyncFn(&SendRequest<Bytes>, usize, u64) -> Result<()>,
+    ) -> Result<f64> {
         let leader = self.leader()?;
-        let uri: hyper::Uri =
-            format!("http://{leader}/etcdserverpb.KV/{}", if writes { "Put" } else { "Range" })
-                .parse()?;
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
             let stream = tokio::net::TcpStream::connect(leader).await?;
             stream.set_nodelay(true)?;
@@ -97,13 +135,7 @@ impl Etcd {
             let client = async |client: usize| -> Result<u64> {
                 let mut done = 0;
                 while started.elapsed() < settings.duration() {
-                    let key = format!("{client}/{}", if writes { done } else { done % 32 });
-                    call(
-                        connection.clone(),
-                        &uri,
-                        if writes { message(&[&key, BODY]) } else { message(&[&key]) },
-                    )
-                    .await?;
+                    turn(&connection, client, done).await?;
                     done += 1;
                 }
                 Ok(done)

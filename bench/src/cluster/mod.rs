@@ -1,5 +1,7 @@
 //! Three nodes under `quorum`. They, the baselines' members and the load generator share this machine's cores and disk.
 
+mod coordination;
+
 mod etcd;
 mod hiqlite;
 mod idle;
@@ -33,6 +35,9 @@ enum Part {
     Throughput,
     Pauses,
     Idle,
+
+    Locks,
+    Spanning,
 }
 
 /// The `cluster` command.
@@ -42,6 +47,9 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     parts.iter().try_for_each(|part| match part {
         Part::Throughput => throughput::run(settings, &args.hiqlite),
         Part::Pauses => pauses::run(settings, args.changes),
+        Part::Locks => coordination::locks(settings),
+        Part::Spanning => coordination::spanning(settings),
+
         Part::Idle => idle::run(settings, args.databases),
     })
 }

@@ -1,4 +1,4 @@
-//! A node of the preset `leader`, with its data directory.
+//! A leader or follower, with its data directory.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -34,12 +34,12 @@ pub struct Files {
 
 impl Files {
     /// `node` and `database` are further lines of those sections of the configuration.
-    fn new(settings: &Settings, node: &str, database: &str) -> Result<Self> {
+    pub fn new(settings: &Settings, node: &str, database: &str) -> Result<Self> {
         let dir = settings.fresh_dir()?;
         let name = dir.path().file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let config = format!(
             "[node]\nname = '{name}'\n{node}\n[limits]\nstatement = '10m'\n\
-             [databases.main]\npreset = 'leader'\n{database}\n"
+             [databases.main]\n{database}\n"
         );
         Ok(Files { dir, name, config })
     }
@@ -62,12 +62,14 @@ impl Files {
 impl Member {
     /// Starts a leader with further lines in `[node]` and in `[databases.main]`.
     pub fn leader(settings: &Settings, node: &str, database: &str) -> Result<Self> {
-        Files::new(settings, node, &format!("role = 'leader'\n{database}"))?.start(settings)
+        Files::new(settings, node, &format!("preset = 'leader'\nrole = 'leader'\n{database}"))?
+            .start(settings)
     }
 
     /// Starts a streaming follower of `source` on an empty directory.
     pub fn follower(settings: &Settings, source: SocketAddr) -> Result<Self> {
-        let database = format!("role = 'follower'\nfollow = ['http://{source}']");
+        let database =
+            format!("preset = 'leader'\nrole = 'follower'\nfollow = ['http://{source}']");
         Files::new(settings, "", &database)?.start(settings)
     }
 

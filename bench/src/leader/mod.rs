@@ -6,10 +6,10 @@ mod bootstrap;
 mod catch_up;
 mod heal;
 mod inserts;
-mod member;
+pub mod member;
 mod proxy;
-mod traffic;
-mod visible;
+pub mod traffic;
+pub mod visible;
 
 use crate::{Result, Settings};
 

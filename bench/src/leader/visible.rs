@@ -55,7 +55,7 @@ fn at_level(settings: &Settings, level: &str, acknowledge: &str) -> Result<()> {
 }
 
 /// The times of the first and of the second read of each row.
-fn probe(leader: &Member, follower: &Member, duration: Duration) -> Result<[Latencies; 2]> {
+pub fn probe(leader: &Member, follower: &Member, duration: Duration) -> Result<[Latencies; 2]> {
     let mut writes = TcpStream::connect(leader.node.address)?;
     let mut reads = TcpStream::connect(follower.node.address)?;
     let (started, mut times) = (Instant::now(), <[Latencies; 2]>::default());

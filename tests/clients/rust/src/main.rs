@@ -359,6 +359,16 @@ async fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1);
     let mut next = || arguments.next().expect("CLIENT WHERE URL");
     let (client, place, url) = (next(), next(), next());
+    if place == "writers" {
+        for url in std::env::args().skip(3) {
+            let db = connect(&url).await.expect("a connection");
+            for name in (0..5).map(|n| format!("{client} {url} {n}")) {
+                db.execute("INSERT INTO prisma_person (name) VALUES (?)", [name]).await.unwrap();
+            }
+        }
+        return ExitCode::SUCCESS;
+    }
+
     let t = format!("{}_{place}", client.replace('-', "_"));
     let db = connect(&url).await.expect("a connection");
     let suite = Suite { client, place, url, t, db };

@@ -1,0 +1,243 @@
+//! Many writers. The first node also keeps their stream, and all share this machine's cores and disk.
+//!
+//! Each rate includes the time until every writer has merged everything.
+
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use syncline::engine::{Database, DatabaseOptions, WritersOptions};
+
+use crate::engine::{Drive, drive_clients};
+use crate::leader::member::{LONG, SHORT};
+use crate::load::{self, Kind};
+use crate::mariadb::Galera;
+use crate::node::{Node, exchange, exchange_on, free_address, get, wait_for, wait_until};
+use crate::table::{Latencies, Row, medians, per_second};
+use crate::workload::{self, Writer};
+use crate::{Result, Settings, http};
+
+const CLIENTS: usize = 64;
+
+/// Which measurements to take.
+#[derive(clap::Args)]
+pub struct Args {
+    /// Only these parts.
+    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible"])]
+    only: Vec<Part>,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy)]
+enum Part {
+    Http,
+    Engine,
+    Galera,
+    Visible,
+}
+
+/// The `writers` command.
+pub fn run(settings: &Settings, args: &Args) -> Result<()> {
+    args.only.iter().try_for_each(|part| {
+        match part {
+            Part::Http => over_http(settings),
+            Part::Engine => in_process(settings),
+            Part::Galera => beside_galera(settings),
+            Part::Visible => visible(settings),
+        }?
+        .publish(settings)
+    })
+}
+
+fn table() -> String {
+    workload::CREATE.replace("PRIMARY KEY", "PRIMARY KEY AUTOINCREMENT")
+}
+
+struct Writers {
+    nodes: Vec<Node>,
+    _dir: tempfile::TempDir,
+}
+
+impl Writers {
+    /// With 0 writers, it is one plain node.
+    fn start(settings: &Settings, writers: usize) -> Result<Writers> {
+        let (dir, first) = (settings.fresh_dir()?, free_address()?);
+        let start = |i: usize| {
+            let (folder, config) = (
+                dir.path().join(i.to_string()),
+                format!(
+                    "[node]\nname = 'w{i}'\n[databases.main]\npreset = 'writers'\nqueue = 'http://{first}'"
+                ),
+            );
+            std::fs::create_dir(&folder)?;
+            let node = Node::spawn_at(
+                if i == 0 { first } else { free_address()? },
+                settings,
+                &folder,
+                (writers > 0).then_some(&config),
+            )?;
+            wait_for(node.address, "/ready", SHORT).map(|_| node)
+        };
+        let all =
+            Writers { nodes: (0..writers.max(1)).map(start).collect::<Result<_>>()?, _dir: dir };
+        all.nodes[0].sql(&[&table()])?;
+        all.nodes.iter().try_for_each(|node| {
+            wait_until("the table", SHORT, || {
+                node.sql(&["INSERT INTO bench (client, body) VALUES (0, '')"]).map(|_| true)
+            })
+        })?;
+        all.wait_merged().map(|()| all)
+    }
+
+    fn wait_merged(&self) -> Result<()> {
+        let status = |Node { admin, .. }: &Node| {
+            Ok(serde_json::from_str::<Value>(&exchange(
+                *admin,
+                get(*admin, "/v1/status").as_bytes(),
+            )?)?["databases"][0]
+                .take())
+        };
+        wait_until("equal writers", LONG, || {
+            let all = self.nodes.iter().map(status).collect::<Result<Vec<_>>>()?;
+            Ok(all.iter().all(|it| {
+                it["tables"] == all[0]["tables"]
+                    && it["held"] == 0
+                    && it["writers"]["unconfirmed"].as_u64() < Some(1)
+            }))
+        })
+    }
+
+    /// Inserts a second at the first `loaded` nodes together.
+    fn rate(&self, settings: &Settings, loaded: usize, more: &[&str]) -> Result<f64> {
+        let rate = std::thread::scope(|scope| {
+            let loads: Vec<_> = self.nodes[..loaded]
+                .iter()
+                .map(|node| {
+                    scope.spawn(|| http::load(settings, node.address, CLIENTS, Kind::Insert, more))
+                })
+                .collect();
+            loads
+                .into_iter()
+                .map(|load| Ok(load.join().expect("it does not panic")?.rate))
+                .sum::<Result<f64>>()
+        })?;
+        with_tail(settings, rate, || self.wait_merged())
+    }
+}
+
+fn with_tail(settings: &Settings, rate: f64, wait: impl FnOnce() -> Result<()>) -> Result<f64> {
+    let ended = Instant::now();
+    wait().map(|()| rate * settings.seconds / (settings.seconds + ended.elapsed().as_secs_f64()))
+}
+
+fn over_http(settings: &Settings) -> Result<Row> {
+    let rate = |writers| Writers::start(settings, writers)?.rate(settings, 1, &[]);
+    let [ours, base, of_three] = medians(settings, || Ok([rate(1)?, rate(0)?, rate(3)?]))?;
+    let notes = format!("{} while two more writers merge on the same cores", per_second(of_three));
+    Ok(Row {
+        notes,
+        ..Row::rates(
+            settings,
+            "writers: one node with its stream, 64 connections",
+            [ours, base],
+            "as the only writer",
+            "≥ 0.8",
+        )
+    })
+}
+
+fn in_process(settings: &Settings) -> Result<Row> {
+    let rate = |is_one_of_many: bool| {
+        let (dir, stream) = (settings.fresh_dir()?, Writers::start(settings, 0)?);
+        let mut options = DatabaseOptions::writer(dir.path().join("main.db"));
+        if is_one_of_many {
+            options.replication.own_disk = true;
+            options.replication.queue =
+                Some(syncline::queue::broker(&format!("http://{}", stream.nodes[0].address))?);
+            options.replication.writers = Some(WritersOptions::default());
+        }
+        let database = Database::open(options)?;
+        workload::execute(&database, &table())?;
+        let rate = drive_clients(
+            (0..CLIENTS).map(|client| Writer::new(&database, client as i64)).collect(),
+            settings.duration(),
+            Drive::Tasks,
+        )?
+        .rate;
+        let rate = with_tail(settings, rate, || {
+            wait_until("confirmation", LONG, || {
+                Ok(database.status().writers.is_none_or(|it| it.unconfirmed == 0))
+            })
+        });
+        database.close();
+        rate
+    };
+    Ok(Row::rates(
+        settings,
+        "writers: 64 tasks in one process",
+        medians(settings, || Ok([rate(true)?, rate(false)?]))?,
+        "as the only writer",
+        "≥ 0.6",
+    ))
+}
+
+fn beside_galera(settings: &Settings) -> Result<Row> {
+    let galera = Galera::start(settings)?;
+    let rows = (galera.rate(CLIENTS, 10 * CLIENTS)? * settings.seconds / 3.0) as usize;
+    let rates = medians(settings, || {
+        let ours = Writers::start(settings, 3)?.rate(settings, 3, &[])?;
+        Ok([ours, galera.rate(CLIENTS, rows)?])
+    })?;
+    let row = Row::rates(
+        settings,
+        "writers: three nodes, 64 connections each",
+        rates,
+        "Galera",
+        if settings.delay_us == 0 { "≥ 3" } else { "≥ 10" },
+    );
+    Ok(Row { notes: "Galera syncs each commit and has 4 appliers; it certifies before it answers, and we do not".into(), ..row })
+}
+
+/// Between the two writers that do not keep the stream.
+fn visible(settings: &Settings) -> Result<Row> {
+    let writers = Writers::start(settings, 3)?;
+    let mut idle = probe(settings, &writers)?;
+    let mut busy = std::thread::scope(|scope| {
+        let load = scope.spawn(|| writers.rate(settings, 3, &["--rate=300"]));
+        probe(settings, &writers)
+            .and_then(|times| load.join().expect("it does not panic").map(|_| times))
+    })?;
+    Ok(Row {
+        what: format!(
+            "writers: visible at another, 300 writes/s at each of three, {}",
+            settings.sync_label()
+        ),
+        ours: format!("p50 {:.2} p99 {:.2} ms", busy.quantile(0.5), busy.quantile(0.99)),
+        baseline: format!("p50 {:.2} ms without load", idle.quantile(0.5)),
+        ratio: None,
+        asked: "p50 < 10 ms".into(),
+        notes: "polled over HTTP every 0.3 ms".into(),
+    })
+}
+
+fn probe(settings: &Settings, writers: &Writers) -> Result<Latencies> {
+    let (from, to) = (writers.nodes[1].address, writers.nodes[2].address);
+    let (mut writes, mut reads, started, mut times) =
+        (TcpStream::connect(from)?, TcpStream::connect(to)?, Instant::now(), Latencies::default());
+    while started.elapsed() < settings.duration() {
+        let answer: Value = serde_json::from_str(&exchange_on(&mut writes, &load::write(from))?.1)?;
+        let (begun, id) = (
+            Instant::now(),
+            answer["results"][0]["response"]["result"]["last_insert_rowid"]
+                .as_str()
+                .ok_or("the insert failed")?
+                .parse()?,
+        );
+        while !exchange_on(&mut reads, &load::read(to, id))?.1.contains(workload::BODY)
+            && begun.elapsed() < SHORT
+        {
+            std::thread::sleep(Duration::from_micros(300));
+        }
+        times.record(begun.elapsed());
+    }
+    Ok(times)
+}
