@@ -171,8 +171,29 @@ fn what_nodes_answer_is_what_the_reference_lists() {
     voters.iter_mut().for_each(|node| node.start_with(&members));
     voters[0].wait_ready();
     met.extend(described(&Scrape::of(&voters[0]), &table));
+    met.extend(
+        with_queues(dir.path(), &writer).iter().flat_map(|scrape| described(scrape, &table)),
+    );
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
+}
+
+/// Of a leader with a destination, and of one of many writers.
+fn with_queues(dir: &std::path::Path, host: &Node) -> [Scrape; 2] {
+    let start = |name, database: &str| {
+        let mut node =
+            Node::new(dir, name, &format!("queue = 'http://{}'\n{database}", host.listen));
+        node.start();
+        node.wait_ready();
+        node
+    };
+    let (east, one_of_many) =
+        (start("east", "preset = 'relay'"), start("one", "preset = 'writers'"));
+    let _west = start("west", &format!("preset = 'relay'\nfollow = ['http://{}']", east.listen));
+    wait_until("the destination reports", || {
+        Scrape::of(&east).text.contains("syncline_destination_lag_commits{")
+    });
+    [&east, &one_of_many].map(Scrape::of)
 }
 
 fn tells_what_happened(writer: &Scrape, reader: &Scrape) {

@@ -13,7 +13,6 @@
 //! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
-
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
@@ -57,8 +56,6 @@ mod postgres;
 mod read;
 mod reader;
 mod relay;
-mod writers;
-
 mod report;
 mod served;
 mod sync;
@@ -66,6 +63,7 @@ mod table;
 mod visible;
 mod websocket;
 mod workload;
+mod writers;
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -158,7 +156,6 @@ enum Bench {
     Relay(relay::Args),
     /// Many writers.
     Writers(writers::Args),
-
     /// Comparing and syncing two databases.
     Sync(sync::Args),
     /// A CSV file into a node.
@@ -206,7 +203,6 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Cluster(args) => cluster::run(settings, &args),
         Bench::Relay(args) => relay::run(settings, &args),
         Bench::Writers(args) => writers::run(settings, &args),
-
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),

@@ -54,8 +54,8 @@ impl MariaDb {
 
     /// Starts both servers and creates the table.
     pub fn start(settings: &Settings) -> Result<Self> {
-        let primary = Server::start(settings, PRIMARY)?;
-        let replica = Server::start(settings, REPLICA)?;
+        let primary = Server::start(settings, PRIMARY, None)?;
+        let replica = Server::start(settings, REPLICA, None)?;
         replica.sql(&format!(
             "CHANGE MASTER TO master_host = '127.0.0.1', master_port = {}, master_user = 'root'; \
              START SLAVE",
@@ -94,7 +94,7 @@ impl MariaDb {
 pub struct Galera(Vec<Server>);
 
 impl Galera {
-    /// All begin empty, so none needs a state transfer.
+    /// All begin empty, so each is given the position of the first in place of a state transfer.
     pub fn start(settings: &Settings) -> Result<Galera> {
         let (first, mut servers) = (free_address()?, Vec::<Server>::new());
         for i in 0..3 {
@@ -106,7 +106,8 @@ impl Galera {
                  --wsrep-cluster-address=gcomm://{join} --wsrep-provider-options=gmcast.listen_addr=tcp://{own};ist.recv_addr={}",
                 free_address()?
             );
-            servers.push(Server::start(settings, &options.split(' ').collect::<Vec<_>>())?);
+            let state = servers.first().map(Server::galera_state).transpose()?;
+            servers.push(Server::start(settings, &options.split(' ').collect::<Vec<_>>(), state)?);
             wait_until("Galera", WITHIN, || Ok(servers[i].status("wsrep_local_state")? == 4.0))?;
         }
         servers[0].sql(CREATE)?;
@@ -144,13 +145,16 @@ struct Server {
 }
 
 impl Server {
-    fn start(settings: &Settings, options: &[&str]) -> Result<Self> {
+    fn start(settings: &Settings, options: &[&str], galera_state: Option<String>) -> Result<Self> {
         let (dir, port) = (settings.fresh_dir()?, free_address()?.port());
         let mut common = vec![format!("--datadir={}", dir.path().join("data").display())];
         common.extend(is_root().then(|| "--user=root".into()));
         let mut install = program("mariadb-install-db")?;
         install.env_remove("LD_PRELOAD").args(&common);
         checked(install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]))?;
+        galera_state
+            .map(|state| std::fs::write(dir.path().join("data/grastate.dat"), state))
+            .transpose()?;
         let mut command = program("mariadbd")?;
         command.args(common).args(options).arg(format!("--port={port}"));
         command.args(["--bind-address=127.0.0.1", "--socket=socket", "--max-connections=300"]);
@@ -182,6 +186,15 @@ impl Server {
 
     fn sql(&self, sql: &str) -> Result<String> {
         Ok(checked(self.client("mariadb")?.args(["-NBe", sql]))?.trim().to_owned())
+    }
+
+    fn galera_state(&self) -> Result<String> {
+        let uuid = self.sql("SHOW STATUS LIKE 'wsrep_local_state_uuid'")?;
+        Ok(format!(
+            "version: 2.1\nuuid: {}\nseqno: {}\n",
+            uuid.rsplit('\t').next().unwrap_or_default(),
+            self.status("wsrep_last_committed")?
+        ))
     }
 
     fn status(&self, name: &str) -> Result<f64> {

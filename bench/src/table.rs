@@ -65,7 +65,6 @@ pub fn medians<const N: usize>(
 }
 
 /// The median; the lower one of an even number.
-
 pub fn median(samples: &[f64]) -> f64 {
     let mut sorted = samples.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -25,14 +25,23 @@ _syncline() {
             syncline,config)
                 cmd="syncline__subcmd__config"
                 ;;
+            syncline,conflicts)
+                cmd="syncline__subcmd__conflicts"
+                ;;
             syncline,demo)
                 cmd="syncline__subcmd__demo"
                 ;;
             syncline,diff)
                 cmd="syncline__subcmd__diff"
                 ;;
+            syncline,end)
+                cmd="syncline__subcmd__end"
+                ;;
             syncline,explain)
                 cmd="syncline__subcmd__explain"
+                ;;
+            syncline,forward)
+                cmd="syncline__subcmd__forward"
                 ;;
             syncline,gateway)
                 cmd="syncline__subcmd__gateway"
@@ -48,6 +57,9 @@ _syncline() {
                 ;;
             syncline,import)
                 cmd="syncline__subcmd__import"
+                ;;
+            syncline,lock)
+                cmd="syncline__subcmd__lock"
                 ;;
             syncline,promote)
                 cmd="syncline__subcmd__promote"
@@ -124,6 +136,48 @@ _syncline() {
             syncline__subcmd__config__subcmd__help,show)
                 cmd="syncline__subcmd__config__subcmd__help__subcmd__show"
                 ;;
+            syncline__subcmd__conflicts,help)
+                cmd="syncline__subcmd__conflicts__subcmd__help"
+                ;;
+            syncline__subcmd__conflicts,list)
+                cmd="syncline__subcmd__conflicts__subcmd__list"
+                ;;
+            syncline__subcmd__conflicts,resolve)
+                cmd="syncline__subcmd__conflicts__subcmd__resolve"
+                ;;
+            syncline__subcmd__conflicts,show)
+                cmd="syncline__subcmd__conflicts__subcmd__show"
+                ;;
+            syncline__subcmd__conflicts__subcmd__help,help)
+                cmd="syncline__subcmd__conflicts__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__conflicts__subcmd__help,list)
+                cmd="syncline__subcmd__conflicts__subcmd__help__subcmd__list"
+                ;;
+            syncline__subcmd__conflicts__subcmd__help,resolve)
+                cmd="syncline__subcmd__conflicts__subcmd__help__subcmd__resolve"
+                ;;
+            syncline__subcmd__conflicts__subcmd__help,show)
+                cmd="syncline__subcmd__conflicts__subcmd__help__subcmd__show"
+                ;;
+            syncline__subcmd__end,help)
+                cmd="syncline__subcmd__end__subcmd__help"
+                ;;
+            syncline__subcmd__end,lock)
+                cmd="syncline__subcmd__end__subcmd__lock"
+                ;;
+            syncline__subcmd__end,transaction)
+                cmd="syncline__subcmd__end__subcmd__transaction"
+                ;;
+            syncline__subcmd__end__subcmd__help,help)
+                cmd="syncline__subcmd__end__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__end__subcmd__help,lock)
+                cmd="syncline__subcmd__end__subcmd__help__subcmd__lock"
+                ;;
+            syncline__subcmd__end__subcmd__help,transaction)
+                cmd="syncline__subcmd__end__subcmd__help__subcmd__transaction"
+                ;;
             syncline__subcmd__held,discard)
                 cmd="syncline__subcmd__held__subcmd__discard"
                 ;;
@@ -163,14 +217,23 @@ _syncline() {
             syncline__subcmd__help,config)
                 cmd="syncline__subcmd__help__subcmd__config"
                 ;;
+            syncline__subcmd__help,conflicts)
+                cmd="syncline__subcmd__help__subcmd__conflicts"
+                ;;
             syncline__subcmd__help,demo)
                 cmd="syncline__subcmd__help__subcmd__demo"
                 ;;
             syncline__subcmd__help,diff)
                 cmd="syncline__subcmd__help__subcmd__diff"
                 ;;
+            syncline__subcmd__help,end)
+                cmd="syncline__subcmd__help__subcmd__end"
+                ;;
             syncline__subcmd__help,explain)
                 cmd="syncline__subcmd__help__subcmd__explain"
+                ;;
+            syncline__subcmd__help,forward)
+                cmd="syncline__subcmd__help__subcmd__forward"
                 ;;
             syncline__subcmd__help,gateway)
                 cmd="syncline__subcmd__help__subcmd__gateway"
@@ -186,6 +249,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help,import)
                 cmd="syncline__subcmd__help__subcmd__import"
+                ;;
+            syncline__subcmd__help,lock)
+                cmd="syncline__subcmd__help__subcmd__lock"
                 ;;
             syncline__subcmd__help,promote)
                 cmd="syncline__subcmd__help__subcmd__promote"
@@ -231,6 +297,21 @@ _syncline() {
                 ;;
             syncline__subcmd__help__subcmd__config,show)
                 cmd="syncline__subcmd__help__subcmd__config__subcmd__show"
+                ;;
+            syncline__subcmd__help__subcmd__conflicts,list)
+                cmd="syncline__subcmd__help__subcmd__conflicts__subcmd__list"
+                ;;
+            syncline__subcmd__help__subcmd__conflicts,resolve)
+                cmd="syncline__subcmd__help__subcmd__conflicts__subcmd__resolve"
+                ;;
+            syncline__subcmd__help__subcmd__conflicts,show)
+                cmd="syncline__subcmd__help__subcmd__conflicts__subcmd__show"
+                ;;
+            syncline__subcmd__help__subcmd__end,lock)
+                cmd="syncline__subcmd__help__subcmd__end__subcmd__lock"
+                ;;
+            syncline__subcmd__help__subcmd__end,transaction)
+                cmd="syncline__subcmd__help__subcmd__end__subcmd__transaction"
                 ;;
             syncline__subcmd__help__subcmd__held,discard)
                 cmd="syncline__subcmd__help__subcmd__held__subcmd__discard"
@@ -284,7 +365,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -599,8 +680,154 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__conflicts)
+            opts="-h --help list show resolve help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__help)
+            opts="list show resolve help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__help__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__help__subcmd__resolve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__help__subcmd__show)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__list)
+            opts="-h --database --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__resolve)
+            opts="-h --database --take --value --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --take)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --value)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__conflicts__subcmd__show)
+            opts="-h --database --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help readers leader quorum"
+            opts="-h --port --for --no-traffic --help readers leader quorum relay writers"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -659,6 +886,112 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__end)
+            opts="-h --help lock transaction help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__help)
+            opts="lock transaction help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__help__subcmd__lock)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__help__subcmd__transaction)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__lock)
+            opts="-h --database --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__end__subcmd__transaction)
+            opts="-h --database --commit --abort --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__explain)
             opts="-c -h --config --from --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -676,6 +1009,32 @@ _syncline() {
                     ;;
                 --from)
                     COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__forward)
+            opts="-h --database --name --log-format --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --name)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --log-format)
+                    COMPREPLY=($(compgen -W "text json" -- "${cur}"))
                     return 0
                     ;;
                 *)
@@ -908,7 +1267,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway help"
+            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1047,6 +1406,62 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__conflicts)
+            opts="list show resolve"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__conflicts__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__conflicts__subcmd__resolve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__conflicts__subcmd__show)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__demo)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1075,7 +1490,63 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__end)
+            opts="lock transaction"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__end__subcmd__lock)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__end__subcmd__transaction)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__explain)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__forward)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1202,6 +1673,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__import)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__lock)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1435,6 +1920,28 @@ _syncline() {
                     return 0
                     ;;
                 --batch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__lock)
+            opts="-h --ttl --wait --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --ttl)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --wait)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -202,3 +202,35 @@ groups:
           summary: "{{ $labels.database }} keeps changing its epoch"
           description: "Nodes stall or lose each other for longer than cluster.lease. Find the cause, or raise the lease."
           runbook: docs/operating.md#a-cluster-needs-attention
+      - alert: SynclineQueueDown
+        expr: syncline_queue_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.database }} cannot use its queue"
+          description: "Writes go on, but do not reach the other sites. `syncline status` has the cause."
+          runbook: docs/relay.md#when-the-queue-fails
+      - alert: SynclineDestinationBehind
+        expr: syncline_destination_lag_seconds > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A destination of {{ $labels.database }} is behind"
+          description: "The leader keeps its log for it, up to log.keep_size. Check the destination and its link."
+          runbook: docs/relay.md#watching-and-sizing
+      - alert: SynclineWritersDiffer
+        expr: syncline_writers_differing > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The writers of {{ $labels.database }} differ"
+          description: "They have not repaired it by themselves. `syncline status` has the next step."
+          runbook: docs/writers.md#coming-and-going
+      - alert: SynclineTransactionStuck
+        expr: syncline_prepared_seconds > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.database }} waits for a spanning transaction"
+          description: "It takes no writes until the deciding database is back, or an operator ends the transaction."
+          runbook: docs/locks.md#ending-one-by-hand

@@ -234,7 +234,6 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Transaction => hrana::spanning::answer(node, call).await,
         Route::TransactionPhase => hrana::spanning::answer_phase(node, database()?, call).await,
         Route::TransactionEnd => admin::end_transaction(node, database()?, item, call).await,
-
         Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
         Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
         Route::SessionEnd => gateway()?.end(item, &call),

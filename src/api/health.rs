@@ -152,6 +152,10 @@ mod tests {
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
             replication: None,
+            queue: None,
+            writers: None,
+            locks: Vec::new(),
+            prepared: None,
             name: "main".into(),
             role,
             state: State::Stale,

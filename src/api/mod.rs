@@ -46,7 +46,6 @@ mod health;
 mod hrana;
 mod http;
 mod locks;
-
 mod metrics;
 mod names;
 mod node;

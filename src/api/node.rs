@@ -39,7 +39,6 @@ pub(super) struct Node {
     /// Streams that outlive their request.
     pub streams: Arc<Streams>,
     pub forwarder: Forwarder,
-
     pub coordinator: Coordinator,
     /// Limits concurrent snapshots.
     pub snapshots: Arc<Semaphore>,

@@ -189,7 +189,6 @@ impl Server {
             guard: Arc::new(guard.logins(self.logins, self.audit.clone())),
             advertise: self.advertise.trim_end_matches('/').to_owned(),
             coordinator: Coordinator::start(self.databases.values().cloned()),
-
             databases: self.databases,
             default,
             opening: self.opening,

@@ -63,7 +63,6 @@ pub enum Command {
     Forward(forward::ForwardArgs),
     /// Lists or decides the conflicts between many writers.
     Conflicts(conflicts::ConflictsArgs),
-
     /// Runs a command while it holds a lock, so on one machine at a time.
     Lock(lock::LockArgs),
     /// Ends a lock or a prepared transaction.

@@ -9,7 +9,6 @@
 //! gateway    a database for diff and sync elsewhere        import      a CSV or SQLite file
 //! token      access tokens               cluster             a leader's followers
 //! forward    a log to a queue            conflicts           columns that many writers wrote
-
 //! lock       a command under a lock      end                 a lock or a prepared transaction
 //! ```
 //!
@@ -29,8 +28,6 @@ mod conflicts;
 mod demo;
 mod diff;
 mod end;
-mod lock;
-
 mod exit;
 mod explain;
 mod followers;
@@ -38,6 +35,7 @@ mod forward;
 mod gateway;
 mod held;
 mod import;
+mod lock;
 mod log;
 mod output;
 mod queues;
@@ -83,7 +81,6 @@ pub fn run(command: Command) -> Outcome {
         Command::Gateway(arguments) => gateway::run(&arguments),
         Command::Forward(arguments) => forward::run(&arguments),
         Command::Conflicts(arguments) => conflicts::run(&arguments),
-
         Command::Lock(arguments) => lock::run(&arguments),
         Command::End(arguments) => end::run(&arguments),
     }

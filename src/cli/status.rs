@@ -153,7 +153,6 @@ pub fn notes(database: &DatabaseStatus) -> String {
     }
     out.push_str(&followers::describe(database));
     out.push_str(&super::queues::describe(database));
-
     out.push_str(&super::end::describe(database));
     let destinations = || database.queue.iter().flat_map(|queue| &queue.destinations);
     let listed = || database.replication.iter().flat_map(|replication| &replication.followers);

@@ -73,7 +73,6 @@ pub struct DatabaseStatus {
     pub queue: Option<QueueStatus>,
     /// Set if the node leads one of many writers.
     pub writers: Option<WritersStatus>,
-
     /// The locks that are held.
     #[serde(default)]
     pub locks: Vec<Lock>,

@@ -17,7 +17,6 @@
 mod admin;
 mod failure;
 mod locks;
-
 mod sql;
 mod transaction;
 

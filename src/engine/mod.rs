@@ -8,7 +8,6 @@
 //!    backing   peers       the systems: a shared backing database; nodes with disks of their own;
 //!     relay   writers      a queue between datacenters; many writers
 //!        spanning          transactions over several databases
-
 //!        database          the handle: sessions, history, status, held commits, verify
 //! read    write   follow   the read pool; group commit over a `Leader`; polling an `Upstream`
 //!        replica           one copy for every role: catch up, rebuild, hold, recount, trim
@@ -30,7 +29,6 @@ mod relay;
 mod replica;
 mod roles;
 mod spanning;
-
 mod sql;
 mod state;
 mod write;

@@ -166,7 +166,6 @@ pub(crate) struct WriterBeat {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "a message lives only while it is encoded or merged")]
-
 pub(crate) enum StreamMessage<B = WriterBatch> {
     Batch(B),
     Beat(WriterBeat),

@@ -54,7 +54,7 @@ pub(super) fn is_refusal(error: &Error) -> bool {
 }
 
 pub(crate) fn refusal(why: impl std::fmt::Display) -> Error {
-    Error::invalid("MERGE_REFUSED", format!("{why}"))
+    Error::invalid("MERGE_REFUSED", why.to_string())
         .hint("nothing was changed; put right what is in its way, and repeat it")
 }
 

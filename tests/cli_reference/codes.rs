@@ -35,6 +35,19 @@ const CONSTRUCTORS: &[(&str, &str)] = &[
 /// What the places that name a code do not say, because it is put together elsewhere: kind, sentence, hint, module.
 const ELSEWHERE: &[(&str, [&str; 4])] = &[
     (
+        "MERGE_REFUSED",
+        ["Invalid", "the transaction does not fit at its place in the stream", "", ""],
+    ),
+    (
+        "TRANSACTION_INVALID",
+        [
+            "Invalid",
+            "a spanning transaction has a statement or condition that it cannot run",
+            "",
+            "",
+        ],
+    ),
+    (
         "AUTH_REQUIRED",
         [
             "Forbidden",
@@ -111,6 +124,7 @@ const ELSEWHERE: &[(&str, [&str; 4])] = &[
 /// What looks like a code and is none: words for the machine's environment and of SQL, …
 const NO_CODES: &[&str] = &[
     "SQLITE_",
+    "AWS_",
     "SYNCLINE_",
     "OTEL_",
     "CARGO_",

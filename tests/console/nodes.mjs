@@ -115,7 +115,6 @@ export function startWriters(program, folder, queue) {
   }));
 }
 
-
 /** A writer and a reader in a folder that goes with them. */
 export class Pair {
   static async start(program) {

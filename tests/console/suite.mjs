@@ -316,7 +316,6 @@ async function ofWriters(browser, { folder, writer: queue }) {
   }
 }
 
-
 const pair = await Pair.start(program);
 const browser = new Chromium(chromium);
 try {
@@ -332,7 +331,6 @@ try {
   await ofAToken(browser, pair);
   await ofSilence(browser, pair);
   await ofACluster(browser, pair);
-
   await ofLocks(browser, pair);
   await ofWriters(browser, pair);
 } catch (error) {

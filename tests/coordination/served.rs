@@ -108,6 +108,22 @@ fn an_operator_ends_a_transaction_whose_decider_is_gone() {
 }
 
 #[test]
+fn a_part_that_no_follower_has_does_not_overwrite_the_previous_decision() {
+    let mut trio = Trio::start("leader", "").with(&[TABLE]);
+    trio.nodes[1..].iter_mut().for_each(|node| node.kill());
+    let (leader, body) = (&trio.nodes[0], json!({"databases": {"main": [], "west": []}}));
+    let before = status(leader, "west")["position"].take();
+    assert_eq!(
+        http(leader.listen, "POST /v1/transactions", "syncline-timeout: 1s", &body).1["code"],
+        "TRANSACTION_ABORTED"
+    );
+    eventually("it has tried to recover", || leader.logged().contains("wait for the decision"));
+    assert_eq!(status(leader, "west")["position"], before);
+    trio.nodes[1..].iter_mut().for_each(Peer::restart);
+    trio.wait_equal();
+}
+
+#[test]
 fn a_transaction_needs_the_scope_write_on_each_database_at_each_node() {
     let site = Site::new();
     let tool = site.node("tool", "");

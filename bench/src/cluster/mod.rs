@@ -1,7 +1,6 @@
 //! Three nodes under `quorum`. They, the baselines' members and the load generator share this machine's cores and disk.
 
 mod coordination;
-
 mod etcd;
 mod hiqlite;
 mod idle;
@@ -35,7 +34,6 @@ enum Part {
     Throughput,
     Pauses,
     Idle,
-
     Locks,
     Spanning,
 }
@@ -49,7 +47,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Pauses => pauses::run(settings, args.changes),
         Part::Locks => coordination::locks(settings),
         Part::Spanning => coordination::spanning(settings),
-
         Part::Idle => idle::run(settings, args.databases),
     })
 }

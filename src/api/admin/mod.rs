@@ -7,7 +7,6 @@
 //! | `POST …/held/ID/replay` | applies it again as a new commit, at the writer |
 //! | `DELETE …/held/ID`, `POST …/held/ID/discard` | forgets it |
 //! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
-
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
 //! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer"}` |
@@ -85,7 +84,6 @@ fn database_json(status: &Status) -> Value {
         "replication": status.replication,
         "queue": status.queue,
         "writers": status.writers,
-
         "locks": status.locks,
         "prepared": status.prepared,
         "healed": healed,

@@ -7,7 +7,6 @@ import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
 import { showLocks } from "./locks.js";
-
 import { showQueue } from "./queue.js";
 import { lookAtConflicts, showWriters } from "./writers.js";
 import { queryBox } from "./query.js";
@@ -177,7 +176,6 @@ function showAll() {
   showCopies({ status, database: current, comparison, now: now(), moves });
   showQueue(current);
   showWriters(current);
-
   showLocks(current);
   showTables(current, comparison);
 }

@@ -85,7 +85,6 @@ pub(in crate::api) async fn answer(
             open => open?,
         };
     open.stream().set_fence(&head.headers)?;
-
     let begun = if belongs_to_writer(database, &options, open.stream()) {
         BatchStart::NeedsWriter(open)
     } else {

@@ -17,7 +17,6 @@
 //! [`stateless`] runs one statement or one batch that is its own stream (`/v1/execute`, `/v1/batch`); [`statements`]
 //! does so in the form before that (`POST /`).
 //! [`spanning`] runs statements for several databases as one transaction.
-
 //!
 //! [`request`] is what arrives, [`program`] turns it into the engine's terms, [`operation`] runs one request,
 //! [`json`] writes what leaves, [`stream`] keeps what outlives a request, [`pipeline`] runs it all,
@@ -40,7 +39,6 @@ mod relayed;
 mod request;
 mod socket;
 pub(super) mod spanning;
-
 mod stateless;
 mod statements;
 mod stream;

@@ -226,7 +226,6 @@ impl PipelineRun<'_> {
         stream: &mut SqlStream,
     ) -> Result<Option<Box<Response>>> {
         stream.set_fence(self.headers)?;
-
         self.out.raw(r#"{"results":["#);
         if belongs_to_writer(self.database, &self.options, stream) {
             return Box::pin(self.forward(stream, 0)).await;

@@ -135,7 +135,6 @@ pub(super) struct Condition {
     pub kind: ConditionType,
     /// Of `ok` and `error`.
     pub step: Option<usize>,
-
     /// In a spanning transaction: whose step is meant, if not the own.
     pub database: Option<String>,
     /// Of `not`.

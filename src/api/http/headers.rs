@@ -23,7 +23,6 @@ pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");
 pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-acknowledge");
 /// `NAME=TOKEN`: writes happen only while that token holds the lock.
 pub(crate) const LOCK: HeaderName = HeaderName::from_static("syncline-lock");
-
 /// How long the caller waits.
 pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("syncline-timeout");
 /// The client's own id of a write.

@@ -84,7 +84,6 @@ pub(crate) enum Route {
     Transaction,
     TransactionPhase,
     TransactionEnd,
-
     SessionBegin,
     SessionCall,
     SessionEnd,
@@ -121,7 +120,6 @@ impl Route {
             Route::ConflictResolve => Some("conflict_resolve"),
             Route::LockEnd => Some("lock_end"),
             Route::TransactionEnd => Some("transaction_end"),
-
             Route::Promote => Some("promote"),
             Route::Resolve => Some("resolve"),
             Route::RemoveFollower => Some("remove_follower"),
@@ -168,7 +166,6 @@ const OPERATORS: &[Listener] = &[Listener::Operators];
 const BOTH: &[Listener] = &[Listener::Clients, Listener::Operators];
 const READ: Permission = Permission::On(Scopes::READ);
 const WRITE: Permission = Permission::On(Scopes::WRITE);
-
 const SEE: Permission = Permission::On(Scopes::READ.or(Scopes::REPLICATE));
 const REPLICATE: Permission = Permission::On(Scopes::REPLICATE);
 const ADMIN: Permission = Permission::On(Scopes::ADMIN);
@@ -205,7 +202,6 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Delete,  "/v1/locks/{item}",                       Route::LockRelease,  WRITE),
     row(CLIENTS,   Post,    "/v1/transactions",                       Route::Transaction,  Permission::Token),
     row(CLIENTS,   Post,    "/v1/databases/{db}/transaction",         Route::TransactionPhase, Permission::On(Scopes::WRITE.or(Scopes::REPLICATE))),
-
     row(CLIENTS,   Post,    "/v1/gateway",                            Route::SessionBegin, REPLICATE),
     row(CLIENTS,   Post,    "/v1/gateway/{item}",                     Route::SessionCall,  REPLICATE),
     row(CLIENTS,   Delete,  "/v1/gateway/{item}",                     Route::SessionEnd,   REPLICATE),
@@ -227,7 +223,6 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(OPERATORS, Post,    "/v1/databases/{db}/conflicts/{item}/resolve", Route::ConflictResolve, ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/locks/{item}/end",    Route::LockEnd,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/transactions/{item}/end", Route::TransactionEnd, ADMIN),
-
     row(OPERATORS, Post,    "/v1/databases/{db}/verify",              Route::Verify,       ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/promote",             Route::Promote,      ADMIN),
     row(OPERATORS, Post,    "/v1/databases/{db}/resolve",             Route::Resolve,      ADMIN),

@@ -155,6 +155,11 @@ fn observe(status: &Status) {
         set("syncline_lag_seconds", stale.as_secs_f64());
     }
     set("syncline_held", status.held as f64);
+    set("syncline_locks", status.locks.len() as f64);
+    set(
+        "syncline_prepared_seconds",
+        status.prepared.as_ref().map_or(0.0, |it| it.age_ms as f64 / 1000.0),
+    );
     set("syncline_readers", status.readers.len() as f64);
     for role in [Role::Writer, Role::Reader] {
         gauge!("syncline_role", "database" => name(), "role" => role.as_str())
@@ -248,6 +253,10 @@ mod tests {
         };
         let status = Status {
             replication: None,
+            queue: None,
+            writers: None,
+            locks: Vec::new(),
+            prepared: None,
             name: "m".into(),
             role: Role::Reader,
             state: State::Ok,

@@ -45,6 +45,8 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_digest_mismatch_total", Counter, DB, "Times that two copies that should be equal were not"),
     metric("syncline_heal_total", Counter, &["database", "rung"], "What HEAL did, by rung of the ladder"),
     metric("syncline_held", Gauge, DB, "Things held: undone or not applied, and kept for a decision"),
+    metric("syncline_locks", Gauge, DB, "Locks that are held"),
+    metric("syncline_prepared_seconds", Gauge, DB, "Age of the spanning transaction for which writes wait, or 0"),
     metric("syncline_readers", Gauge, DB, "Readers that this writer has heard of lately"),
     metric("syncline_reader_lag_commits", Gauge, &["database", "reader"], "Commits that a reader had not yet when this writer last heard of it"),
     metric("syncline_reader_seen_seconds", Gauge, &["database", "reader"], "Time since this writer last heard of a reader"),

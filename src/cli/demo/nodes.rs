@@ -272,7 +272,8 @@ mod tests {
     #[test]
     fn each_configuration_is_one_that_serve_accepts() {
         for role in ["writer", "reader"] {
-            let source = source_settings(role, Path::new("/tmp/x.db"), 8080);
+            let source =
+                source_settings(DemoPreset::Readers, ("n", role), Path::new("/tmp/x.db"), 8080);
             let text = configuration("n", role, 8080, Path::new("/tmp/a b"), &source);
             let sources = crate::config::Sources {
                 file: Some(("demo".into(), text)),

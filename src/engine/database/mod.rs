@@ -9,7 +9,6 @@
 //! | `status`, `replication_status`, `queue_status`, `metrics_snapshot` | what a node reports |
 //! | `confirmation`, `conflicts`, `rejected`, `writers_status` | one of many writers |
 //! | `locks`, `system_write` | locks, and what they share with spanning transactions |
-
 //! | `endpoint` | the copy as one side of `diff` and `sync` |
 
 mod acknowledge;
@@ -27,7 +26,6 @@ pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
 pub(super) mod system_write;
-
 pub(super) mod verify;
 pub(super) mod writers_status;
 

@@ -70,7 +70,6 @@ pub struct Session {
     may_block: bool,
     /// The level that was asked for when the last write transaction began.
     began_at: Option<Level>,
-
     /// Taken by the next write.
     system: Option<SystemWrite>,
 }
@@ -99,7 +98,6 @@ impl Database {
             admission: None,
             may_block: false,
             began_at: None,
-
             system: None,
         }
     }

@@ -71,7 +71,6 @@ pub struct Status {
     pub queue: Option<QueueStatus>,
     /// Set if this node leads one of many writers.
     pub writers: Option<WritersStatus>,
-
     /// The locks that are held.
     pub locks: Vec<Lock>,
     /// The spanning transaction that waits for its decision.
@@ -132,7 +131,6 @@ impl Database {
             replication: self.replication_status(),
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
-
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared: (prepared > 0).then(|| self.prepared().ok()?).flatten().map(|row| {
                 PreparedTransaction {

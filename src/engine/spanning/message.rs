@@ -34,6 +34,8 @@ pub(crate) enum Phase {
         prepared: Vec<PreparedId>,
         earlier: Vec<StepResult>,
     },
+    /// Fails unless the part is prepared, and acknowledged as such.
+    Confirm(PreparedId),
     /// Asks for the decision, and makes it "aborted" if there is none.
     Inquire(PreparedId),
     Finish {
@@ -115,4 +117,9 @@ pub(super) fn invalid(message: impl Into<String>) -> Error {
 pub(super) fn aborted(why: &str) -> Error {
     Error::retry("TRANSACTION_ABORTED", format!("the transaction was aborted: {why}"))
         .hint("nothing was written; send it again")
+}
+
+pub(super) fn not_prepared(id: i64) -> Error {
+    Error::invalid("TRANSACTION_UNKNOWN", format!("no transaction {id} is prepared"))
+        .hint("it may have ended by itself; see `syncline status`")
 }

@@ -21,7 +21,7 @@ use super::database::Database;
 use super::database::session::{RequestOptions, Session};
 use super::sql::program::Outcome;
 use crate::endpoint::wire::Fault;
-use crate::error::{Error, Result};
+use crate::error::Result;
 pub(crate) use message::{Phase, PhaseRequest};
 pub use plan::TransactionPart;
 pub(crate) use route::Requester;
@@ -75,10 +75,7 @@ impl Coordinator {
         fallback: Option<bool>,
     ) -> Result<bool> {
         let row = database.blocking(Database::prepared).await?.filter(|row| row.id.version == id);
-        let row = row.ok_or_else(|| {
-            Error::invalid("TRANSACTION_UNKNOWN", format!("no transaction {id} is prepared"))
-                .hint("it may have ended by itself; see `syncline status`")
-        })?;
+        let row = row.ok_or_else(|| message::not_prepared(id))?;
         recover::end(&self.0, requester, database, row, fallback).await
     }
 

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use super::message::{
-    PartStep, Phase, PhaseReply, PhaseRequest, aborted, invalid, outcome_of, result_of,
+    PartStep, Phase, PhaseReply, PhaseRequest, aborted, invalid, not_prepared, outcome_of,
+    result_of,
 };
 use crate::engine::database::Database;
 use crate::engine::database::session::{RequestOptions, Session};
 use crate::engine::database::system_write::{SystemCall, SystemOutcome};
 use crate::engine::sql::program::StepOutcome;
 use crate::engine::write::job::Schedule;
-use crate::engine::write::prepared::{PreparedId, decide, finish, prepare};
+use crate::engine::write::prepared::{PreparedId, decide, find, finish, prepare};
 use crate::engine::write::run::Runner;
 use crate::error::{Error, Result};
 use crate::store::sqlite::text::StatementKind;
@@ -29,7 +30,7 @@ pub(super) async fn answer(
     let options =
         RequestOptions { acknowledge, timeout, request: key, ..RequestOptions::default() };
     let schedule = match request.phase {
-        Phase::Inquire(_) | Phase::Finish { .. } => Schedule::Urgent,
+        Phase::Confirm(_) | Phase::Inquire(_) | Phase::Finish { .. } => Schedule::Urgent,
         Phase::Prepare { .. } | Phase::Decide { .. } | Phase::Recall => Schedule::Alone,
     };
     let call =
@@ -66,6 +67,9 @@ fn run(runner: &mut Runner<'_>, phase: &Phase) -> Result<PhaseReply> {
                 earlier.iter().for_each(|result| runner.answers.push(&outcome_of(result.clone())));
                 outcomes.iter().for_each(|outcome| runner.answers.push(outcome));
             }
+        }
+        Phase::Confirm(id) => {
+            drop(find(runner.leader.store(), id)?.ok_or_else(|| not_prepared(id.version))?)
         }
         Phase::Inquire(id) => reply.is_committed = decide(runner.leader.store(), id, false)?,
         Phase::Finish { id, commit } => finish(runner.leader.store(), id, *commit)?,

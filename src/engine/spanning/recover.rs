@@ -69,6 +69,8 @@ pub(super) async fn end(
         fence: None,
         key: None,
     };
+    // The question overwrites the previous decision, which a failover could make this database need again.
+    router.send(&database.options().name, requester, request(Phase::Confirm(id.clone()))).await?;
     let decision = router.send(&decider, &ThisNode, request(Phase::Inquire(id.clone()))).await;
     let commit = decision.map(|reply| reply.is_committed).or_else(|error| fallback.ok_or(error.hint(format!("bring {decider} back, or decide with `syncline end transaction` and --commit or --abort"))))?;
     router

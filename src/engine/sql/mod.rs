@@ -9,7 +9,6 @@
 //! | `rights` | what a caller's SQL may do |
 
 pub(super) mod fence;
-
 pub(super) mod program;
 pub(super) mod read_options;
 pub(super) mod rights;

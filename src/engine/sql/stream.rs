@@ -79,7 +79,6 @@ pub(crate) struct Stream {
     pub read: Option<ReadOptions>,
     /// Set by `syncline_acknowledge('…')`.
     pub acknowledge: Option<Level>,
-
     /// Set by `syncline_lock('…')`.
     pub fence: Option<Box<Fence>>,
     /// Set for a request, and kept until its transaction ends.
@@ -184,7 +183,6 @@ impl Stream {
         }
         stream.read = None;
         stream.acknowledge = None;
-
         stream.lock = None;
     }
 
@@ -199,7 +197,6 @@ impl Stream {
         if let Some(lock) = lock {
             self.fence = (!lock.is_empty()).then(|| lock.parse().map(Box::new)).transpose()?;
         }
-
         if let Some(options) = read {
             self.read = Some(options.parse()?);
         }

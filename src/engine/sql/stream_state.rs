@@ -22,7 +22,6 @@ pub struct StreamState {
     receipt: Option<String>,
     read: Option<String>,
     acknowledge: Option<String>,
-
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lock: Option<Box<Fence>>,
 }
@@ -31,7 +30,6 @@ impl StreamState {
     pub(crate) fn of(stream: &Stream) -> StreamState {
         StreamState {
             lock: stream.fence.clone(),
-
             settings: stream.settings,
             defer_foreign_keys: stream.defer_next,
             last_insert_rowid: stream.last_insert_rowid,
@@ -48,7 +46,6 @@ impl StreamState {
         stream.read = self.read.as_deref().map(str::parse).transpose()?;
         stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
         stream.settings = self.settings;
-
         stream.fence.clone_from(&self.lock);
         stream.defer_next = self.defer_foreign_keys;
         stream.last_insert_rowid = self.last_insert_rowid;

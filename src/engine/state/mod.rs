@@ -11,7 +11,6 @@
 
 pub(super) mod commit_times;
 pub(super) mod coordination;
-
 pub(super) mod exchange;
 pub(super) mod health;
 pub(super) mod membership;
@@ -68,7 +67,6 @@ pub(crate) struct Shared {
     /// Set under the preset `writers`.
     pub exchange: Option<Box<Exchange>>,
     pub coordination: coordination::Coordination,
-
     pub counters: Counters,
     pub meters: Meters,
     /// The exit code and reason, once the process must stop.
@@ -136,7 +134,6 @@ impl Shared {
             readers: Mutex::default(),
             queue: Mutex::default(),
             coordination: Default::default(),
-
             counters: Counters::default(),
             stop: watch::Sender::default(),
         }

@@ -49,7 +49,6 @@ pub(super) struct Intake {
     pub urgent_jobs: VecDeque<Box<WriteJob>>,
     /// While it is set, `queue` has to wait.
     pub is_prepared: bool,
-
     /// Transactions whose streams are gone.
     pub abandoned: Vec<u64>,
     /// Work within open transactions.
@@ -68,7 +67,6 @@ impl Intake {
         match message {
             WriterMessage::Run(job) if job.transaction.is_some() => self.continued.push_back(job),
             WriterMessage::Run(job) if job.is_urgent() => self.urgent_jobs.push_back(job),
-
             WriterMessage::Run(job) => self.queue.push_back(job),
             WriterMessage::Abandon(id) => self.abandoned.push(id),
             WriterMessage::Within(id, work) => self.within.push((id, work)),

@@ -17,7 +17,6 @@ pub(super) mod leader;
 pub(super) mod locks;
 pub(super) mod merging;
 pub(super) mod prepared;
-
 pub(super) mod recounter;
 pub(super) mod repair;
 pub(super) mod run;

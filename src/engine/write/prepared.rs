@@ -1,6 +1,6 @@
 //! The tables of two-phase commit: `syncline_prepared` at a participant, `syncline_decisions` at the decider.
 //!
-//! A database prepares one transaction at a time. A later one in the same epoch proves that the earlier is finished,
+//! A database prepares one transaction at a time. A later one that is acknowledged proves that the earlier is finished,
 //! so the decider keeps one row for each participant and epoch.
 
 use serde::{Deserialize, Serialize};
@@ -73,17 +73,18 @@ pub(crate) fn prepare(
     store.put_row(PREPARED, None, Some(&row)).map(|()| PreparedId { database, tag, version })
 }
 
-/// Does nothing if the part is finished already.
-pub(crate) fn finish(store: &mut SqliteStore, id: &PreparedId, commit: bool) -> Result<()> {
+pub(crate) fn find(store: &mut SqliteStore, id: &PreparedId) -> Result<Option<Vec<Value>>> {
     let stored = if is_prepared(store) {
         store.get_row(PREPARED, &[Value::Integer(id.version)])?
     } else {
         None
     };
-    let Some(row) = stored.filter(|row| PreparedRow::of(row).is_some_and(|row| row.id == *id))
-    else {
-        return Ok(());
-    };
+    Ok(stored.filter(|row| PreparedRow::of(row).is_some_and(|row| row.id == *id)))
+}
+
+/// Does nothing if the part is finished already.
+pub(crate) fn finish(store: &mut SqliteStore, id: &PreparedId, commit: bool) -> Result<()> {
+    let Some(row) = find(store, id)? else { return Ok(()) };
     if let (Some(Value::Blob(body)), true) = (row.last(), commit) {
         store.redo_unit(body)?;
     }

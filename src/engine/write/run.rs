@@ -133,7 +133,6 @@ impl<'a> Runner<'a> {
                 Err(Stop::Group(abort)) => Err(abort),
             };
         }
-
         let mut outcomes: Vec<StepOutcome> = Vec::with_capacity(program.steps.len());
         for (step, kind) in program.iter() {
             let mut outcome = self.conditional(step, kind, &outcomes)?;
@@ -264,7 +263,6 @@ impl<'a> Runner<'a> {
     /// The time of the unit's commit. A refusal ends the client's transaction.
     fn admit_commit(&mut self) -> Result<Timestamp, Stop> {
         let fenced = self.check_fences();
-
         let Replica { shared, store, .. } = self.leader.replica();
         let admitted = fenced.and_then(|()| stamp_unit(shared, store));
         if admitted.is_err() && self.transaction.take().is_some() {

@@ -104,7 +104,6 @@ impl Writer {
             while let Some(job) = self.intake.urgent_jobs.pop_front() {
                 self.run_alone(job);
             }
-
             self.work(Some(receiver));
         }
         self.flush_and_renew();
@@ -116,7 +115,6 @@ impl Writer {
         let _ = self.leader.flush();
         self.intake.take_all(receiver);
         *lock(&self.shared().coordination.prepared_since) = None;
-
         self.intake.refuse_all();
     }
 
@@ -214,7 +212,6 @@ impl Writer {
             return self.intake.answer(job, Err(stale_snapshot()));
         }
         self.run_in(job, None);
-
         self.note_prepared();
     }
 

@@ -205,28 +205,38 @@ fn a_writers_follower_takes_over_in_the_middle_of_merging() {
 #[test]
 fn a_writer_that_is_a_cluster_fails_over_by_itself() {
     let (site, broker, load) = (Site::new(), TestBroker::start("node").unwrap(), Load::default());
-    let mut members = ["x", "y", "z"].map(|name| site.node(name, &(settings(&broker.url, "") + "\nname = 'a'")));
+    let mut members =
+        ["x", "y", "z"].map(|name| site.node(name, &(settings(&broker.url, "") + "\nname = 'a'")));
     let [x, y, z] = members.each_ref().map(Peer::url);
     for member in &mut members {
-        member.configure(&format!("[cluster]\nlease = '2s'\nmembers = {{ x = '{x}', y = '{y}', z = '{z}' }}"));
+        member.configure(&format!(
+            "[cluster]\nlease = '2s'\nmembers = {{ x = '{x}', y = '{y}', z = '{z}' }}"
+        ));
         member.start();
     }
     let [b, c] = ["b", "c"].map(|name| site.start(name, &settings(&broker.url, "")));
     SCHEMA.iter().for_each(|sql| drop(retry(sql, || execute(members[0].listen, sql, &[]))));
     wait_equal(&[&members[0], &b, &c]);
     let addresses = [members[0].listen, members[1].listen, b.listen];
-    under_load(3, |client, turn| load.write(addresses[client], client, turn), || {
-        for _ in 0..sized(2, 20) {
-            load.go_on();
-            let leader = retry("one leads", || members.iter().position(|it| it.role() == "leader").ok_or_else(String::new));
-            members[leader].kill();
-            until("another leads", || (1..3).any(|n| members[(leader + n) % 3].role() == "leader"));
-            members[leader].restart();
-        }
-    });
+    under_load(
+        3,
+        |client, turn| load.write(addresses[client], client, turn),
+        || {
+            for _ in 0..sized(2, 20) {
+                load.go_on();
+                let leader = retry("one leads", || {
+                    members.iter().position(|it| it.role() == "leader").ok_or_else(String::new)
+                });
+                members[leader].kill();
+                until("another leads", || {
+                    (1..3).any(|n| members[(leader + n) % 3].role() == "leader")
+                });
+                members[leader].restart();
+            }
+        },
+    );
     load.check(&[&members[0], &members[1], &members[2], &b, &c]);
 }
-
 
 #[test]
 fn an_operator_decides_conflicts_and_removes_a_writer() {

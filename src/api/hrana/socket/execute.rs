@@ -160,7 +160,6 @@ impl StreamState {
     fn stream_of(&mut self, caller: &SocketCaller) -> Result<&mut SqlStream, Error> {
         let stream = self.stream()?;
         stream.renew(&caller.principal)?;
-
         stream.set_fence(&caller.headers)?;
         Ok(stream)
     }

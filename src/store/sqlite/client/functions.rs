@@ -52,7 +52,6 @@ pub(crate) struct StreamVariables {
     pub read: Option<String>,
     /// `syncline_acknowledge('…')` was called with this.
     pub acknowledge: Option<String>,
-
     /// `syncline_lock('…')` was called with this.
     pub lock: Option<String>,
 }
@@ -111,7 +110,6 @@ pub(crate) fn install(connection: &Connection) -> Result<Context> {
     setter("syncline_read", |s, option| s.read = Some(option))?;
     setter("syncline_acknowledge", |s, option| s.acknowledge = Some(option))?;
     setter("syncline_lock", |s, option| s.lock = Some(option))?;
-
     Ok(context)
 }
 

@@ -368,7 +368,6 @@ async fn main() -> ExitCode {
         }
         return ExitCode::SUCCESS;
     }
-
     let t = format!("{}_{place}", client.replace('-', "_"));
     let db = connect(&url).await.expect("a connection");
     let suite = Suite { client, place, url, t, db };
