@@ -84,6 +84,7 @@ impl Broker for Sqs {
                 urls: Vec::new(),
                 listed: Instant::now(),
                 received: Vec::new(),
+                asked_at: Instant::now(),
                 warnings: Vec::new(),
             };
             queue.list().await?;
@@ -110,6 +111,8 @@ struct SqsQueue {
     listed: Instant,
     /// The entries that delete what was read last.
     received: Vec<Json>,
+    /// When they were asked for.
+    asked_at: Instant,
     warnings: Vec<String>,
 }
 
@@ -226,13 +229,18 @@ impl Queue for SqsQueue {
     fn read(&mut self, _: u64, wait: Duration) -> Call<'_, Vec<Record>> {
         Box::pin(async move {
             let (url, received) = (self.own_url().await?, std::mem::take(&mut self.received));
+            // Over a slow line, ten large messages would become visible again before they are deleted.
+            let was_slow =
+                std::mem::replace(&mut self.asked_at, Instant::now()).elapsed().as_secs()
+                    > u64::from(VISIBILITY_TIMEOUT / 2);
+            let most = if was_slow { 1 } else { (2 * received.len()).clamp(2, 10) };
             if !received.is_empty() {
                 self.send("DeleteMessageBatch", json!({"QueueUrl": url, "Entries": received}))
                     .await?;
             }
             let request = json!({
                 "QueueUrl": url,
-                "MaxNumberOfMessages": 10,
+                "MaxNumberOfMessages": most,
                 "WaitTimeSeconds": wait.as_secs().clamp(1, 10),
                 "VisibilityTimeout": VISIBILITY_TIMEOUT,
                 "MessageSystemAttributeNames": ["SentTimestamp"],

@@ -46,6 +46,9 @@ fn rate(
 }
 
 pub fn locks(settings: &Settings) -> Result<()> {
+    if settings.delay_us > 0 {
+        return Err("the shim cannot delay etcd, which makes its system calls directly".into());
+    }
     let (trio, etcd) =
         (Trio::start(settings, 1)?, Etcd::start(settings)?.ok_or("etcd is not installed")?);
     let leader = trio.nodes[trio.leader()?].address;

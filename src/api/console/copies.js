@@ -29,9 +29,11 @@ function showFacts(database, now) {
   say(by("proved-more"), proved
     ? `${when}; ${since > 0n ? count(String(since), "commit", "commits") + " since, each checked by digest" : "nothing came since"}`
     : "stored rows were not recounted since this database was made");
-  showGlyph(by("digest"), database.digest);
-  say(by("digest-more"), `${database.digest.slice(0, 16)}…`);
-  mark(by("digest-more"), "title", database.digest);
+  // Many writers differ in their bookkeeping, so only the digest of their tables can be compared.
+  const { digest } = database.writers ?? database;
+  showGlyph(by("digest"), digest);
+  say(by("digest-more"), `${digest.slice(0, 16)}…`);
+  mark(by("digest-more"), "title", digest);
   showLag(database, now);
 }
 

@@ -64,6 +64,10 @@ export const levelOf = (state) => (state === "ok" ? "good" : STATES[state]?.[0] 
 /** How a database is doing: how serious, a title, what it means, what to do. A reader's `comparison` with its writer
  *  is the last one. */
 export function verdict(database, now, comparison) {
+  if (database.prepared?.age_ms > 10_000) {
+    return { level: "bad", title: "Writes wait for a transaction", text: `${database.prepared.decider} has to decide it, and gives no answer.`,
+      todo: "Bring that database back, or end the transaction, below." };
+  }
   const known = STATES[database.state];
   const replicated = database.replication && replicationVerdict(database, AWAY_MS);
   if (known && !replicated) {

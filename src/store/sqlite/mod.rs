@@ -108,7 +108,7 @@ pub struct SqliteStore {
     // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
     statements: GroupStatements,
     appliers: apply::appliers::Appliers,
-    rows: write::rows::RowAccess,
+    rows: Box<write::rows::RowAccess>,
     /// Set while this copy is one of many writers.
     pub(crate) writer_share: Option<WriterShare>,
     pub(crate) client: StatementRunner,
