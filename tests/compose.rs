@@ -5,11 +5,10 @@
 #![cfg(feature = "postgres")]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
 use clap::Parser;
 use saphyr::{LoadableYamlNode, Yaml};

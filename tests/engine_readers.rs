@@ -2,12 +2,11 @@
 
 mod support;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use support::pair::{Pair, rows_of, wait_for};
 use support::*;

@@ -49,7 +49,9 @@ fn large_commit(pair: &Pair, rows: usize, bytes: usize) {
         ok(&mut pair.writer.session(), &[&sql]);
         assert_equal(&pair.writer, &pair.reader);
     });
-    for database in [&pair.writer, &pair.reader] {
+    // A copy in memory keeps 64 MiB of log, and may have dropped a larger commit by now.
+    let has_it = pair.reader.options().working_copy == WorkingCopy::Disk || rows * bytes < 64 << 20;
+    for database in [&pair.writer].into_iter().chain(has_it.then_some(&pair.reader)) {
         let commits = database.changes_after(begin, 1).unwrap();
         let (mut parts, mut whole) = (0, 0);
         let counted = database.commit_body(&commits[0], &mut |part| {

@@ -5,7 +5,8 @@ mod cluster;
 mod nodes;
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64};
 
 use nodes::*;
 use serde_json::json;

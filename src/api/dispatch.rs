@@ -29,10 +29,9 @@ use super::http::handler::{ApiRequest, panicked};
 use super::http::headers::NODE;
 use super::http::reply::{self, ApiResult, Body, Response};
 use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
-use super::locks;
 use super::node::Node;
 use super::request_log::RequestLog;
-use super::{admin, cluster, console, feed, health, hrana, metrics, replicate, wake};
+use super::{admin, cluster, console, feed, health, hrana, locks, metrics, replicate, wake};
 use crate::error::{Error, Result};
 
 /// Answers one request, even if its handler panics.

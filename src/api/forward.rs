@@ -13,8 +13,7 @@ use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
-use super::http::headers::LOCK;
-use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, READ, RECEIPT, TIMEOUT};
+use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, RECEIPT, TIMEOUT};
 use super::http::reply::{self, ApiResult};
 use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};

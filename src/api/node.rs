@@ -20,8 +20,7 @@ use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::tls::Tls;
 use super::topics::QueueDatabase;
-use crate::engine::Coordinator;
-use crate::engine::{Cluster, Database};
+use crate::engine::{Cluster, Coordinator, Database};
 use crate::error::{Error, Result};
 
 pub(super) struct Node {

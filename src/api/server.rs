@@ -31,8 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::dial::Peers;
-use crate::engine::Coordinator;
-use crate::engine::{Cluster, Database};
+use crate::engine::{Cluster, Coordinator, Database};
 use crate::error::{Error, Result};
 
 /// Snapshots that are sent at a time: each holds a read transaction.

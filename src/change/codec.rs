@@ -18,7 +18,8 @@
 //! link does the third. Schema evolution: a new format is a new [`FORMAT`] number, and a reader that
 //! does not know it says so.
 
-use super::{ValueRef, value::real_bits};
+use super::ValueRef;
+use super::value::real_bits;
 use crate::error::{Error, Result};
 
 /// The version of the format that this build writes.

@@ -2,9 +2,9 @@
 
 use clap::{Parser, Subcommand};
 
-use super::end;
-use super::lock;
-use super::{arguments, cluster, conflicts, diff, forward, gateway, import, sync, token};
+use super::{
+    arguments, cluster, conflicts, diff, end, forward, gateway, import, lock, sync, token,
+};
 
 /// Keeps SQL tables in step: across processes, servers and datacenters.
 ///

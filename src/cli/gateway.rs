@@ -6,11 +6,10 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::arguments::LogFormat;
-use super::configure;
 use super::exit::{Exit, Failure, Outcome};
-use super::log;
 use super::security::{ServerSecurity, Signals, scheme};
 use super::serve::bind;
+use super::{configure, log};
 use crate::api::{Gateway, HttpLimits, Opener, Server};
 use crate::config::{Config, Flag, keys};
 use crate::endpoint::open::open;

@@ -19,10 +19,9 @@ use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tokio::sync::oneshot;
 
 use super::arguments::ServeArgs;
-use super::configure;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
-use super::{log, supervisor};
+use super::{configure, log, supervisor};
 use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::config::{Address, Config, Flag, keys};
 use crate::engine::{BackingPlace, Cluster, Database, DatabaseOptions};

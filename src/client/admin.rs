@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Client, Result, TablePosition};
-use crate::engine::Lock;
-use crate::engine::PreparedTransaction;
-use crate::engine::{ClusterStatus, QueueStatus, ReplicationStatus, WritersStatus};
+use crate::engine::{
+    ClusterStatus, Lock, PreparedTransaction, QueueStatus, ReplicationStatus, WritersStatus,
+};
 
 /// `GET /v1/status`.
 #[derive(Debug, Clone, Deserialize)]

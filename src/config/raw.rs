@@ -4,9 +4,8 @@
 //! ones key by key; nothing is interpreted yet except that a key must exist.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::path::Path;
+use std::{fmt, io};
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};

@@ -2,8 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::raw::RawConfig;
-use super::raw::{Origin, Raw};
+use super::raw::{Origin, Raw, RawConfig};
 use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Tls};
 use super::typed::SettingReader;
 use super::{keys, units};

@@ -20,8 +20,7 @@ use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
 
-use super::Key;
-use super::canon;
+use super::{Key, canon};
 use crate::change::Digest;
 
 /// Keys above `after`, up to and including `upto`.

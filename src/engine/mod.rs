@@ -45,8 +45,6 @@ pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
     ClusterStatus,
 };
-pub use database::Database;
-pub use database::Keep;
 pub use database::confirmation::Confirmation;
 pub use database::conflicts::{Conflict, ConflictVersion, Resolution};
 pub use database::held::Held;
@@ -59,6 +57,7 @@ pub use database::session::{RequestOptions, Session};
 pub use database::status::{PreparedTransaction, Status};
 pub use database::verify::VerifyMode;
 pub use database::writers_status::{WriterStatus, WritersStatus};
+pub use database::{Database, Keep};
 pub use options::{
     BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout, Replication, Role, Ship,
     WorkingCopy, WritersOptions,

@@ -4,9 +4,8 @@
 
 use std::sync::atomic::Ordering;
 
-use super::database::Keep;
 use super::database::verify::VerifyMode;
-use super::database::{Database, WriterRole};
+use super::database::{Database, Keep, WriterRole};
 use super::follow::follower::no_copy;
 use super::follow::thread::FollowerThread;
 use super::options::{DatabaseOptions, Role};

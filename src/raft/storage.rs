@@ -4,11 +4,10 @@ use std::fmt::Debug;
 use std::io::Cursor;
 use std::ops::{Bound, RangeBounds};
 
-use openraft::StoredMembership;
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     Entry, EntryPayload, LogId, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot,
-    SnapshotMeta, StorageError, StorageIOError, Vote,
+    SnapshotMeta, StorageError, StorageIOError, StoredMembership, Vote,
 };
 use rusqlite::{Connection, Params};
 use tokio::sync::watch;

@@ -8,8 +8,9 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
-use super::message::{HEARTBEAT, LARGEST_RESPONSE, PeerRequest, decode, encode};
-use super::message::{refused, unreachable};
+use super::message::{
+    HEARTBEAT, LARGEST_RESPONSE, PeerRequest, decode, encode, refused, unreachable,
+};
 use crate::error::{Error, Result};
 
 /// Stands where a source's address would.

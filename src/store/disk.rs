@@ -16,12 +16,11 @@
 //!
 //! **Left out**: appending and streaming. Growing data is kept in SQLite; these files are small and replaced whole.
 
-use std::fmt;
-use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::{fmt, fs};
 
 /// A file's identity, independent of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

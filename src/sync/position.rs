@@ -103,7 +103,8 @@ impl SyncPosition {
 }
 
 mod hex_key {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use crate::change::hex;
     use crate::endpoint::Key;

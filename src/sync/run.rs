@@ -29,13 +29,12 @@ use super::held::Held;
 use super::job::TableJob;
 use super::keep::StateStore;
 use super::key_collisions::refuse_collisions;
-use super::long_reads;
 use super::options::SyncOptions;
 use super::pair::{NotCompared, Pair, Pairs};
 use super::relink::{complete, unlink};
 use super::retry::{release_equal, retry_held};
-use super::versions;
 use super::work::Counts;
+use super::{long_reads, versions};
 
 /// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;

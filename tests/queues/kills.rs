@@ -1,6 +1,7 @@
 //! The flights of 2013 go through a broker that is killed while they are published and consumed.
 
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
 
 use super::brokers::TestBroker;
 use super::relay::{east, version, west};

@@ -1,13 +1,12 @@
 //! PgBouncer in front of a server, for the tests of one process that have it installed.
 
-use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 #[allow(clippy::duplicate_mod, reason = "each helper stands alone")]
 #[path = "ports.rs"]

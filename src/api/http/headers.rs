@@ -14,8 +14,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::change::{Position, RequestId};
-use crate::engine::Fence;
-use crate::engine::{RequestOptions, duration};
+use crate::engine::{Fence, RequestOptions, duration};
 use crate::error::{Error, Result};
 
 pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");

@@ -109,6 +109,7 @@ const LABELS: &[(&str, &str)] = &[
     ("role", "`writer` (also a leader), `reader` (also a follower)"),
     ("follower", "names of listed followers, 32 at most"),
     ("voter", "names of the cluster's voters"),
+    ("destination", "names of the nodes that consume a queue, 64 at most"),
     ("member", "the id of that follower's data directory"),
     (
         "state",

@@ -6,8 +6,7 @@
 
 use std::borrow::Cow;
 
-use super::json;
-use super::moment;
+use super::{json, moment};
 use crate::change::{Value, ValueRef, decimal as doubles, hex};
 use crate::endpoint::table::Type;
 

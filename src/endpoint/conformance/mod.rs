@@ -87,7 +87,8 @@ macro_rules! cases {
     )+};
 }
 
-pub(crate) use {cases, suite};
+pub(crate) use cases;
+pub(crate) use suite;
 
 /// What the database must hold: rows by key, in plain memory.
 type Twin = BTreeMap<Key, Row>;

@@ -14,9 +14,8 @@ use super::Login;
 use crate::dial::http::{Line, Lost, NOT_HTTP, TRY_HTTPS, Target, piece};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
-    self, Call, Fault, Frame, FrameReader, FrameWriter, Hello, Kind as Piece,
+    self, Call, Fault, Frame, FrameReader, FrameWriter, Hello, Kind as Piece, PROTOCOL, Welcome,
 };
-use crate::endpoint::wire::{PROTOCOL, Welcome};
 use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
 

@@ -10,14 +10,10 @@ use mysql_async::Value as Sql;
 use super::catalogue::referrers;
 use super::declared::quoted;
 use super::failure::{DUPLICATE, code};
-use super::guard;
-use super::multiset;
-use super::order;
 use super::read::{StoredRow, found};
-use super::reinsert;
 use super::session::MysqlSession;
-use super::state;
 use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
+use super::{guard, multiset, order, reinsert, state};
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
 

@@ -11,11 +11,9 @@ use super::order::{self, SortBy};
 use super::session::MysqlSession;
 use super::value::{MysqlRenderer, raw};
 use crate::change::Value;
-use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, sorted, sorted_apart};
-use crate::endpoint::version;
-use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type};
+use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, canon, version};
 use crate::error::Result;
 
 /// Ranges per query.

@@ -10,12 +10,11 @@ use mysql_async::Value as Sql;
 
 use super::catalogue::stored_columns;
 use super::declared::{list, quoted};
-use super::guard;
-use super::order;
 use super::read::StoredRow;
 use super::session::MysqlSession;
 use super::value::raw;
 use super::write::{Put, delete_raw, insert, to_send};
+use super::{guard, order};
 use crate::endpoint::Plan;
 use crate::error::Result;
 

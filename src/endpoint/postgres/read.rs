@@ -18,11 +18,9 @@ use super::relation::{Planned, Relation};
 use super::session::{SyncSession, quote_array};
 use super::tuples::TupleFields;
 use crate::change::{Value, quoted};
-use crate::endpoint::canon;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, lies_in, sorted, sorted_apart};
-use crate::endpoint::version;
-use crate::endpoint::{Key, Plan, PlannedColumn, Sink, nth_of};
+use crate::endpoint::{Key, Plan, PlannedColumn, Sink, canon, nth_of, version};
 use crate::error::{Error, Result};
 
 /// Ranges per query.

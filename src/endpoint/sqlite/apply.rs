@@ -5,15 +5,17 @@
 
 use std::collections::HashMap;
 
-use rusqlite::{Connection, OptionalExtension, Transaction, TransactionBehavior};
-use rusqlite::{params, params_from_iter};
+use rusqlite::{
+    Connection, OptionalExtension, Transaction, TransactionBehavior, params, params_from_iter,
+};
 
 use super::affinity::Affinity;
 use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
 use super::read::{self, Bound, KeyLookup};
 use crate::change::{Digest, Value, quoted};
-use crate::endpoint::canon::{self, form::uuid_bytes};
+use crate::endpoint::canon::form::uuid_bytes;
+use crate::endpoint::canon::{self};
 use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type};
 use crate::error::{Error, Result};

@@ -7,9 +7,8 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
-use rusqlite::ffi;
+use rusqlite::{Connection, ffi};
 use rustix::fs::statvfs;
 use tempfile::NamedTempFile;
 

@@ -10,8 +10,7 @@
 //! A thread that has to wait for a slow client is replaced by a spare one, and the surplus thread ends afterwards. So
 //! slow clients cost a bounded number of threads and connections, and never delay other reads.
 
-use std::collections::BTreeSet;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};

@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn a_state_is_judged_by_what_the_role_is_for() {
-        use {Role::*, State::*};
+        use Role::*;
+        use State::*;
         assert!(Ok.is_usable(Writer) && Ok.is_usable(Reader) && Healing.is_usable(Reader));
         assert!(!Restored.is_usable(Writer), "it refuses writes");
         assert!(Stale.is_usable(Reader), "it serves what it has");

@@ -13,14 +13,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
-use super::group;
 use super::idempotency::answered_before;
 use super::intake::Intake;
 use super::job::{JobResult, WriteJob, WriterMessage};
 use super::leader::{Leader, outcome_unknown};
-use super::locks;
 use super::prepared::is_prepared;
 use super::run::{GroupAbort, RunMode, Runner, WriteTransaction};
+use super::{group, locks};
 use crate::acknowledge::Level;
 use crate::engine::sql::program::Outcome;
 use crate::engine::sql::stream::Settings;

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{Download, TransferServer, download, format, server::MAX_SESSIONS};
+use super::server::MAX_SESSIONS;
+use super::{Download, TransferServer, download, format};
 use crate::change::*;
 use crate::error::{Error, Result};
 use crate::store::answers::StoredResponse;

@@ -18,12 +18,11 @@
 
 use std::sync::Arc;
 
-use super::PostgresStore;
 use super::apply::WriteTx;
 use super::parameter::{Parameter, text};
-use super::state;
 use super::tables::StoredTable;
 use super::types::{ColumnType, ROWID};
+use super::{PostgresStore, state};
 use crate::change::{Object, ObjectKind, SchemaStep, TableDigest, TableShape, quoted};
 use crate::error::{Error, Result};
 use crate::store::history::diverged;

@@ -6,10 +6,9 @@ use std::time::Duration;
 use super::connect::StoreSession;
 use super::parameter::{int, text};
 use super::refusals::PostgresRefusals;
-use super::state;
 use super::{
     Listener, PostgresPlace, PostgresSource, PostgresStore, adopt, log, release, requests, source,
-    survey,
+    state, survey,
 };
 use crate::change::{
     Chain, Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, Version,

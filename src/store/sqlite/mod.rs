@@ -65,15 +65,14 @@ pub(crate) use client::authorizer::{check_name, only_reads};
 pub(crate) use client::functions::Context;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
-pub(crate) use client::text;
-pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner};
+pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
 pub(crate) use connection::{in_memory, open_for_others};
 pub(crate) use expression::Evaluator;
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use write::group::{Point, broken_key};
-pub(crate) use write::many_writers::WriterShare;
 pub(crate) use write::run::StatementFailure;
+pub(crate) use write::writer_share::WriterShare;
 
 use crate::change::{Lineage, Position, Tag, Version};
 use crate::error::Result;
@@ -108,7 +107,7 @@ pub struct SqliteStore {
     // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
     statements: GroupStatements,
     appliers: apply::appliers::Appliers,
-    rows: Box<write::rows::RowAccess>,
+    rows: Box<write::keyed_table::RowAccess>,
     /// Set while this copy is one of many writers.
     pub(crate) writer_share: Option<WriterShare>,
     pub(crate) client: StatementRunner,

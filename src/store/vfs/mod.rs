@@ -63,11 +63,10 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::{fmt, io};
 
 pub use fault::{Fault, FaultError, FaultOn, Times};
 

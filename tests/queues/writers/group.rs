@@ -2,7 +2,8 @@
 
 use std::ops::Index;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::SeqCst};
+use std::sync::atomic::AtomicI64;
+use std::sync::atomic::Ordering::SeqCst;
 
 use syncline::change::{Clock, Position, SystemClock, Timestamp, Value};
 use syncline::engine::{DatabaseOptions, RequestOptions, WritersOptions, WritersStatus};

@@ -8,9 +8,8 @@ use rusqlite::Connection;
 use super::proxy::{Harm, Proxy};
 use super::{Served, customers, open, plan_of};
 use crate::change::Value;
-use crate::endpoint::chunk;
 use crate::endpoint::sqlite::{Access, SqliteEndpoint};
-use crate::endpoint::{Chunk, Endpoint, Key, Plan, Range};
+use crate::endpoint::{Chunk, Endpoint, Key, Plan, Range, chunk};
 use crate::error::Result;
 
 /// From the whole table down to rows, eight parts of each that differs.

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use super::super::random;
-use super::super::{SqliteStore, Sync};
+use super::super::{SqliteStore, Sync, random};
 use super::{EVERY_KIND_OF_TABLE, holder, run_each};
 use crate::change::Tag;
 use crate::store::disk::NativeDisk;

@@ -7,11 +7,15 @@
 //! | [`schema_steps`] | captures schema changes |
 //! | [`replay`] | commits a held commit again |
 //! | [`restate`] | adopts or repairs rows that were changed externally |
+//! | [`rows`], [`keyed_table`] | single rows by key, for merging, locks and prepared transactions |
+//! | [`many_writers`], [`writer_share`] | generated keys and refused schemas among many writers |
 
 pub(super) mod group;
-pub(super) mod many_writers;
+pub(super) mod keyed_table;
+mod many_writers;
 mod replay;
 mod restate;
-pub(super) mod rows;
+mod rows;
 pub(super) mod run;
 mod schema_steps;
+pub(super) mod writer_share;
