@@ -1,6 +1,7 @@
 //! Checks `src/merge` against a dumb twin: `merge-check orders`, or `merge-check random FIRST_SEED COUNT`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
+#[expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")]
 #[path = "../../src"]
 mod product {
     pub mod change;
