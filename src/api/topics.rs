@@ -104,7 +104,7 @@ impl TopicTable<'_> {
                 }
             }
         }
-        Ok(QueueResponse { incarnation: self.host.epoch_tag().0, ..response })
+        Ok(QueueResponse { incarnation: self.host.shared().epoch_tag().0, ..response })
     }
 
     fn step(&self, sql: &str, arguments: impl Into<Vec<Value>>) -> Step {

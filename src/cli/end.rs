@@ -7,6 +7,7 @@ use super::admin::connect;
 use super::arguments::DatabaseArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{print_line, printable};
+use super::queues::seconds;
 use super::runtime::block_on;
 use super::shell::table::align;
 use crate::client::DatabaseStatus;
@@ -81,10 +82,6 @@ pub fn run(EndArgs { what }: &EndArgs) -> Outcome {
         })?;
         Ok(Exit::Yes)
     })
-}
-
-fn seconds(ms: u64) -> String {
-    format!("{:.1} s", ms as f64 / 1000.0)
 }
 
 pub fn describe(DatabaseStatus { name, locks, prepared, .. }: &DatabaseStatus) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Database;
 use crate::acknowledge::receipt::{ReceiptFacts, ReceiptState};
-use crate::change::{Commit, Object, Position, Tag};
+use crate::change::{Commit, Object, Position};
 use crate::engine::options::Role;
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
@@ -92,10 +92,6 @@ impl Database {
                 membership.state().cluster.complete.as_ref().map(|grant| grant.promotion.tag);
             lock(&self.shared().lineage).last().map(|entry| entry.tag) == complete
         }
-    }
-
-    pub(crate) fn epoch_tag(&self) -> Tag {
-        lock(&self.shared().lineage).last().map(|entry| entry.tag).unwrap_or_default()
     }
 
     /// Whether this copy has a write, as far as its epochs tell. Needs no storage.

@@ -34,7 +34,7 @@ pub(crate) struct LockTime {
 
 impl Shared {
     pub fn lock_time(&self) -> LockTime {
-        let tag = lock(&self.lineage).last().map(|epoch| epoch.tag).unwrap_or_default();
+        let tag = self.epoch_tag();
         let mut current = lock(&self.coordination.clock);
         current.take_if(|(of, ..)| *of != tag);
         let (_, clock, started) =

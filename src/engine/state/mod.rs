@@ -26,7 +26,7 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 use crate::change::member::{Contact, NodeView};
-use crate::change::{Epoch, Lineage, Position, Timestamp, Version};
+use crate::change::{Epoch, Lineage, Position, Tag, Timestamp, Version};
 use crate::engine::options::{DatabaseOptions, Role, WorkingCopy};
 use crate::error::Error;
 use crate::ship::registry::{ReaderStatus, Registry};
@@ -191,6 +191,10 @@ impl Shared {
 
     pub fn own_view(&self) -> NodeView {
         self.view(&self.membership.state())
+    }
+
+    pub fn epoch_tag(&self) -> Tag {
+        lock(&self.lineage).last().map(|entry| entry.tag).unwrap_or_default()
     }
 
     pub fn highest_epoch(&self) -> Epoch {

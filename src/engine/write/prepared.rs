@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::{Timestamp, Value};
 use crate::engine::replica::Replica;
-use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::store::sqlite::SqliteStore;
 
@@ -57,10 +56,7 @@ pub(crate) fn prepare(
 ) -> Result<PreparedId> {
     use Value::{Blob, Integer, Text};
     store.ensure_table(PREPARED, "version INTEGER PRIMARY KEY, tag INTEGER, participant TEXT, decider TEXT, at INTEGER, body BLOB")?;
-    let (tag, version) = (
-        lock(&shared.lineage).last().map_or(0, |epoch| epoch.tag.0 as i64),
-        store.position().version.next().0 as i64,
-    );
+    let (tag, version) = (shared.epoch_tag().0 as i64, store.position().version.next().0 as i64);
     let database = shared.options.name.clone();
     let row = [
         Integer(version),
