@@ -129,10 +129,12 @@ impl Merger {
         messages: &[StreamMessage],
     ) -> Result<()> {
         let mut touched = Footprint::default();
+        // Whatever comes must meet the schema of its place in the stream, even a batch whose rows are there already.
+        let is_schema_ahead = self.unconfirmed.iter().any(|own| own.changes_schema);
         for message in messages.iter().filter(|_| !self.unconfirmed.is_empty()) {
             if let StreamMessage::Batch(batch) = message
                 && !self.progress.knows(batch.ends().map(|[_, last]| last))
-                && !self.is_in_place(batch)
+                && (is_schema_ahead || !self.is_in_place(batch))
             {
                 touched.add_batch(tables, batch)?;
             }

@@ -97,6 +97,7 @@ pub(crate) struct OwnBatch {
     pub at: u64,
     pub transactions: u64,
     pub bytes: usize,
+    pub(super) changes_schema: bool,
     pub(super) presence: Presence,
     pub(super) footprint: Option<Footprint>,
 }
@@ -114,6 +115,7 @@ impl OwnBatch {
             at: last.at,
             transactions,
             bytes,
+            changes_schema: batch.operations().any(|it| matches!(it, Operation::Schema(_))),
             presence: Presence::Original,
             footprint: None,
         })

@@ -174,6 +174,17 @@ impl StateKey {
         StateKey::Conflict((xxh3_64(&encode(&(table, key, column))) >> 12) as i64)
     }
 
+    /// What an entry adds to the summary's digest.
+    fn term(&self, value: &Option<Vec<u8>>) -> u128 {
+        match (self, value) {
+            // Each writer deletes stamps at its own time.
+            (_, None) | (StateKey::Stamps(_), _) => 0,
+            (StateKey::Conflict(_), Some(value)) => xxh3_128(value),
+            // Not the reason: of two broken constraints, each writer's SQLite may name another.
+            (StateKey::Rejected(id), Some(_)) => xxh3_128(&id.to_le_bytes()),
+        }
+    }
+
     fn place(self) -> (&'static str, Value) {
         match self {
             StateKey::Stamps(key) => (STAMPS, Value::Blob(key)),
@@ -231,16 +242,12 @@ impl Overlay {
         self.open.clear();
     }
 
-    /// Returns what the transaction adds to the summary's digest. Each writer deletes stamps at its own time, so they
-    /// are in none.
+    /// Returns what the transaction adds to the summary's digest.
     pub fn commit(&mut self, tables: &mut dyn Tables) -> Result<u128> {
         let mut digest = 0u128;
         while let Some((key, value)) = self.open.pop_first() {
-            let counts = !matches!(key, StateKey::Stamps(_));
-            let hash =
-                |value: &Option<Vec<u8>>| value.as_deref().filter(|_| counts).map_or(0, xxh3_128);
-            let cached = self.cached(tables, key)?;
-            digest = digest.wrapping_add(hash(&value)).wrapping_sub(hash(&cached.current));
+            let cached = self.cached(tables, key.clone())?;
+            digest = digest.wrapping_add(key.term(&value)).wrapping_sub(key.term(&cached.current));
             cached.current = value;
         }
         Ok(digest)

@@ -9,8 +9,8 @@ use crate::error::{Error, Kind, Result};
 /// A row's stored values.
 pub(crate) type Values = Vec<Value>;
 
-/// An open transaction. A call that [is refused](is_refusal) must have had no effect, and must be refused in the same
-/// words by every copy with equal rows.
+/// An open transaction. A call that [is refused](is_refusal) must have had no effect, and must be refused by every
+/// copy with equal rows.
 pub(crate) trait Tables {
     fn layout(&mut self, table: &str) -> Result<Option<Arc<Layout>>>;
 

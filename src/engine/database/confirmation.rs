@@ -10,7 +10,7 @@ use crate::change::{Position, Value, ValueRef};
 use crate::dial::timer;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
-use crate::engine::write::merging::collect::submit;
+use crate::engine::write::merging::collect::Submitter;
 use crate::error::{Error, Kind, Result};
 use crate::merge::message::{Operation, TransactionId, WriterBatch};
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
@@ -140,7 +140,9 @@ impl Database {
             exchange.wake.notify_one();
             leader.in_own_unit(Level::Disk, |store| {
                 let ((batch, operations), at) = (build(store)?, exchange.stamp(shared.now()));
-                submit(&shared, store, batch, operations, at).map(|()| ((), at))
+                Submitter::of(&shared, exchange, at)
+                    .submit(store, batch, operations)
+                    .map(|()| ((), at))
             })?;
             Ok(leader.store().position())
         });

@@ -37,14 +37,14 @@ mod open;
 #[cfg(test)]
 mod power_loss;
 #[cfg(test)]
-mod random;
+pub(crate) mod random;
 mod raw;
 mod recount;
 mod schema;
 mod source;
 mod store;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod write;
 
 use std::path::{Path, PathBuf};

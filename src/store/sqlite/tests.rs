@@ -90,7 +90,7 @@ pub(super) fn dump(store: &SqliteStore) -> Vec<String> {
 }
 
 /// Compares two dumps; shows only the lines that differ.
-pub(super) fn assert_same(found: &[String], wanted: &[String], what: &str) {
+pub(crate) fn assert_same(found: &[String], wanted: &[String], what: &str) {
     let missing = |from: &[String], all: &[String]| -> Vec<String> {
         from.iter().filter(|line| !all.contains(line)).cloned().collect()
     };
@@ -99,7 +99,7 @@ pub(super) fn assert_same(found: &[String], wanted: &[String], what: &str) {
 }
 
 /// Applies the log of `store` to an empty copy and compares everything; then undoes it all.
-pub(super) fn assert_replicates(store: &mut SqliteStore) {
+pub(crate) fn assert_replicates(store: &mut SqliteStore) {
     let recount = store.recount().unwrap();
     assert_eq!(recount, store.digests().unwrap());
     assert_eq!(recount.total(), store.position().digest, "the recount differs from the digest");
@@ -150,7 +150,7 @@ pub(super) fn integrity(store: &SqliteStore) {
     assert_eq!(answers, ["ok"]);
 }
 
-fn rows(store: &SqliteStore, sql: &str) -> Vec<Vec<Value>> {
+pub(crate) fn rows(store: &SqliteStore, sql: &str) -> Vec<Vec<Value>> {
     let mut rows = Vec::new();
     store
         .db()

@@ -2,6 +2,7 @@
 
 use crate::change::layout::is_system_table;
 use crate::change::{BodyReader, Change, Commit, Decoder, Timestamp, ValueRef, Version};
+use crate::engine::state::exchange::Exchange;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::merge::Rules;
@@ -141,9 +142,6 @@ pub(super) fn collect(
 }
 
 /// Prepares the open unit of a client for its commit, and returns its time. After an error the unit must be undone.
-///
-/// A unit that changed the schema, or ran without foreign keys, is made again as any other writer will make it: then it
-/// can be undone, and it is refused here if it would be there. Such a unit must have a savepoint.
 pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) -> Result<Timestamp> {
     let wall = shared.now();
     let Some(exchange) =
@@ -164,39 +162,57 @@ pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) ->
     exchange.ensure_may_write(wall)?;
     exchange.wake.notify_one();
     let at = exchange.stamp(wall);
-    if store.has_savepoint() && (store.unit().schema_changed || !store.db().enforces_keys()) {
-        let (body, mut batch) = (store.unit_body()?, WriterBatch::default());
-        store.rollback_unit()?;
-        store.begin_unit(true)?;
-        let operations = operations(store, rules(shared), &mut batch, &body)?;
-        submit(shared, store, batch, operations, at)?;
+    if store.has_savepoint() && store.unit().schema_changed {
+        Submitter::of(shared, exchange, at).remake_unit(store)?;
+    } else {
+        store.check_references_of_unit()?;
     }
     Ok(at)
 }
 
-/// Makes `operations`, whose tables `batch` declares, the open unit's transaction.
-pub(in crate::engine) fn submit(
-    shared: &Shared,
-    store: &mut SqliteStore,
-    mut batch: WriterBatch,
-    operations: Vec<Operation>,
-    at: Timestamp,
-) -> Result<()> {
-    let (Some(exchange), Some(mut cursor), false) =
-        (&shared.exchange, OwnCursor::load(store)?, operations.is_empty())
-    else {
-        return Ok(());
-    };
-    let seen = lock(&exchange.view).summary.count;
-    collect(store, rules(shared), cursor.collected, |store, mut earlier| {
-        cursor.enqueue(store, &mut earlier, seen).map(drop)
-    })?;
-    cursor.collected = store.group().head.version.next().0;
-    let id = TransactionId {
-        tag: store.lineage().last().map_or(0, |epoch| epoch.tag.0),
-        version: cursor.collected,
-    };
-    batch.transactions = vec![WriterTransaction { id, at: at.0, operations }];
-    let submitted = cursor.submit(store, batch, seen);
-    store.end_plain_writes().and(submitted)
+/// Makes an own transaction as any other writer will make it. Then it can be undone, and it is refused here if it would
+/// be there.
+pub(in crate::engine) struct Submitter<'a> {
+    pub rules: &'a Rules,
+    /// How many transactions of the stream this writer has merged.
+    pub seen: u64,
+    pub at: Timestamp,
+}
+
+impl<'a> Submitter<'a> {
+    pub fn of(shared: &'a Shared, exchange: &Exchange, at: Timestamp) -> Submitter<'a> {
+        Submitter { rules: rules(shared), seen: lock(&exchange.view).summary.count, at }
+    }
+
+    /// Undoes what a client did in the open unit, which must have a savepoint, and submits it.
+    pub(super) fn remake_unit(&self, store: &mut SqliteStore) -> Result<()> {
+        let (body, mut batch) = (store.unit_body()?, WriterBatch::default());
+        store.rollback_unit()?;
+        store.begin_unit(true)?;
+        let operations = operations(store, self.rules, &mut batch, &body)?;
+        self.submit(store, batch, operations)
+    }
+
+    /// Makes `operations`, whose tables `batch` declares, the open unit's transaction.
+    pub fn submit(
+        &self,
+        store: &mut SqliteStore,
+        mut batch: WriterBatch,
+        operations: Vec<Operation>,
+    ) -> Result<()> {
+        let Some(mut cursor) = OwnCursor::load(store)?.filter(|_| !operations.is_empty()) else {
+            return Ok(());
+        };
+        collect(store, self.rules, cursor.collected, |store, mut earlier| {
+            cursor.enqueue(store, &mut earlier, self.seen).map(drop)
+        })?;
+        cursor.collected = store.group().head.version.next().0;
+        let id = TransactionId {
+            tag: store.lineage().last().map_or(0, |epoch| epoch.tag.0),
+            version: cursor.collected,
+        };
+        batch.transactions = vec![WriterTransaction { id, at: self.at.0, operations }];
+        let submitted = cursor.submit(store, batch, self.seen);
+        store.end_plain_writes().and(submitted)
+    }
 }

@@ -5,4 +5,6 @@
 
 pub(in crate::engine) mod collect;
 pub(in crate::engine) mod round;
+#[cfg(test)]
+mod simulation;
 mod tables;

@@ -13,6 +13,7 @@ use crate::engine::state::exchange::{Exchange, MergeView};
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::error::Result;
+use crate::merge::Rules;
 use crate::merge::merger::Merger;
 use crate::store::sqlite::{SqliteStore, WriterShare};
 
@@ -36,20 +37,10 @@ impl dyn Leader {
         let loaded = lock(&exchange.merger).take();
         let done = self.in_own_unit(Level::Memory, |store| {
             let mut merger = match loaded {
-                Some(mut merger) => merger.refresh(store).map(|()| merger)?,
+                Some(merger) => merger,
                 None => load(&shared, exchange, store)?,
             };
-            let head = store.position().version.0;
-            collect(store, rules(&shared), merger.cursor.collected, |store, batch| {
-                merger.enqueue(store, batch)
-            })?;
-            let result = work(&mut merger, store)?;
-            if store.unit_moved()
-                || merger.cursor.collected < head
-                || merger.progress.has_unsaved_transactions()
-            {
-                merger.save(store, head + 1)?;
-            }
+            let result = run_collected(&mut merger, store, rules(&shared), work)?;
             Ok(((merger, result), shared.now()))
         });
         *lock(&exchange.failure) = done.as_ref().err().map(ToString::to_string);
@@ -58,6 +49,26 @@ impl dyn Leader {
         *lock(&exchange.merger) = Some(merger);
         Ok(result)
     }
+}
+
+/// Within the open unit: puts the clients' commits into the outbox, runs `work`, and saves the merger.
+pub(super) fn run_collected<T>(
+    merger: &mut Merger,
+    store: &mut SqliteStore,
+    rules: &Rules,
+    work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>,
+) -> Result<T> {
+    merger.refresh(store)?;
+    let head = store.position().version.0;
+    collect(store, rules, merger.cursor.collected, |store, batch| merger.enqueue(store, batch))?;
+    let result = work(merger, store)?;
+    if store.unit_moved()
+        || merger.cursor.collected < head
+        || merger.progress.has_unsaved_transactions()
+    {
+        merger.save(store, head + 1)?;
+    }
+    Ok(result)
 }
 
 fn load(shared: &Shared, exchange: &Exchange, store: &mut SqliteStore) -> Result<Merger> {

@@ -16,9 +16,9 @@
 //!
 //! Functions of chance and time: rows are shipped, so they differ in nothing from any other value.
 
-mod rows;
-mod steps;
-mod tables;
+pub(crate) mod rows;
+pub(crate) mod steps;
+pub(crate) mod tables;
 mod values;
 
 use super::tests::{assert_replicates, assert_same, dump, empty, holder, integrity};
@@ -29,24 +29,24 @@ use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
 
 /// What is drawn from.
-pub(super) struct Dice(Rng);
+pub(crate) struct Dice(Rng);
 
 impl Dice {
-    fn new(seed: u64) -> Dice {
+    pub fn new(seed: u64) -> Dice {
         Dice(Rng::new(seed))
     }
 
     /// From 0 to `limit` - 1.
-    fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         self.0.below(limit as u64) as usize
     }
 
     /// Once in `n`.
-    fn once_in(&mut self, n: usize) -> bool {
+    pub fn once_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }
 
-    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+    pub fn pick<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len())]
     }
 
@@ -65,9 +65,9 @@ struct Life {
 }
 
 /// Prints itself if the life failed.
-struct Transcript {
-    seed: u64,
-    lines: Vec<String>,
+pub(crate) struct Transcript {
+    pub seed: u64,
+    pub lines: Vec<String>,
 }
 
 impl Drop for Transcript {
@@ -264,7 +264,7 @@ impl Life {
 }
 
 /// A store in memory that serves clients; its commits are small, so that some are too large.
-fn fresh(seed: u64) -> SqliteStore {
+pub(crate) fn fresh(seed: u64) -> SqliteStore {
     let disk = std::sync::Arc::new(MemoryDisk::new());
     let mut store = SqliteStore::open(disk, "/t.db".as_ref(), Sync::Off, 1 << 20).unwrap();
     store.take_epoch(Tag(seed), &holder()).unwrap();
@@ -294,11 +294,11 @@ fn checked(seed: u64) -> usize {
     life.transactions
 }
 
-fn seed_asked_for() -> Option<u64> {
+pub(crate) fn seed_asked_for() -> Option<u64> {
     std::env::var("SYNCLINE_SEED").ok().and_then(|seed| seed.parse().ok())
 }
 
-fn is_long() -> bool {
+pub(crate) fn is_long() -> bool {
     std::env::var("SYNCLINE_LONG").is_ok()
 }
 

@@ -51,7 +51,7 @@ fn create_as(dice: &mut Dice, table: &TableShape) -> String {
 /// DROP of anything.
 fn drop(dice: &mut Dice, store: &SqliteStore) -> String {
     let entries: Vec<_> =
-        store.schema.entries.iter().filter(|e| !e.object.name.starts_with("fts")).collect();
+        store.schema.entries.iter().filter(|e| tables::is_users(&e.object.name)).collect();
     let exists = dice.maybe(2, "IF EXISTS ");
     if entries.is_empty() || dice.once_in(5) {
         return format!("DROP TABLE {exists}{}", quoted(dice.pick(TABLES)));

@@ -3,6 +3,7 @@
 use super::super::SqliteStore;
 use super::Dice;
 use super::values::{COLUMNS, TABLES, literal};
+use crate::change::layout::is_system_table;
 use crate::change::{TableShape, quoted};
 
 const TYPES: &[&str] =
@@ -11,10 +12,15 @@ const STRICT: &[&str] = &["INT", "INTEGER", "REAL", "TEXT", "BLOB", "ANY"];
 pub const CONFLICTS: &[&str] = &["ABORT", "FAIL", "IGNORE", "REPLACE", "ROLLBACK"];
 const ACTIONS: &[&str] = &["CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
 
+/// Neither a full-text table or its shadow, nor one of Syncline's.
+pub fn is_users(name: &str) -> bool {
+    !name.starts_with("fts") && !is_system_table(name)
+}
+
 /// The tables that have rows and are not shadow tables, in a fixed order.
 pub fn plain(store: &SqliteStore) -> Vec<&TableShape> {
     let mut tables: Vec<_> =
-        store.schema.shapes.values().filter(|shape| !shape.name.starts_with("fts")).collect();
+        store.schema.shapes.values().filter(|shape| is_users(&shape.name)).collect();
     tables.sort_by(|a, b| a.name.cmp(&b.name));
     tables
 }

@@ -68,6 +68,13 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
     Ok(keys)
 }
 
+fn is_numeric(shape: &TableShape, column: &str) -> bool {
+    let found = shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column));
+    found.is_some_and(|it| {
+        it.is_numeric() && !(shape.strict && it.decltype.eq_ignore_ascii_case("ANY"))
+    })
+}
+
 impl ForeignKey<'_> {
     /// A query that has a row if a child has the bound values, and no parent does.
     pub fn violation(&self, db: Db) -> Result<String> {
@@ -78,11 +85,14 @@ impl ForeignKey<'_> {
         for ((from, to), n) in self.from.iter().zip(&self.to).zip(1..) {
             let collation =
                 db.query_text(COLLATION, &[ValueRef::Text(parent), ValueRef::Text(to)])?;
-            of_child.push(format!(
-                "{} = ?{n} COLLATE {}",
-                quoted(from),
-                quoted(if collation.is_empty() { "BINARY" } else { &collation })
-            ));
+            let collation = quoted(if collation.is_empty() { "BINARY" } else { &collation });
+            let mut refers = format!("{} = ?{n} COLLATE {collation}", quoted(from));
+            // The parent's affinity decides: a child's '2' refers to the number 2.
+            if self.parent.is_some_and(|it| is_numeric(it, to)) && !is_numeric(self.child, from) {
+                let number = format!("CAST(?{n} AS NUMERIC)");
+                refers = format!("({refers} OR ?{n} = {number} AND {} = {number})", quoted(from));
+            }
+            of_child.push(refers);
             of_parent.push(format!("{} = ?{n}", quoted(to)));
         }
         let exists = |table: &str, equal: &[String]| {

@@ -217,6 +217,7 @@ impl SqliteStore {
         self.capture.set_schema(self.db, &self.schema);
         self.appliers.clear();
         self.rows.tables.clear();
+        self.rows.has_foreign_keys = None;
         self.statements.sequences = None;
         let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
         self.client.schema_changed(counted.map(|shape| shape.name.clone()).collect());

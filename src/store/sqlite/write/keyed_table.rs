@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rusqlite::ffi::SQLITE_DBCONFIG_ENABLE_FKEY;
-
 use crate::change::layout::Layout;
-use crate::change::{ObjectKind, TableShape, Value, quoted};
+use crate::change::{ObjectKind, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Evaluator;
 use crate::store::sqlite::apply::appliers::TableStatements;
@@ -18,25 +16,28 @@ use crate::store::sqlite::schema::keys::{key_condition, key_names};
 #[derive(Default)]
 pub(crate) struct RowAccess {
     pub tables: BTreeMap<String, KeyedTable>,
+    /// None if the schema must be searched again.
+    pub has_foreign_keys: Option<bool>,
     /// Set while triggers and foreign keys are off: whether the keys were on before.
     pub enforced_keys: Option<bool>,
     pub evaluator: Option<Evaluator>,
 }
 
 /// A foreign key that a write to a table can break.
-pub(crate) struct ReferenceCheck {
-    pub is_parent: bool,
-    pub columns: Vec<usize>,
-    pub violation: RawStatement,
+struct ReferenceCheck {
+    is_parent: bool,
+    columns: Vec<usize>,
+    violation: RawStatement,
 }
 
 pub(crate) struct KeyedTable {
     pub layout: Arc<Layout>,
-    pub writes: TableStatements,
+    /// Prepared once triggers and foreign keys are off: those that name a missing table do not compile.
+    pub writes: Option<TableStatements>,
     pub one: RawStatement,
     pub first: RawStatement,
     pub after: RawStatement,
-    pub references: Vec<ReferenceCheck>,
+    references: Vec<ReferenceCheck>,
     pub has_side_effects: bool,
     pub counts: bool,
     pub defaults: Option<Vec<Value>>,
@@ -72,13 +73,8 @@ impl KeyedTable {
         let select = |rest: String| {
             db.prepare(&format!("SELECT {columns} FROM main.{} {rest}", quoted(&shape.name)))
         };
-        // A foreign key to a missing table would keep the statements from compiling.
-        let is_enforcing = !references.is_empty() && db.enforces_keys();
-        let enforce =
-            |on| if is_enforcing { db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, on) } else { Ok(()) };
-        let writes = enforce(false).and_then(|()| TableStatements::new(db, shape));
         Ok(KeyedTable {
-            writes: enforce(true).and(writes)?,
+            writes: None,
             one: select(format!("WHERE {}", key_condition(shape, 1)))?,
             first: select(format!("ORDER BY {key}"))?,
             after: select(format!(
@@ -91,5 +87,27 @@ impl KeyedTable {
             references,
             has_side_effects,
         })
+    }
+
+    pub fn keeps_references(
+        &mut self,
+        before: Option<&[ValueRef<'_>]>,
+        after: Option<&[ValueRef<'_>]>,
+    ) -> Result<bool> {
+        let mut is_kept = true;
+        for ReferenceCheck { is_parent, columns, violation } in &mut self.references {
+            let [old, new] = [before, after]
+                .map(|row| row.map(|row| columns.iter().map(|it| row[*it]).collect::<Vec<_>>()));
+            if let Some(values) = if *is_parent { &old } else { &new }
+                && old != new
+                && !values.contains(&ValueRef::Null)
+            {
+                violation.rows(values, |_| {
+                    is_kept = false;
+                    Ok(())
+                })?;
+            }
+        }
+        Ok(is_kept)
     }
 }

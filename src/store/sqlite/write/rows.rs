@@ -9,14 +9,15 @@ use rusqlite::ffi::{
     SQLITE_DBCONFIG_DEFENSIVE, SQLITE_DBCONFIG_ENABLE_FKEY, SQLITE_DBCONFIG_ENABLE_TRIGGER,
 };
 
-use super::group::UnhookedChanges;
-use super::keyed_table::{KeyedTable, ReferenceCheck};
+use super::group::{UnhookedChanges, broken_key};
+use super::keyed_table::KeyedTable;
 use crate::change::layout::{Layout, is_system_table};
 use crate::change::{
     BodyReader, Change, Decoder, Digest, Object, ObjectKind, SchemaStep, TableDigest, Value,
     ValueRef,
 };
 use crate::error::{Error, Result};
+use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::client::text::has_word;
 use crate::store::sqlite::raw::RawStatement;
@@ -100,7 +101,7 @@ impl SqliteStore {
         before: Option<&[Value]>,
         after: Option<&[Value]>,
     ) -> Result<()> {
-        let writes = &mut self.before_writing(table)?.writes;
+        let writes = self.before_writing(table)?;
         match (before.map(borrowed), after.map(borrowed)) {
             (None, None) => return Ok(()),
             (None, Some(new)) => writes.insert.execute(&new)?,
@@ -115,13 +116,16 @@ impl SqliteStore {
         }
     }
 
-    fn before_writing(&mut self, table: &str) -> Result<&mut KeyedTable> {
+    fn before_writing(&mut self, table: &str) -> Result<&mut TableStatements> {
         let KeyedTable { has_side_effects, counts, .. } = *self.keyed(table)?;
         self.unit().watch.counts |= counts;
         if has_side_effects {
             self.begin_plain_writes()?;
         }
-        self.keyed(table)
+        match &mut self.rows.tables.get_mut(table).expect("it was just prepared").writes {
+            Some(writes) => Ok(writes),
+            writes => Ok(writes.insert(TableStatements::new(self.db, &self.schema.shapes[table])?)),
+        }
     }
 
     pub(super) fn begin_plain_writes(&mut self) -> Result<()> {
@@ -150,20 +154,37 @@ impl SqliteStore {
         before: Option<&[Value]>,
         after: Option<&[Value]>,
     ) -> Result<bool> {
-        for ReferenceCheck { is_parent, columns, violation } in &mut self.keyed(table)?.references {
-            let [old, new] = [before, after].map(|row| {
-                row.map(|row| columns.iter().map(|it| row[*it].clone()).collect::<Vec<_>>())
-            });
-            let values = if *is_parent { &old } else { &new }
-                .as_ref()
-                .filter(|values| old != new && !values.contains(&Value::Null));
-            if let Some(values) = values
-                && !select(violation, values, 1)?.is_empty()
-            {
-                return Ok(false);
+        let [before, after] = [before, after].map(|row| row.map(borrowed));
+        self.keyed(table)?.keeps_references(before.as_deref(), after.as_deref())
+    }
+
+    /// Checks a client's rows as [`keeps_references`](Self::keeps_references) will at other writers. The client may have
+    /// switched foreign keys off, and SQLite only counts violations: one that it takes for repaired hides a new one.
+    pub(crate) fn check_references_of_unit(&mut self) -> Result<()> {
+        // What SQLite has noticed fails the commit, and leaves the transaction open.
+        if !self.has_foreign_keys() || self.db.has_broken_keys() {
+            return Ok(());
+        }
+        let body = self.capture.spool.read(0, self.capture.spool.len())?;
+        let (mut reader, mut decoder) = (BodyReader::default(), Decoder(&body));
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        while let Some(change) = reader.next(&mut decoder)? {
+            let Change::Row(row) = change else { continue };
+            row.values(&mut before, &mut after)?;
+            let (old, new) = (row.before.map(|_| &before[..]), row.after.map(|_| &after[..]));
+            if !self.keyed(&reader.table(row.table).name)?.keeps_references(old, new)? {
+                return Err(broken_key());
             }
         }
-        Ok(true)
+        Ok(())
+    }
+
+    fn has_foreign_keys(&mut self) -> bool {
+        let mut entries = self.schema.entries.iter();
+        *self
+            .rows
+            .has_foreign_keys
+            .get_or_insert_with(|| entries.any(|entry| has_word(&entry.object.sql, "REFERENCES")))
     }
 
     /// The constant defaults of the stored columns, and NULL for the others.
@@ -218,9 +239,8 @@ impl SqliteStore {
     /// Writes the rows of a [`unit_body`](Self::unit_body) again. Nothing may have changed since that was undone.
     pub(crate) fn redo_unit(&mut self, body: &[u8]) -> Result<()> {
         if self.schema.has_virtual
-            || self
-                .objects()
-                .any(|it| it.kind == ObjectKind::Trigger || has_word(&it.sql, "REFERENCES"))
+            || self.objects().any(|it| it.kind == ObjectKind::Trigger)
+            || self.has_foreign_keys()
         {
             self.begin_plain_writes()?;
         }
