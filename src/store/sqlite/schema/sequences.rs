@@ -8,8 +8,9 @@ use crate::change::ValueRef;
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::{Db, RawStatement};
 
+/// It runs after every insert that may count. ORDER BY would triple its cost.
 const READ: &str = "SELECT name, seq, typeof(name) = 'text' AND typeof(seq) = 'integer' \
-    FROM main.sqlite_sequence ORDER BY name, rowid";
+    FROM main.sqlite_sequence";
 
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
@@ -35,14 +36,15 @@ impl Sequences {
         }
         let Some(stmt) = stmt else { return Ok(found) };
         stmt.rows(&[], |row| {
-            let name = row.text(0)?;
-            let repeated = found.entries.last().is_some_and(|(last, _)| last == name);
-            found.irregular |= repeated || row.i64(2) == 0;
-            if !repeated {
-                found.entries.push((name.to_owned(), row.i64(1)));
-            }
+            found.irregular |= row.i64(2) == 0;
+            found.entries.push((row.text(0)?.to_owned(), row.i64(1)));
             Ok(())
         })?;
+        // Of several rows with one name, SQLite uses the first.
+        let rows = found.entries.len();
+        found.entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+        found.entries.dedup_by(|(one, _), (other, _)| one == other);
+        found.irregular |= found.entries.len() < rows;
         Ok(found)
     }
 
