@@ -2,6 +2,7 @@
 //!
 //! A queue whose address names no database lies in `DATA_DIR/queue/main.db`, which is opened at its first use.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
@@ -160,6 +161,7 @@ impl TopicTable<'_> {
             VALUES (?1, length(?2) + coalesce((SELECT total FROM {t} ORDER BY id DESC LIMIT 1), 0), ?2)";
         const TRIM: &str = "DELETE FROM {t} WHERE id < min((SELECT min(id) FROM {t}) + 8, (SELECT max(id) FROM {t})) \
             AND (at < ?1 OR total < (SELECT total FROM {t} ORDER BY id DESC LIMIT 1) - ?2)";
+        self.host.shared().hosts_queue.store(true, Ordering::Relaxed);
         let now = self.host.options().clock.now().0;
         let limits = [now.saturating_sub(self.keep_for.as_micros() as u64), self.keep_size];
         self.run(vec![

@@ -64,6 +64,8 @@ pub(crate) struct Shared {
     pub membership: Membership,
     pub readers: Mutex<Registry>,
     pub queue: Mutex<QueueView>,
+    /// Whether other nodes have published to a topic in this database.
+    pub hosts_queue: AtomicBool,
     /// Set under the preset `writers`.
     pub exchange: Option<Box<Exchange>>,
     pub coordination: coordination::Coordination,
@@ -122,6 +124,7 @@ impl Shared {
             directory,
             position: watch::Sender::default(),
             lineage: Mutex::default(),
+            hosts_queue: AtomicBool::default(),
             durable: AtomicU64::new(0),
             highest_epoch: AtomicU64::new(0),
             intact_since: AtomicU64::new(0),

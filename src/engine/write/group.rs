@@ -6,6 +6,7 @@
 //! If only the COMMIT fails, the member at fault is unknown, and the group is halved until that member is alone.
 
 use std::collections::{HashSet, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
@@ -26,8 +27,8 @@ const GROUP: usize = 1024;
 /// Once so many members have found no space alone, the disk counts as full for all.
 const WITHOUT_SPACE: usize = 3;
 
-/// A group lingers this many times as long where followers confirm writes.
-const FOLLOWER_LINGER: u32 = 4;
+/// A group lingers this many times as long where its clients come back late.
+const LATE_LINGER: u32 = 4;
 
 /// A program in a group.
 struct Member {
@@ -177,12 +178,12 @@ impl CommitGroup<'_> {
         if let Some(receiver) = self.receiver {
             self.intake.take_all(receiver);
         }
-        // Clients that wait for followers come back later. If the next group left without them, two halves of the
-        // clients would take turns.
+        // Clients that wait for followers come back later, and so do the nodes that publish to a queue. If the next group
+        // left without them, two halves of the clients would take turns.
         let shared = self.leader.shared();
-        let waits_for_followers = shared.membership.policy(&shared.options) > Level::Disk;
-        self.intake
-            .committed(members, if waits_for_followers { sync * FOLLOWER_LINGER } else { sync });
+        let are_late = shared.membership.policy(&shared.options) > Level::Disk
+            || shared.hosts_queue.load(Ordering::Relaxed);
+        self.intake.committed(members, if are_late { sync * LATE_LINGER } else { sync });
     }
 
     /// Runs every member, and those that arrive meanwhile; none if all went well.
