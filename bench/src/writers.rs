@@ -5,6 +5,7 @@
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use rusqlite::{Connection, OpenFlags};
 use serde_json::Value;
 use syncline::engine::{Database, DatabaseOptions, WritersOptions};
 
@@ -23,7 +24,7 @@ const CLIENTS: usize = 64;
 #[derive(clap::Args)]
 pub struct Args {
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible"])]
+    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state"])]
     only: Vec<Part>,
 }
 
@@ -33,6 +34,7 @@ enum Part {
     Engine,
     Galera,
     Visible,
+    State,
 }
 
 /// The `writers` command.
@@ -43,6 +45,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
             Part::Engine => in_process(settings),
             Part::Galera => beside_galera(settings),
             Part::Visible => visible(settings),
+            Part::State => state(settings),
         }?
         .publish(settings)
     })
@@ -54,12 +57,15 @@ fn table() -> String {
 
 struct Writers {
     nodes: Vec<Node>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Writers {
     /// With 0 writers, it is one plain node.
     fn start(settings: &Settings, writers: usize) -> Result<Writers> {
+        // The files of the last measurement must not be written back or freed during this one.
+        // SAFETY: it has no arguments.
+        unsafe { libc::sync() };
         let (dir, first) = (settings.fresh_dir()?, free_address()?);
         let start = |i: usize| {
             let (folder, config) = (
@@ -77,8 +83,7 @@ impl Writers {
             )?;
             wait_for(node.address, "/ready", SHORT).map(|_| node)
         };
-        let all =
-            Writers { nodes: (0..writers.max(1)).map(start).collect::<Result<_>>()?, _dir: dir };
+        let all = Writers { nodes: (0..writers.max(1)).map(start).collect::<Result<_>>()?, dir };
         all.nodes[0].sql(&[&table()])?;
         all.nodes.iter().try_for_each(|node| {
             wait_until("the table", SHORT, || {
@@ -240,4 +245,48 @@ fn probe(settings: &Settings, writers: &Writers) -> Result<Latencies> {
         times.record(begun.elapsed());
     }
     Ok(times)
+}
+
+/// Pages of the table, and of all that merging keeps. The log is left out: `log.keep_size` bounds it under any preset.
+fn stored_bytes(writers: &Writers) -> Result<f64> {
+    let file = writers.dir.path().join("1/main.db");
+    let db = Connection::open_with_flags(file, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+    let sql = "SELECT sum(pgsize) FROM dbstat WHERE name = 'bench' OR name GLOB 'syncline_*'";
+    Ok(db.query_row(sql, [], |row| row.get(0))?)
+}
+
+/// The least size within a few beats: the horizon passes once every writer has sent one.
+fn settled_bytes(writers: &Writers) -> Result<f64> {
+    writers.wait_merged()?;
+    (0..8).try_fold(f64::MAX, |least, _| {
+        std::thread::sleep(Duration::from_millis(500));
+        Ok(least.min(stored_bytes(writers)?))
+    })
+}
+
+fn state(settings: &Settings) -> Result<Row> {
+    let (writers, mut peak) = (Writers::start(settings, 3)?, 0.0f64);
+    for _ in 0..5 {
+        writers.nodes[0].sql(&[&format!(
+            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000) \
+             INSERT INTO bench (client, body) SELECT i, '{}' FROM n",
+            workload::BODY
+        )])?;
+    }
+    let before = settled_bytes(&writers)?;
+    for turn in 0..100 {
+        writers.nodes[turn % 3].sql(&["UPDATE bench SET client = client + 1"])?;
+        writers.wait_merged()?;
+        peak = peak.max(stored_bytes(&writers)?);
+    }
+    let (after, kib) =
+        (settled_bytes(&writers)?, |bytes: f64| format!("{:.0} KiB", bytes / 1024.0));
+    Ok(Row {
+        what: "writers: 10,000 rows and their state, rewritten 100 times at three writers".into(),
+        ours: kib(after),
+        baseline: format!("{} before", kib(before)),
+        ratio: Some(after / before),
+        asked: "≤ 2".into(),
+        notes: format!("without the log; at most {} before the horizon passed", kib(peak)),
+    })
 }
