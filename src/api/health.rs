@@ -128,9 +128,16 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
     let mut answer = json!({"state": state, "durable_on": durable_on, "survives": survives});
     if let Some(confirmation) = on_database(database, move |db| db.confirmation(receipt)).await? {
         answer["confirmed"] = (confirmation == Confirmation::Confirmed).into();
-        if let Confirmation::Held(id) = confirmation {
-            (answer["state"], answer["held"], answer["survives"]) =
-                ("undone".into(), id.into(), "it lost a conflict; see what is held".into());
+        match confirmation {
+            Confirmation::Held(id) => {
+                (answer["state"], answer["held"], answer["survives"]) =
+                    ("undone".into(), id.into(), "it lost a conflict; see what is held".into())
+            }
+            Confirmation::Discarded => {
+                (answer["state"], answer["survives"]) =
+                    ("undone".into(), "it lost a conflict, and was replayed or discarded".into())
+            }
+            Confirmation::Unconfirmed | Confirmation::Confirmed => {}
         }
     }
     Ok(reply::json(StatusCode::OK, &answer))

@@ -3,12 +3,14 @@
 use super::value::Value;
 
 /// Replicated like the user's tables, but hidden from the catalogue, and read-only for clients.
-pub(crate) const SYSTEM_TABLES: [&str; 10] = [
+pub(crate) const SYSTEM_TABLES: [&str; 12] = [
     "syncline_decisions",
+    "syncline_discarded",
     "syncline_locks",
     "syncline_origin",
     "syncline_outbox",
     "syncline_prepared",
+    "syncline_recent",
     "syncline_rejected",
     "syncline_row",
     "syncline_undo",

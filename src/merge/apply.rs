@@ -6,9 +6,8 @@ use super::cell::CellWrite;
 use super::journal::{Journal, undo};
 use super::message::{Operation, Stamp, TableHeader, WriterBatch, WriterTransaction, name_hash};
 use super::rules::Rule;
-use super::state::{
-    CellConflict, CellVersion, Overlay, Rejected, RowStamps, StateKey, rejected_id,
-};
+use super::stamps::{RowKey, RowStamps, Stamps, row_key};
+use super::state::{CellConflict, CellVersion, Overlay, Rejected, StateKey, rejected_id};
 use super::tables::{Tables, is_refusal, refusal};
 use crate::change::Value;
 use crate::change::layout::{Layout, is_system_table};
@@ -24,14 +23,18 @@ pub(super) struct StreamPlace {
     pub is_in_place: bool,
 }
 
-#[derive(Default)]
-pub(super) struct Applier {
+pub(super) struct Applier<'a> {
+    pub stamps: &'a mut Stamps,
     pub overlay: Overlay,
     /// Of the last transaction.
     pub journal: Journal,
 }
 
-impl Applier {
+impl<'a> Applier<'a> {
+    pub fn new(stamps: &'a mut Stamps) -> Applier<'a> {
+        Applier { stamps, overlay: Overlay::default(), journal: Journal::default() }
+    }
+
     /// Returns why the transaction was held as a whole, if it was.
     pub fn apply(
         &mut self,
@@ -40,11 +43,12 @@ impl Applier {
         transaction: &WriterTransaction,
         place: StreamPlace,
     ) -> Result<Option<Error>> {
-        let Applier { overlay, journal } = self;
+        let Applier { stamps, overlay, journal } = self;
         journal.clear();
+        let mark = stamps.mark();
         let stamp = Stamp { at: transaction.at, writer: name_hash(&batch.writer) };
         let mut open =
-            OpenTransaction { tables, overlay, journal, batch, stamp, place, lost: None };
+            OpenTransaction { tables, stamps, overlay, journal, batch, stamp, place, lost: None };
         let applied =
             transaction.operations.iter().try_for_each(|operation| open.operation(operation));
         let mut lost = open.lost;
@@ -56,6 +60,7 @@ impl Applier {
             undo(tables, &journal.entries)?;
             journal.clear();
             overlay.roll_back();
+            stamps.roll_back(mark);
             lost = Some((error.message().into(), transaction.operations.clone()));
         }
         if let Some((reason, operations)) = lost {
@@ -78,6 +83,7 @@ impl Applier {
 
 struct OpenTransaction<'a> {
     tables: &'a mut dyn Tables,
+    stamps: &'a mut Stamps,
     overlay: &'a mut Overlay,
     journal: &'a mut Journal,
     batch: &'a WriterBatch,
@@ -95,8 +101,8 @@ struct RowAddress<'a> {
 }
 
 impl RowAddress<'_> {
-    fn stamps(&self) -> StateKey {
-        StateKey::stamps(&self.layout.name, &self.key)
+    fn row_key(&self) -> RowKey {
+        row_key(&self.layout.name, &self.key)
     }
 
     /// The columns beside the key, with their rules.
@@ -128,8 +134,12 @@ impl OpenTransaction<'_> {
             Operation::Setting { name, after, .. } => self.journal.set(self.tables, name, *after),
             Operation::Discard(id) => {
                 let (key, is_replay) = (StateKey::Rejected(*id), !self.journal.entries.is_empty());
-                if self.overlay.get::<Rejected>(self.tables, &key)?.is_none() && is_replay {
+                let rejected: Option<Rejected> = self.overlay.get(self.tables, &key)?;
+                if rejected.is_none() && is_replay {
                     return Err(refusal("it replays what was replayed or discarded meanwhile"));
+                }
+                if rejected.is_some_and(|it| it.has_lost()) {
+                    self.overlay.set(StateKey::Discarded(*id), &true);
                 }
                 self.overlay.remove(key);
                 Ok(())
@@ -183,7 +193,7 @@ impl OpenTransaction<'_> {
             )));
         }
         let stamps: RowStamps = if current.is_some() {
-            self.overlay.get(self.tables, &row.stamps())?.unwrap_or_default()
+            self.stamps.get(self.tables, &row.row_key())?
         } else {
             RowStamps::default()
         };
@@ -236,9 +246,9 @@ impl OpenTransaction<'_> {
 
     /// A row that gets another key counts as inserted.
     fn insert(&mut self, layout: &Layout, moved: Option<&[Value]>, new: &[Value]) -> Result<()> {
-        self.overlay.set(
-            StateKey::stamps(&layout.name, &layout.key_of(new)),
-            &RowStamps { inserted: self.stamp, ..RowStamps::default() },
+        self.stamps.set(
+            row_key(&layout.name, &layout.key_of(new)),
+            RowStamps { inserted: self.stamp, ..RowStamps::default() },
         );
         self.put(layout, moved, Some(new))
     }
@@ -271,7 +281,7 @@ impl OpenTransaction<'_> {
     }
 
     fn forget(&mut self, row: &RowAddress<'_>) {
-        self.overlay.remove(row.stamps());
+        self.stamps.set(row.row_key(), RowStamps::default());
         for (_, column, _) in row.columns().filter(|(.., rule)| **rule == Rule::Versions) {
             self.overlay.remove(StateKey::conflict(&row.layout.name, &row.key, column));
         }
@@ -316,7 +326,7 @@ impl OpenTransaction<'_> {
         if old.is_none() {
             stamps.inserted = stamps.inserted.min(self.stamp);
         }
-        self.overlay.set(row.stamps(), &stamps);
+        self.stamps.set(row.row_key(), stamps);
         self.put(row.layout, Some(current), Some(&merged))
     }
 

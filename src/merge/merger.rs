@@ -8,29 +8,27 @@ use super::footprint::Footprint;
 use super::message::{StreamMessage, TransactionId, WriterBatch, WriterBeat};
 use super::outbox::{OwnBatch, OwnCursor, Presence};
 use super::progress::Progress;
-use super::state::{self, OUTBOX, RowStamps, STAMPS, UNDO};
-use super::tables::{Tables, Values};
+use super::stamps::Stamps;
+use super::state::{self, OUTBOX, UNDO};
+use super::tables::Tables;
 use crate::change::Value;
 use crate::error::Result;
 
 /// Confirmed batches are kept for writers that lack them, up to so many bytes.
 const KEPT_BYTES: usize = 64 << 20;
-/// A round releases at most so many of them, and looks at so many stamps beyond twice those that it wrote.
+/// A round releases at most so many of them.
 const RELEASED: usize = 256;
-const SWEPT: usize = 512;
 
 #[derive(Default)]
 pub(crate) struct Merger {
     pub progress: Progress,
     pub cursor: OwnCursor,
     pub agreement: Agreement,
+    pub stamps: Stamps,
     pub unconfirmed: VecDeque<OwnBatch>,
     pub(super) kept: VecDeque<OwnBatch>,
     /// The number of the next batch to publish.
     pub(super) unpublished: u64,
-    /// The horizon at which the last pass over the stamps began, and its place while it is under way.
-    swept_to: u64,
-    sweeping: Option<Values>,
     /// The bytes of the batches that the last round had to undo.
     pub undone_bytes: usize,
     /// How often batches had to be published again.
@@ -40,7 +38,8 @@ pub(crate) struct Merger {
 impl Merger {
     pub fn load(tables: &mut dyn Tables) -> Result<Merger> {
         state::create_tables(tables)?;
-        let mut merger = Merger { progress: Progress::load(tables)?, ..Merger::default() };
+        let (progress, stamps) = (Progress::load(tables)?, Stamps::load(tables)?);
+        let mut merger = Merger { progress, stamps, ..Merger::default() };
         merger.refresh(tables)?;
         merger.confirm(tables)?;
         merger.unpublished = merger.first_unconfirmed();
@@ -100,17 +99,15 @@ impl Merger {
     /// Merges the next messages of the stream. All of the clients' transactions must be enqueued.
     pub fn round(&mut self, tables: &mut dyn Tables, messages: &[StreamMessage]) -> Result<()> {
         self.undo_overlapping(tables, messages)?;
-        let mut applier = Applier::default();
         for message in messages {
             match message {
-                StreamMessage::Batch(batch) => self.apply(tables, &mut applier, batch)?,
+                StreamMessage::Batch(batch) => self.apply(tables, batch)?,
                 StreamMessage::Beat(beat) => self.hear(beat),
             }
         }
-        let written = applier.overlay.flush(tables)?;
+        self.stamps.save(tables, self.horizon())?;
         self.repeat(tables)?;
-        self.release(tables)?;
-        self.sweep(tables, SWEPT + 2 * written)
+        self.release(tables)
     }
 
     fn is_in_place(&self, batch: &WriterBatch) -> bool {
@@ -165,14 +162,10 @@ impl Merger {
         Ok(())
     }
 
-    fn apply(
-        &mut self,
-        tables: &mut dyn Tables,
-        applier: &mut Applier,
-        batch: &WriterBatch,
-    ) -> Result<()> {
+    fn apply(&mut self, tables: &mut dyn Tables, batch: &WriterBatch) -> Result<()> {
         let (is_in_place, progress, mut previous) =
             (self.is_in_place(batch), &mut self.progress, batch.previous);
+        let mut applier = Applier::new(&mut self.stamps);
         for transaction in batch.ends().iter().flat_map(|_| &batch.transactions) {
             if progress.knows(previous.replace(transaction.id)) && !progress.knows(transaction.id) {
                 let place = StreamPlace {
@@ -185,6 +178,7 @@ impl Merger {
                 progress.hear_transaction(&batch.writer, transaction.at);
             }
         }
+        applier.overlay.flush(tables)?;
         self.confirm(tables)
     }
 
@@ -201,9 +195,11 @@ impl Merger {
     }
 
     pub(super) fn repeat(&mut self, tables: &mut dyn Tables) -> Result<()> {
-        let mut tentative = Applier::default();
+        let (mark, mut tentative) = (self.stamps.mark(), Applier::new(&mut self.stamps));
         let mut undone = self.unconfirmed.iter_mut().filter(|own| own.presence == Presence::Undone);
-        undone.try_for_each(|own| own.repeat(tables, &mut tentative, &self.progress))
+        undone.try_for_each(|own| own.repeat(tables, &mut tentative, &self.progress))?;
+        self.stamps.roll_back(mark);
+        Ok(())
     }
 
     fn hear(&mut self, beat: &WriterBeat) {
@@ -243,7 +239,7 @@ impl Merger {
         self.publish_again(0);
     }
 
-    /// The next encoded batches to publish, up to about `bytes`, and the number of their transactions.
+    /// The next packed batches to publish, up to about `bytes`, and the number of their transactions.
     pub fn outgoing(
         &mut self,
         tables: &mut dyn Tables,
@@ -257,7 +253,7 @@ impl Merger {
             if bytes == 0 {
                 return Ok((batches, count));
             }
-            batches.push(own.encoded(tables)?);
+            batches.push(own.packed(tables)?);
             count += own.transactions;
             (self.unpublished, bytes) = (own.number + 1, bytes.saturating_sub(own.bytes));
         }
@@ -306,7 +302,7 @@ impl Merger {
             else {
                 break;
             };
-            tables.put(OUTBOX, Some(&[Value::Integer(own.number as i64), Value::Null]), None)?;
+            state::delete(tables, OUTBOX, own.number)?;
             bytes -= own.bytes;
             self.kept.pop_front();
         }
@@ -315,27 +311,16 @@ impl Merger {
 
     /// Whether a round without messages would delete stamps.
     pub fn is_sweeping(&self) -> bool {
-        self.sweeping.is_some()
+        self.stamps.is_sweeping(self.horizon())
     }
 
-    fn sweep(&mut self, tables: &mut dyn Tables, budget: usize) -> Result<()> {
-        let horizon = self.progress.horizon;
+    /// Stamps up to this time may be forgotten.
+    fn horizon(&self) -> u64 {
         #[cfg(feature = "planted")]
-        let horizon =
-            if crate::planted("early-horizon") { self.progress.newest() } else { horizon };
-        if self.sweeping.is_none() && std::mem::replace(&mut self.swept_to, horizon) == horizon {
-            return Ok(());
+        if crate::planted("early-horizon") {
+            return self.progress.newest();
         }
-        let rows = tables.scan(STAMPS, self.sweeping.as_deref(), budget)?;
-        self.sweeping = rows.get(budget - 1).map(|last| last[..1].to_vec());
-        for row in rows {
-            if let Value::Blob(stamps) = &row[1]
-                && state::decode::<RowStamps>(stamps)?.newest() <= horizon
-            {
-                tables.put(STAMPS, Some(&row), None)?;
-            }
-        }
-        Ok(())
+        self.progress.horizon
     }
 
     /// Ends a transaction that has written anything; `version` is that of its commit. Beats alone need not be saved,

@@ -13,8 +13,8 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `tables`, `state` | the seam to a database; what merging keeps in it |
-//! | `message`, `rules` | what writers exchange; what an operator configures |
+//! | `tables`, `state`, `stamps` | the seam to a database; what merging keeps in it; when rows were written |
+//! | `message`, `packing`, `rules` | what writers exchange, and its bytes; what an operator configures |
 //! | `apply`, `cell`, `journal` | one transaction at its place; one column written twice; undoable writes |
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
 //! | `progress`, `merger` | what counts, and the horizon; a round |
@@ -34,9 +34,11 @@ mod journal;
 pub(crate) mod merger;
 pub(crate) mod message;
 pub(crate) mod outbox;
+pub(crate) mod packing;
 pub(crate) mod progress;
 pub(crate) mod reload;
 mod rules;
+pub(crate) mod stamps;
 pub(crate) mod state;
 pub(crate) mod tables;
 

@@ -6,7 +6,9 @@ use super::apply::{Applier, StreamPlace};
 use super::footprint::Footprint;
 use super::journal::{Undo, undo};
 use super::message::{Operation, TransactionId, WriterBatch};
+use super::packing::{pack, plain_size, unpack};
 use super::progress::Progress;
+use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
 use super::tables::Tables;
 use crate::error::Result;
@@ -47,9 +49,9 @@ impl OwnCursor {
         let Some(last) = batch.transactions.last() else { return Ok(None) };
         (batch.writer, batch.previous, batch.seen) =
             (self.name.clone(), self.last.replace(last.id), seen);
-        let (number, bytes) = (self.next_batch, state::encode(batch));
+        let (number, bytes) = (self.next_batch, pack(batch));
         (self.last_at, self.next_batch) = (self.last_at.max(last.at), number + 1);
-        let entry = OwnBatch::of(number, batch, bytes.len());
+        let entry = OwnBatch::of(number, batch, plain_size(&bytes));
         state::write(tables, OUTBOX, number, Some(bytes))?;
         entry.map(Some)
     }
@@ -61,7 +63,9 @@ impl OwnCursor {
         mut batch: WriterBatch,
         seen: u64,
     ) -> Result<()> {
-        let (mut applier, number) = (Applier::default(), self.next_batch);
+        // It is newer than every stamp, so it needs none.
+        let mut stamps = Stamps::default();
+        let (mut applier, number) = (Applier::new(&mut stamps), self.next_batch);
         applier.journal.room = Some(LARGEST_TRANSACTION);
         self.enqueue(tables, &mut batch, seen)?;
         self.save(tables)?;
@@ -127,15 +131,15 @@ impl OwnBatch {
         } else {
             Presence::Original
         };
-        Ok(OwnBatch { presence, ..OwnBatch::of(number, &state::decode(bytes)?, bytes.len())? })
+        Ok(OwnBatch { presence, ..OwnBatch::of(number, &unpack(bytes)?, plain_size(bytes))? })
     }
 
-    pub(super) fn encoded(&self, tables: &mut dyn Tables) -> Result<Vec<u8>> {
+    pub(super) fn packed(&self, tables: &mut dyn Tables) -> Result<Vec<u8>> {
         state::read(tables, OUTBOX, self.number)?.ok_or_else(|| broken("a batch is missing"))
     }
 
     pub(super) fn batch(&self, tables: &mut dyn Tables) -> Result<WriterBatch> {
-        state::decode(&self.encoded(tables)?)
+        unpack(&self.packed(tables)?)
     }
 
     pub(super) fn footprint(&mut self, tables: &mut dyn Tables) -> Result<&Footprint> {
@@ -162,7 +166,7 @@ impl OwnBatch {
     pub(super) fn repeat(
         &mut self,
         tables: &mut dyn Tables,
-        applier: &mut Applier,
+        applier: &mut Applier<'_>,
         progress: &Progress,
     ) -> Result<()> {
         let (batch, mut effects) = (self.batch(tables)?, Vec::new());

@@ -5,7 +5,9 @@
 use super::merger::Merger;
 use super::message::TransactionId;
 use super::outbox::Presence;
+use super::packing::pack;
 use super::progress::Progress;
+use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO, WRITERS};
 use super::tables::{Tables, each_row};
 use crate::change::{ObjectKind, SchemaStep};
@@ -38,6 +40,7 @@ impl Merger {
     ) -> Result<()> {
         make_equal(tables, source)?;
         (self.progress, self.agreement) = (progress, Default::default());
+        self.stamps = Stamps::load(tables)?;
         self.unconfirmed
             .iter_mut()
             .for_each(|own| (own.presence, own.footprint) = (Presence::Undone, None));
@@ -59,7 +62,7 @@ impl Merger {
         };
         let mut batch = first.batch(tables)?;
         batch.previous.take_if(|id| !self.progress.knows(*id));
-        state::write(tables, OUTBOX, first.number, Some(state::encode(&batch)))
+        state::write(tables, OUTBOX, first.number, Some(pack(&batch)))
     }
 }
 

@@ -7,17 +7,20 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use super::message::{Stamp, TransactionId, WriterBatch};
+use super::message::{Operation, Stamp, TransactionId, WriterBatch};
 use super::tables::{Tables, Values};
-use crate::change::{Encoder, Object, ObjectKind, SchemaStep, Value};
+use crate::change::{Object, ObjectKind, SchemaStep, Value};
 use crate::error::{Error, Result};
 
-/// [`RowStamps`] of the rows that were written lately.
+/// The [stamps](super::stamps) of the rows that were written lately: in chunks, and one by one.
+pub(crate) const RECENT: &str = "syncline_recent";
 pub(crate) const STAMPS: &str = "syncline_row";
 /// Each [`CellConflict`].
 pub(crate) const CONFLICTS: &str = "syncline_version";
 /// Each [`Rejected`].
 pub(crate) const REJECTED: &str = "syncline_rejected";
+/// The ids of lost transactions that an operator has taken from [`REJECTED`]. Their receipts must still say that they lost.
+pub(crate) const DISCARDED: &str = "syncline_discarded";
 /// For each epoch's tag, the last version that counts.
 pub(crate) const ORIGINS: &str = "syncline_origin";
 /// The progress of all writers, and this one's own cursor.
@@ -30,7 +33,7 @@ pub(crate) const UNDO: &str = "syncline_undo";
 pub(crate) const FIRST_REJECTED: i64 = 1 << 52;
 
 pub(super) fn create_tables(tables: &mut dyn Tables) -> Result<()> {
-    for name in [STAMPS, CONFLICTS, REJECTED, ORIGINS, WRITERS, OUTBOX, UNDO] {
+    for name in [RECENT, STAMPS, CONFLICTS, REJECTED, DISCARDED, ORIGINS, WRITERS, OUTBOX, UNDO] {
         let (key, end) = if name == STAMPS { ("BLOB", " WITHOUT ROWID") } else { ("INTEGER", "") };
         if tables.layout(name)?.is_none() {
             let sql = format!("CREATE TABLE {name} (key {key} PRIMARY KEY, value BLOB){end}");
@@ -88,7 +91,12 @@ pub(super) fn write(
     replace(tables, (table, Value::Integer(key as i64)), stored, value)
 }
 
-fn replace(
+/// The row must be there.
+pub(super) fn delete(tables: &mut dyn Tables, table: &str, key: u64) -> Result<()> {
+    tables.put(table, Some(&[Value::Integer(key as i64), Value::Null]), None)
+}
+
+pub(super) fn replace(
     tables: &mut dyn Tables,
     (table, key): (&str, Value),
     old: Option<Vec<u8>>,
@@ -100,20 +108,6 @@ fn replace(
     let (before, after) =
         (old.map(|old| [key.clone(), Value::Blob(old)]), new.map(|new| [key, Value::Blob(new)]));
     tables.put(table, before.as_ref().map(|row| &row[..]), after.as_ref().map(|row| &row[..]))
-}
-
-/// A row without stamps is older than the horizon.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct RowStamps {
-    pub inserted: Stamp,
-    /// By the hash of the column's name.
-    pub columns: BTreeMap<u32, Stamp>,
-}
-
-impl RowStamps {
-    pub fn newest(&self) -> u64 {
-        self.columns.values().fold(self.inserted.at, |newest, stamp| newest.max(stamp.at))
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -143,33 +137,34 @@ pub(crate) struct Rejected {
     pub batch: WriterBatch,
 }
 
+impl Rejected {
+    /// The part of an encoded one that all writers share: of two broken constraints, each SQLite may name another.
+    pub fn without_reason(encoded: &[u8]) -> &[u8] {
+        postcard::take_from_bytes::<&str>(encoded).map_or(encoded, |(_, rest)| rest)
+    }
+
+    /// False for a DELETE that took unseen changes with it: it has applied, and only those changes are held.
+    pub fn has_lost(&self) -> bool {
+        self.is_whole
+            || self
+                .batch
+                .operations()
+                .any(|it| matches!(it, Operation::Row { before: Some(_), .. }))
+    }
+}
+
 pub(crate) fn rejected_id(id: TransactionId) -> i64 {
     FIRST_REJECTED | (xxh3_64(&encode(&id)) >> 12) as i64
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StateKey {
-    Stamps(Vec<u8>),
     Conflict(i64),
     Rejected(i64),
+    Discarded(i64),
 }
 
 impl StateKey {
-    /// Integers are big-endian, so that the stamps of consecutive rows share a page.
-    pub fn stamps(table: &str, key: &[Value]) -> StateKey {
-        let mut encoder = Encoder(Vec::with_capacity(table.len() + 16));
-        encoder.bytes(table.as_bytes());
-        for value in key {
-            match value {
-                Value::Integer(number) => {
-                    encoder.0.extend([u8::MAX].into_iter().chain(number.to_be_bytes()))
-                }
-                other => encoder.value(other.as_ref()),
-            }
-        }
-        StateKey::Stamps(encoder.0)
-    }
-
     pub fn conflict(table: &str, key: &[Value], column: &str) -> StateKey {
         StateKey::Conflict((xxh3_64(&encode(&(table, key, column))) >> 12) as i64)
     }
@@ -177,19 +172,18 @@ impl StateKey {
     /// What an entry adds to the summary's digest.
     fn term(&self, value: &Option<Vec<u8>>) -> u128 {
         match (self, value) {
-            // Each writer deletes stamps at its own time.
-            (_, None) | (StateKey::Stamps(_), _) => 0,
+            (_, None) => 0,
+            (StateKey::Discarded(id), Some(_)) => xxh3_128(&(!id).to_le_bytes()),
             (StateKey::Conflict(_), Some(value)) => xxh3_128(value),
-            // Not the reason: of two broken constraints, each writer's SQLite may name another.
-            (StateKey::Rejected(id), Some(_)) => xxh3_128(&id.to_le_bytes()),
+            (StateKey::Rejected(_), Some(value)) => xxh3_128(Rejected::without_reason(value)),
         }
     }
 
     fn place(self) -> (&'static str, Value) {
         match self {
-            StateKey::Stamps(key) => (STAMPS, Value::Blob(key)),
             StateKey::Conflict(id) => (CONFLICTS, Value::Integer(id)),
             StateKey::Rejected(id) => (REJECTED, Value::Integer(id)),
+            StateKey::Discarded(id) => (DISCARDED, Value::Integer(id)),
         }
     }
 }
@@ -199,7 +193,7 @@ struct Cached {
     current: Option<Vec<u8>>,
 }
 
-/// Changes to the state that are not written yet. Those of unconfirmed transactions never are.
+/// Changes to conflicts and held transactions that are not written yet. Those of unconfirmed transactions never are.
 #[derive(Default)]
 pub(super) struct Overlay {
     entries: BTreeMap<StateKey, Cached>,
@@ -212,7 +206,7 @@ impl Overlay {
         Ok(match self.entries.entry(key) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let (table, key) = entry.key().clone().place();
+                let (table, key) = entry.key().place();
                 let stored = tables.get(table, &[key])?.map(value_of);
                 entry.insert(Cached { current: stored.clone(), stored })
             }
@@ -226,7 +220,7 @@ impl Overlay {
     ) -> Result<Option<T>> {
         match self.open.get(key) {
             Some(value) => value.as_deref().map(decode).transpose(),
-            None => self.cached(tables, key.clone())?.current.as_deref().map(decode).transpose(),
+            None => self.cached(tables, *key)?.current.as_deref().map(decode).transpose(),
         }
     }
 
@@ -246,19 +240,16 @@ impl Overlay {
     pub fn commit(&mut self, tables: &mut dyn Tables) -> Result<u128> {
         let mut digest = 0u128;
         while let Some((key, value)) = self.open.pop_first() {
-            let cached = self.cached(tables, key.clone())?;
+            let cached = self.cached(tables, key)?;
             digest = digest.wrapping_add(key.term(&value)).wrapping_sub(key.term(&cached.current));
             cached.current = value;
         }
         Ok(digest)
     }
 
-    /// Returns how many entries there were.
-    pub fn flush(self, tables: &mut dyn Tables) -> Result<usize> {
-        let count = self.entries.len();
+    pub fn flush(self, tables: &mut dyn Tables) -> Result<()> {
         self.entries
             .into_iter()
-            .try_for_each(|(key, it)| replace(tables, key.place(), it.stored, it.current))?;
-        Ok(count)
+            .try_for_each(|(key, it)| replace(tables, key.place(), it.stored, it.current))
     }
 }

@@ -45,6 +45,12 @@ impl Tail {
         next.map(|next| next.header().previous).or(self.head().map(|head| head.chain))
     }
 
+    /// The commits after `version`, if the tail has them all and ends at `head`. Otherwise none.
+    pub fn commits_between(&self, version: Version, head: Position) -> Vec<Commit> {
+        let index = self.index_after(version).filter(|_| self.head() == Some(head));
+        index.map_or_else(Vec::new, |index| self.commits.range(index..).cloned().collect())
+    }
+
     /// The frames after `position`, if it lies on the tail.
     pub fn frames_after(&self, position: Position) -> Option<Vec<u8>> {
         let index = self.index_after(position.version)?;

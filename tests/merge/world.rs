@@ -1,12 +1,16 @@
 //! Three writers and a stream, moved one event at a time.
 
+use crate::change::Value;
 use crate::memory::{COUNTER, CUSTOMER, Memory, NAMES, Rows, VISIT, values};
 use crate::merge::merger::Merger;
 use crate::merge::message::{
     Operation, StreamMessage, TransactionId, WriterBatch, WriterTransaction,
 };
+use crate::merge::packing::unpack;
 use crate::merge::reload::{confirmed_state, obstacle};
-use crate::merge::state::{self, CONFLICTS, ORIGINS, OUTBOX, REJECTED, STAMPS, UNDO, rejected_id};
+use crate::merge::state::{
+    self, CONFLICTS, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS, UNDO, rejected_id,
+};
 use crate::merge::tables::Tables;
 use crate::merge::{Rule, Rules};
 use crate::twin::{Edit, Twin, edit, has_orphan, keeps_unique_and_check};
@@ -74,6 +78,14 @@ impl Sql {
             }
         })
     }
+}
+
+fn held(tables: &Memory) -> Vec<&[u8]> {
+    let values = tables.table(REJECTED).values().map(|row| match &row[1] {
+        Value::Blob(encoded) => Rejected::without_reason(encoded),
+        other => panic!("{other:?} is held"),
+    });
+    values.collect()
 }
 
 /// What survives a writer's process: its tables, and the commits that are not in the outbox yet.
@@ -207,6 +219,8 @@ impl World {
         work: impl FnOnce(&mut Merger, &mut Memory) -> crate::error::Result<T>,
     ) -> T {
         let Writer { disk, merger, .. } = &mut self.writers[w];
+        // The first writer spills all its stamps, the second some, and the third none.
+        merger.stamps.most_bytes = [0, 80, usize::MAX][w];
         merger.enqueue(&mut disk.tables, std::mem::take(&mut disk.log)).unwrap();
         let result = work(merger, &mut disk.tables).unwrap();
         disk.version += 1;
@@ -226,10 +240,8 @@ impl World {
     /// Returns what it published, or would have.
     pub fn publish(&mut self, w: usize, arrives: bool) -> Vec<StreamMessage> {
         let (encoded, _) = self.commit(w, |merger, tables| merger.outgoing(tables, usize::MAX));
-        let messages: Vec<_> = encoded
-            .iter()
-            .map(|bytes| StreamMessage::Batch(state::decode(bytes).unwrap()))
-            .collect();
+        let messages: Vec<_> =
+            encoded.iter().map(|bytes| StreamMessage::Batch(unpack(bytes).unwrap())).collect();
         messages.iter().filter(|_| arrives).for_each(|message| self.append(message.clone()));
         messages
     }
@@ -340,7 +352,9 @@ impl World {
 
     fn is_at_rest(&self) -> bool {
         let is_clean = |writer: &Writer| {
-            [STAMPS, OUTBOX, UNDO].iter().all(|table| writer.disk.tables.table(table).is_empty())
+            [RECENT, STAMPS, OUTBOX, UNDO]
+                .iter()
+                .all(|table| writer.disk.tables.table(table).is_empty())
         };
         self.writers.iter().all(|writer| {
             is_clean(writer)
@@ -377,11 +391,12 @@ impl World {
             }
         }
         let first = &self.writers[0].disk.tables;
-        for table in NAMES.into_iter().chain([CONFLICTS, REJECTED, ORIGINS]) {
+        for table in NAMES.into_iter().chain([CONFLICTS, ORIGINS]) {
             self.writers.iter().for_each(|other| {
                 assert_eq!(other.disk.tables.table(table), first.table(table), "{table}")
             });
         }
+        self.writers.iter().for_each(|other| assert_eq!(held(&other.disk.tables), held(first)));
         assert!(keeps_unique_and_check(&first.rows()) && !has_orphan(&first.rows()));
         self.check_acknowledged();
         first.table(REJECTED).len()

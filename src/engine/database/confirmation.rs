@@ -14,7 +14,7 @@ use crate::engine::write::merging::collect::Submitter;
 use crate::error::{Error, Kind, Result};
 use crate::merge::message::{Operation, TransactionId, WriterBatch};
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
-use crate::merge::state::{self, REJECTED, Rejected, WRITERS, rejected_id};
+use crate::merge::state::{self, DISCARDED, REJECTED, Rejected, WRITERS, rejected_id};
 use crate::store::sqlite::SqliteStore;
 
 /// A list has no more rows of the state, and ends after so many bytes.
@@ -29,6 +29,8 @@ pub enum Confirmation {
     Confirmed,
     /// It lost, wholly or in part, and is held under this id.
     Held(i64),
+    /// It lost, and an operator has since discarded it, or replayed it as a new write.
+    Discarded,
 }
 
 impl Database {
@@ -60,27 +62,20 @@ impl Database {
             .map(|()| rows)
     }
 
-    /// What is held of a write. A DELETE that took unseen changes with it has not lost itself.
-    fn rejection_of(&self, receipt: Position) -> Result<Option<(i64, Rejected)>> {
+    /// For a write that the stream has brought back. Blocks on storage.
+    fn verdict(&self, receipt: Position) -> Result<Confirmation> {
         let tag = lock(&self.shared().lineage).at(receipt.version).map_or(0, |epoch| epoch.tag.0);
-        let has_lost = |it: &Rejected| {
-            it.is_whole
-                || it
-                    .batch
-                    .operations()
-                    .any(|it| matches!(it, Operation::Row { before: Some(_), .. }))
-        };
-        let found = self
-            .merge_state(
-                REJECTED,
-                Some(rejected_id(TransactionId { tag, version: receipt.version.0 })),
-            )?
-            .pop();
-        Ok(found.filter(|(_, rejected)| has_lost(rejected)))
+        let id = rejected_id(TransactionId { tag, version: receipt.version.0 });
+        // In this order: a discard between the two reads moves the id from the first table to the second.
+        if self.merge_state::<Rejected>(REJECTED, Some(id))?.iter().any(|(_, it)| it.has_lost()) {
+            return Ok(Confirmation::Held(id));
+        }
+        let is_discarded = !self.merge_state::<bool>(DISCARDED, Some(id))?.is_empty();
+        Ok(if is_discarded { Confirmation::Discarded } else { Confirmation::Confirmed })
     }
 
     pub(super) fn is_kept(&self, receipt: Position) -> bool {
-        matches!(self.rejection_of(receipt), Ok(None))
+        matches!(self.verdict(receipt), Ok(Confirmation::Confirmed))
     }
 
     /// For a receipt of this writer; none unless the preset is `writers`. Blocks on storage.
@@ -93,11 +88,10 @@ impl Database {
                 .pop()
                 .map_or(0, |(_, it)| it.confirmed),
         };
-        Ok(Some(match self.rejection_of(receipt)? {
-            _ if receipt.version.0 > confirmed || !self.has(receipt) => Confirmation::Unconfirmed,
-            Some((id, _)) => Confirmation::Held(id),
-            None => Confirmation::Confirmed,
-        }))
+        if receipt.version.0 > confirmed || !self.has(receipt) {
+            return Ok(Some(Confirmation::Unconfirmed));
+        }
+        self.verdict(receipt).map(Some)
     }
 
     pub(super) async fn wait_until_confirmed(
@@ -118,14 +112,20 @@ impl Database {
             return Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", format!("the write {receipt} is on this writer's disk, but the stream has not confirmed it"))
                 .hint("ask with this receipt later; `syncline status` shows the queue"));
         }
-        self.rejection_of(receipt)?.map_or(Ok(()), |(id, Rejected { reason, is_whole, .. })| {
-            let what = if is_whole { "the write" } else { "a part of the write" };
-            Err(Error::diverged(
-                "WRITE_HELD",
-                format!("{what} lost against another writer's, and is held as {id}: {reason}"),
-            )
+        let held = match self.verdict(receipt)? {
+            Confirmation::Confirmed => return Ok(()),
+            Confirmation::Held(id) => self.merge_state(REJECTED, Some(id))?.pop(),
+            Confirmation::Unconfirmed | Confirmation::Discarded => None,
+        };
+        let message = match held {
+            Some((id, Rejected { reason, is_whole, .. })) => {
+                let what = if is_whole { "the write" } else { "a part of the write" };
+                format!("{what} lost against another writer's, and is held as {id}: {reason}")
+            }
+            None => "the write lost against another writer's; an operator has replayed or discarded it since".into(),
+        };
+        Err(Error::diverged("WRITE_HELD", message)
             .hint("read again and decide; `syncline held` shows, replays or discards it"))
-        })
     }
 
     /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.

@@ -41,7 +41,7 @@ pub(crate) struct Exchange {
     pub obstacle: Mutex<Option<String>>,
     /// Writers that the next beat removes.
     pub removals: Mutex<Vec<String>>,
-    /// Wakes the publisher.
+    /// Wakes the collector.
     pub wake: Notify,
     /// The own log is confirmed up to here.
     pub confirmed: watch::Sender<Version>,

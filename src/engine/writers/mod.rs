@@ -1,10 +1,11 @@
 //! The threads of one of many writers. They wait for the queue, and send the writer's thread short tasks.
 //!
 //! ```text
-//! clients ─► log ─► outbox ─► publisher ─► stream ─► subscriber ─► round ─► tables
-//!                                                        └─► reload, if another writer stays ahead
+//! clients ─► log ─► outbox ─► collector ─► publisher ─► stream ─► subscriber ─► round ─► tables
+//!                                                                     └─► reload, if another writer stays ahead
 //! ```
 
+mod collector;
 mod publisher;
 mod reload;
 mod subscriber;
@@ -17,6 +18,7 @@ use super::state::lock;
 use crate::dial::complete;
 use crate::error::{Error, Result};
 use crate::queue::Broker;
+use collector::Collector;
 use publisher::StreamPublisher;
 pub(super) use reload::give_way;
 use subscriber::Subscriber;
@@ -31,8 +33,10 @@ pub(super) fn start(database: &Database) -> Result<()> {
         complete(database.write_queue()?.task(|leader| leader.merging(|_, _| Ok(()))).get())?;
     }
     let mut publisher = StreamPublisher::new(database, broker.clone());
-    let mut subscriber = Subscriber::new(database, broker, publisher.sent.clone());
+    let mut collector = Collector::new(publisher.unpublished.clone());
+    let mut subscriber = Subscriber::new(database, broker, collector.sent.clone());
     lock(&database.shared().queue).problem = Some("connecting to the queue".into());
+    database.repeat("syncline-collect", move |database| collector.turn(database))?;
     database.repeat("syncline-publish", move |database| publisher.turn(database))?;
     database.repeat("syncline-merge", move |database| subscriber.turn(database))
 }

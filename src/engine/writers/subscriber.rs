@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use super::publisher::{Envelope, RETRY, SentBeats};
+use super::collector::SentBeats;
+use super::publisher::{Envelope, RETRY};
 use super::reload::reload;
 use crate::dial::complete;
 use crate::engine::database::Database;
@@ -14,6 +15,7 @@ use crate::engine::state::exchange::Exchange;
 use crate::engine::state::lock;
 use crate::error::Result;
 use crate::merge::message::StreamMessage;
+use crate::merge::packing::{plain_size, unpack};
 use crate::merge::state;
 use crate::queue::{Bookmark, Broker, QueueMessage, Reader, TopicKind};
 use crate::ship::message::{LARGEST_RESPONSE, decode};
@@ -107,8 +109,8 @@ impl Subscriber {
             for message in decode::<Envelope>(&record.bytes, LARGEST_RESPONSE).unwrap_or_default() {
                 match message {
                     StreamMessage::Batch(batch) => {
-                        bytes += batch.len();
-                        messages.extend(state::decode(&batch).map(StreamMessage::Batch));
+                        bytes += plain_size(&batch);
+                        messages.extend(unpack(&batch).map(StreamMessage::Batch));
                     }
                     StreamMessage::Beat(beat) => {
                         let sent = lock(&self.sent)

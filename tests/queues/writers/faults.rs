@@ -98,7 +98,7 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     let is_removed =
         || writers.status(A).others.iter().any(|it| it.writer == "c" && it.state == "removed");
     let left =
-        "SELECT (SELECT count(*) FROM syncline_row) + (SELECT count(*) FROM syncline_outbox)";
+        "SELECT (SELECT count(*) FROM syncline_recent) + (SELECT count(*) FROM syncline_outbox)";
     eventually("the horizon passes c", || is_removed() && writers.text(A, left) == "0");
     expire_all(&writers);
     writers.queue.lies().cut_off.clear();
@@ -114,6 +114,27 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     );
     finish(writers[C].held_replay(held[0].id)).unwrap();
     assert_eq!(writers.text(C, "SELECT name FROM customers"), "c, c");
+}
+
+/// Its clients' transactions are small, but undoing and repeating them all is one commit.
+#[test]
+fn a_writer_returns_with_a_backlog_above_its_commit_limit() {
+    let mut writers = Writers::start();
+    writers.add(|options| options.limits.commit_bytes = 20_000);
+    writers.wait_equal();
+    let rename = |bytes: usize| {
+        format!(
+            "UPDATE customers SET name = hex(randomblob({bytes})), stock = stock + 1 WHERE id = 1"
+        )
+    };
+    writers.queue.lies().cut_off = vec!["d"];
+    (0..50).for_each(|_| assert!(writers[3].sql(&rename(1000)).is_some()));
+    writers[A].sql(&rename(1000));
+    writers.wait_confirmed(A);
+    writers.queue.lies().cut_off.clear();
+    writers.wait_equal();
+    assert_eq!(writers.text(3, "SELECT stock FROM customers WHERE id = 1"), "61");
+    assert!(writers.refusal(3, &rename(20_000)).contains("COMMIT_TOO_LARGE"));
 }
 
 #[test]

@@ -152,7 +152,7 @@ impl Writers {
         (0..self.all.len()).for_each(|writer| self.wait_confirmed(writer));
         let content = |writer: usize| {
             let tables = self.text(writer, "SELECT name FROM syncline_tables ORDER BY 1")
-                + ", syncline_version, syncline_rejected";
+                + ", syncline_version, syncline_discarded";
             let rows: Vec<_> = tables
                 .split(", ")
                 .map(|table| self.text(writer, &format!("SELECT * FROM {table} ORDER BY 1, 2")))
@@ -164,6 +164,8 @@ impl Writers {
                     "SELECT sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite%' ORDER BY 1",
                 ),
                 rows,
+                // Of two broken constraints, each writer's reason may name another.
+                self.text(writer, "SELECT key FROM syncline_rejected"),
             )
         };
         retry("all are equal", || {

@@ -46,6 +46,14 @@ fn each_conflict_ends_as_the_table_of_outcomes_says() {
             Some(id.map_or(Confirmation::Confirmed, Confirmation::Held))
         );
         writers.reset();
+        // The reset has discarded what was held.
+        assert_eq!(
+            (
+                writers[A].confirmation(receipts[0]).unwrap(),
+                writers[A].level_reached(receipts[0]) == Some(Level::All)
+            ),
+            (Some(id.map_or(Confirmation::Confirmed, |_| Confirmation::Discarded)), id.is_none())
+        );
     }
     writers.wait_equal();
     assert_eq!(writers.reloads(), 0);
@@ -152,7 +160,7 @@ fn a_table_that_was_rewritten_a_hundred_times_leaves_no_state() {
     }
     writers.wait_merged();
     assert_eq!(writers.text(B, "SELECT DISTINCT n FROM hits"), "100");
-    let bytes = ["row", "outbox", "undo", "writer", "origin"]
+    let bytes = ["recent", "row", "outbox", "undo", "writer", "origin"]
         .map(|table| format!("(SELECT total(length(key) + length(value)) FROM syncline_{table})"));
     eventually("the state is gone", || {
         (0..3).all(|writer| {

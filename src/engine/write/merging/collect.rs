@@ -68,13 +68,17 @@ fn operations(
 }
 
 /// Visits the commits after a version, also those of the open group, with their bodies. False if the log lacks some.
+/// The first of them may be `at_hand`, which saves reading them.
 fn each_commit(
     store: &mut SqliteStore,
     mut after: Version,
+    mut at_hand: Vec<Commit>,
     mut each: impl FnMut(&mut SqliteStore, &Commit, &[u8]) -> Result<()>,
 ) -> Result<bool> {
     while after < store.group().head.version {
-        let mut commits = if after < store.position().version {
+        let mut commits = if !at_hand.is_empty() {
+            std::mem::take(&mut at_hand)
+        } else if after < store.position().version {
             store.after(after, 16 * BATCH)?
         } else {
             store.group_commits().to_vec()
@@ -99,7 +103,7 @@ fn each_commit(
 /// while the database ran under another preset.
 pub(super) fn can_collect(store: &mut SqliteStore, collected: u64) -> Result<bool> {
     let mut has_step = false;
-    let is_whole = each_commit(store, Version(collected), |_, _, body| {
+    let is_whole = each_commit(store, Version(collected), Vec::new(), |_, _, body| {
         let (mut reader, mut decoder) = (BodyReader::default(), Decoder(body));
         while let Some(change) = reader.next(&mut decoder)? {
             has_step |= matches!(change, Change::Schema(_));
@@ -113,10 +117,11 @@ pub(super) fn collect(
     store: &mut SqliteStore,
     rules: &Rules,
     collected: u64,
+    at_hand: Vec<Commit>,
     mut enqueue: impl FnMut(&mut SqliteStore, WriterBatch) -> Result<()>,
 ) -> Result<()> {
     let (mut batch, mut bytes) = (WriterBatch::default(), 0);
-    let is_whole = each_commit(store, Version(collected), |store, commit, body| {
+    let is_whole = each_commit(store, Version(collected), at_hand, |store, commit, body| {
         let (header, operations) = (commit.header(), operations(store, rules, &mut batch, body)?);
         if operations.iter().any(|operation| matches!(operation, Operation::Schema(_))) {
             return Err(broken("tables were replaced outside the stream"));
@@ -203,7 +208,7 @@ impl<'a> Submitter<'a> {
         let Some(mut cursor) = OwnCursor::load(store)?.filter(|_| !operations.is_empty()) else {
             return Ok(());
         };
-        collect(store, self.rules, cursor.collected, |store, mut earlier| {
+        collect(store, self.rules, cursor.collected, Vec::new(), |store, mut earlier| {
             cursor.enqueue(store, &mut earlier, self.seen).map(drop)
         })?;
         cursor.collected = store.group().head.version.next().0;

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::collect::{can_collect, collect, rules};
 use crate::acknowledge::Level;
-use crate::change::Version;
 use crate::change::layout::is_system_table;
+use crate::change::{Commit, Version};
 use crate::engine::options::Role;
 use crate::engine::state::exchange::{Exchange, MergeView};
 use crate::engine::state::{Shared, lock};
@@ -35,14 +35,19 @@ impl dyn Leader {
         let shared = self.shared().clone();
         let exchange = shared.exchange.as_deref().expect("this is one of many writers");
         let loaded = lock(&exchange.merger).take();
+        // `limits.commit` is for clients. A round that it refused would be refused for ever.
+        let limit = self.store().replace_commit_limit(u64::MAX);
         let done = self.in_own_unit(Level::Memory, |store| {
             let mut merger = match loaded {
                 Some(merger) => merger,
                 None => load(&shared, exchange, store)?,
             };
-            let result = run_collected(&mut merger, store, rules(&shared), work)?;
+            let (collected, head) = (Version(merger.cursor.collected), store.position());
+            let at_hand = shared.membership.state().tail.commits_between(collected, head);
+            let result = run_collected(&mut merger, store, rules(&shared), at_hand, work)?;
             Ok(((merger, result), shared.now()))
         });
+        self.store().replace_commit_limit(limit);
         *lock(&exchange.failure) = done.as_ref().err().map(ToString::to_string);
         let (mut merger, result) = done?;
         announce(&shared, exchange, &mut merger, self.store());
@@ -56,11 +61,15 @@ pub(super) fn run_collected<T>(
     merger: &mut Merger,
     store: &mut SqliteStore,
     rules: &Rules,
+    mut at_hand: Vec<Commit>,
     work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>,
 ) -> Result<T> {
     merger.refresh(store)?;
     let head = store.position().version.0;
-    collect(store, rules, merger.cursor.collected, |store, batch| merger.enqueue(store, batch))?;
+    at_hand.retain(|commit| commit.version().0 > merger.cursor.collected);
+    collect(store, rules, merger.cursor.collected, at_hand, |store, batch| {
+        merger.enqueue(store, batch)
+    })?;
     let result = work(merger, store)?;
     if store.unit_moved()
         || merger.cursor.collected < head
@@ -84,7 +93,7 @@ fn load(shared: &Shared, exchange: &Exchange, store: &mut SqliteStore) -> Result
         merger.cursor.name = name;
     }
     if is_collectable {
-        collect(store, rules(shared), merger.cursor.collected, |store, batch| {
+        collect(store, rules(shared), merger.cursor.collected, Vec::new(), |store, batch| {
             merger.enqueue(store, batch)
         })?;
     } else if !is_new || store.objects().any(|object| !is_system_table(&object.name)) {

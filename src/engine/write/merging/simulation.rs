@@ -13,6 +13,7 @@ use crate::change::{ObjectKind, Timestamp, ValueRef, quoted};
 use crate::error::Result;
 use crate::merge::merger::Merger;
 use crate::merge::message::{StreamMessage, Summary};
+use crate::merge::packing::unpack;
 use crate::merge::{Rules, reload, state};
 use crate::store::sqlite::random::{self, Dice, Transcript, is_long, seed_asked_for};
 use crate::store::sqlite::tests::{assert_replicates, assert_same, rows};
@@ -127,7 +128,9 @@ impl SimulatedWriter {
     }
 
     fn merging<T>(&mut self, work: impl FnOnce(&mut Merger, &mut SqliteStore) -> Result<T>) -> T {
-        in_unit(&mut self.store, |store| run_collected(&mut self.merger, store, &self.rules, work))
+        in_unit(&mut self.store, |store| {
+            run_collected(&mut self.merger, store, &self.rules, Vec::new(), work)
+        })
     }
 
     /// Saves the beats, too, because `place` survives a restart.
@@ -236,7 +239,7 @@ impl Simulation {
     fn publish(&mut self, who: usize, bytes: usize) {
         for batch in self.writers[who].merging(|merger, store| merger.outgoing(store, bytes)).0 {
             self.note(who, format!("publishes message {}", self.stream.len() + 1));
-            self.append(StreamMessage::Batch(state::decode(&batch).unwrap()));
+            self.append(StreamMessage::Batch(unpack(&batch).unwrap()));
         }
     }
 
@@ -252,6 +255,7 @@ impl Simulation {
         let from = self.writers[who].place;
         let to = from.saturating_add(most).min(self.stream.len());
         self.note(who, format_args!("merges up to {to}"));
+        self.writers[who].merger.stamps.most_bytes = [0, 200, usize::MAX][who];
         self.writers[who].merge(&self.stream[from..to]);
         let SimulatedWriter { store, merger, .. } = &self.writers[who];
         if to == self.stream.len() && merger.unconfirmed.is_empty() {

@@ -118,7 +118,7 @@ pub(crate) enum CaptureMode {
 pub(crate) struct Capture {
     pub mode: CaptureMode,
     pub spool: BodySpool,
-    limit: u64,
+    pub limit: u64,
     /// What the backing database refuses, if it is another store.
     refusals: Option<Arc<dyn Refusals>>,
     tables: HashMap<String, Arc<CapturedTable>>,

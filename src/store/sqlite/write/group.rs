@@ -161,6 +161,11 @@ impl SqliteStore {
         Ok(())
     }
 
+    /// Sets the most bytes that a unit may capture, and returns the former limit.
+    pub(crate) fn replace_commit_limit(&mut self, limit: u64) -> u64 {
+        std::mem::replace(&mut self.capture.limit, limit)
+    }
+
     /// Whether the unit has captured anything.
     pub(crate) fn unit_moved(&self) -> bool {
         !self.capture.spool.is_empty()

@@ -1,0 +1,65 @@
+//! A batch as the outbox and the stream hold it: postcard, and from 1 KiB on within a zstd frame.
+//!
+//! The outbox is a logged table, so each of its bytes is written three times: in its row, and in the commits that insert
+//! and delete that row. Compressing costs less. A plain batch cannot look like a frame, whose second byte begins no UTF-8.
+
+use std::cell::RefCell;
+
+use zstd::bulk::Compressor;
+
+use super::message::WriterBatch;
+use super::state::{broken, decode, encode};
+use crate::error::Result;
+
+const COMPRESS_FROM: usize = 1024;
+const LARGEST_BATCH: usize = 1 << 30;
+
+pub(crate) fn pack(batch: &WriterBatch) -> Vec<u8> {
+    let plain = encode(batch);
+    (plain.len() >= COMPRESS_FROM).then(|| compress(&plain)).flatten().unwrap_or(plain)
+}
+
+fn compress(plain: &[u8]) -> Option<Vec<u8>> {
+    thread_local! {
+        /// Making one takes about as long as compressing a batch.
+        static COMPRESSOR: RefCell<Option<Compressor<'static>>> = RefCell::new(Compressor::new(1).ok());
+    }
+    COMPRESSOR.with_borrow_mut(|compressor| compressor.as_mut()?.compress(plain).ok())
+}
+
+/// The length that a frame declares, if it is one.
+fn declared_size(packed: &[u8]) -> Option<usize> {
+    zstd::zstd_safe::get_frame_content_size(packed).ok().flatten()?.try_into().ok()
+}
+
+/// The bytes of the batch without compression. All limits count these.
+pub(crate) fn plain_size(packed: &[u8]) -> usize {
+    declared_size(packed).map_or(packed.len(), |size| size.min(LARGEST_BATCH))
+}
+
+pub(crate) fn unpack(packed: &[u8]) -> Result<WriterBatch> {
+    if declared_size(packed).is_none() {
+        return decode(packed);
+    }
+    decode(&zstd::bulk::decompress(packed, plain_size(packed)).map_err(broken)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A name of 40 bytes gives a plain batch the first byte of a frame.
+    #[test]
+    fn a_batch_of_any_size_comes_back_and_a_cut_one_does_not() {
+        for length in [0, 40, 1000, 100_000] {
+            let batch = WriterBatch { writer: "w".repeat(length), ..WriterBatch::default() };
+            let packed = pack(&batch);
+            assert!(packed.len() < COMPRESS_FROM);
+            assert_eq!(
+                (plain_size(&packed), unpack(&packed).unwrap()),
+                (encode(&batch).len(), batch)
+            );
+            assert!((0..packed.len()).all(|cut| unpack(&packed[..cut]).is_err()));
+        }
+    }
+}
