@@ -33,7 +33,7 @@ const SWEPT: usize = 512;
 
 /// The default is that of a row from before the horizon.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct RowStamps {
+pub(crate) struct RowStamps {
     pub inserted: Stamp,
     /// By the hash of the column's name.
     pub columns: BTreeMap<u32, Stamp>,
@@ -46,10 +46,10 @@ impl RowStamps {
 }
 
 /// A table's name and a primary key.
-pub(super) type RowKey = Arc<[u8]>;
+pub(crate) type RowKey = Arc<[u8]>;
 
 /// Integers are big-endian, so that the stamps of consecutive rows share a page.
-pub(super) fn row_key(table: &str, key: &[Value]) -> RowKey {
+pub(crate) fn row_key(table: &str, key: &[Value]) -> RowKey {
     let mut encoder = Encoder(Vec::with_capacity(table.len() + 16));
     encoder.bytes(table.as_bytes());
     for value in key {
@@ -95,7 +95,7 @@ pub(crate) struct Stamps {
 }
 
 impl Stamps {
-    pub(super) fn load(tables: &mut dyn Tables) -> Result<Stamps> {
+    pub(crate) fn load(tables: &mut dyn Tables) -> Result<Stamps> {
         let has_spilled = !tables.scan(STAMPS, None, 1)?.is_empty();
         let mut all = Stamps { most_bytes: RECENT_BYTES, has_spilled, ..Stamps::default() };
         for row in tables.scan(RECENT, None, usize::MAX)? {
@@ -114,7 +114,7 @@ impl Stamps {
         Ok(all)
     }
 
-    pub(super) fn get(&self, tables: &mut dyn Tables, row: &RowKey) -> Result<RowStamps> {
+    pub(crate) fn get(&self, tables: &mut dyn Tables, row: &RowKey) -> Result<RowStamps> {
         if let Some(recent) = self.recent.get(row) {
             return Ok(recent.stamps.clone());
         }
@@ -128,17 +128,17 @@ impl Stamps {
         Ok(tables.get(STAMPS, &[Value::Blob(row.to_vec())])?.map(state::value_of))
     }
 
-    pub(super) fn set(&mut self, row: RowKey, stamps: RowStamps) {
+    pub(crate) fn set(&mut self, row: RowKey, stamps: RowStamps) {
         let former = self.recent.insert(row.clone(), RecentStamps { stamps, chunk: None });
         self.unsaved.push((row, former));
     }
 
     /// A place to [roll back](Self::roll_back) to, until the next save.
-    pub(super) fn mark(&self) -> usize {
+    pub(crate) fn mark(&self) -> usize {
         self.unsaved.len()
     }
 
-    pub(super) fn roll_back(&mut self, mark: usize) {
+    pub(crate) fn roll_back(&mut self, mark: usize) {
         for (row, former) in self.unsaved.drain(mark..).rev() {
             match former {
                 Some(former) => self.recent.insert(row, former),
@@ -148,7 +148,7 @@ impl Stamps {
     }
 
     /// Stores what was set, and forgets some of what is behind the horizon.
-    pub(super) fn save(&mut self, tables: &mut dyn Tables, horizon: u64) -> Result<()> {
+    pub(crate) fn save(&mut self, tables: &mut dyn Tables, horizon: u64) -> Result<()> {
         let unsaved = std::mem::take(&mut self.unsaved);
         for rows in unsaved.chunks(CHUNK_ROWS) {
             self.append_chunk(tables, rows.iter().map(|(row, _)| row))?;
@@ -164,7 +164,7 @@ impl Stamps {
     }
 
     /// Whether another save would forget more.
-    pub(super) fn is_sweeping(&self, horizon: u64) -> bool {
+    pub(crate) fn is_sweeping(&self, horizon: u64) -> bool {
         self.sweeping.is_some() || self.can_retire(horizon)
     }
 

@@ -1,4 +1,5 @@
-//! Checks `src/merge` against a dumb twin: `merge-check orders`, or `merge-check random FIRST_SEED COUNT`.
+//! Checks `src/merge` against a dumb twin: `merge-check orders`, `merge-check random FIRST_SEED COUNT`, or
+//! `merge-check stamps`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
 #[expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")]
@@ -10,6 +11,7 @@ mod product {
     pub mod planted;
 }
 mod memory;
+mod stamps;
 mod twin;
 mod world;
 
@@ -33,6 +35,8 @@ const TRANSACTIONS: [&[Sql]; 12] = [
     &[Add(COUNTER, 9, 1)],
     &[Set(CUSTOMER, 2, 0, 3)],
 ];
+
+const STAMP_CASES: usize = 2000;
 
 const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
 
@@ -116,6 +120,10 @@ impl Drop for Case {
 }
 
 fn main() {
+    if std::env::args().nth(1).is_some_and(|what| what == "stamps") {
+        (0..STAMP_CASES).map(Case).for_each(|case| stamps::check(case.0));
+        return println!("{STAMP_CASES} cases");
+    }
     let numbers: Vec<usize> = std::env::args().skip(2).map(|text| text.parse().unwrap()).collect();
     let (cases, make): (_, fn(usize) -> World) = match numbers[..] {
         [first, count] => (first..first + count, random_history),
