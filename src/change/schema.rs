@@ -88,6 +88,13 @@ impl Column {
         declared.contains("INT") || !(is_other || declared.is_empty())
     }
 
+    /// Whether SQLite gives it TEXT affinity.
+    pub(crate) fn is_text(&self) -> bool {
+        let declared = self.decltype.to_ascii_uppercase();
+        !declared.contains("INT")
+            && ["CHAR", "CLOB", "TEXT"].iter().any(|word| declared.contains(word))
+    }
+
     /// Whether SQLite gives it REAL affinity: integers in it read back as reals.
     pub fn is_real(&self) -> bool {
         let t = self.decltype.to_ascii_uppercase();

@@ -68,11 +68,19 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
     Ok(keys)
 }
 
-fn is_numeric(shape: &TableShape, column: &str) -> bool {
-    let found = shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column));
-    found.is_some_and(|it| {
-        it.is_numeric() && !(shape.strict && it.decltype.eq_ignore_ascii_case("ANY"))
-    })
+enum Affinity {
+    Numeric,
+    Text,
+    None,
+}
+
+fn affinity(shape: &TableShape, column: &str) -> Affinity {
+    match shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column)) {
+        Some(it) if shape.strict && it.decltype.eq_ignore_ascii_case("ANY") => Affinity::None,
+        Some(it) if it.is_numeric() => Affinity::Numeric,
+        Some(it) if it.is_text() => Affinity::Text,
+        _ => Affinity::None,
+    }
 }
 
 impl ForeignKey<'_> {
@@ -86,13 +94,18 @@ impl ForeignKey<'_> {
             let collation =
                 db.query_text(COLLATION, &[ValueRef::Text(parent), ValueRef::Text(to)])?;
             let collation = quoted(if collation.is_empty() { "BINARY" } else { &collation });
-            let mut refers = format!("{} = ?{n} COLLATE {collation}", quoted(from));
-            // The parent's affinity decides: a child's '2' refers to the number 2.
-            if self.parent.is_some_and(|it| is_numeric(it, to)) && !is_numeric(self.child, from) {
-                let number = format!("CAST(?{n} AS NUMERIC)");
-                refers = format!("({refers} OR ?{n} = {number} AND {} = {number})", quoted(from));
-            }
-            of_child.push(refers);
+            let (column, number) = (quoted(from), format!("CAST(?{n} AS NUMERIC)"));
+            let equal = format!("{column} = ?{n} COLLATE {collation}");
+            // The parent's affinity decides: a child's '2' refers to the number 2, and a child's 2 to the text '2'.
+            of_child.push(match (self.parent.map(|it| affinity(it, to)), affinity(self.child, from)) {
+                (Some(Affinity::Numeric), Affinity::Text | Affinity::None) => {
+                    format!("({equal} OR ?{n} = {number} AND {column} = {number})")
+                }
+                (Some(Affinity::Text), Affinity::Numeric | Affinity::None) => format!(
+                    "({equal} OR {column} IN (+{number}, 9e999, -9e999) AND CAST({column} AS TEXT) = ?{n} COLLATE {collation})"
+                ),
+                _ => equal,
+            });
             of_parent.push(format!("{} = ?{n}", quoted(to)));
         }
         let exists = |table: &str, equal: &[String]| {
@@ -138,4 +151,50 @@ pub(crate) fn layout(db: Db, shape: &TableShape, keys: &[ForeignKey<'_>]) -> Res
             .filter_map(parent)
             .collect(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use rusqlite::Connection;
+
+    use super::*;
+
+    const TYPES: [&str; 6] = ["INT", "REAL", "NUMERIC", "TEXT", "TEXT COLLATE NOCASE", ""];
+    const VALUES: [&str; 11] =
+        ["2", "2.0", "'2'", "'2.0'", "' 2'", "0.1 + 0.2", "9e999", "'Inf'", "'a'", "'A'", "x'32'"];
+
+    /// SQLite's own DELETE misses some of these children, but its `foreign_key_check` then reports them.
+    #[test]
+    fn a_deleted_parent_is_missed_by_every_child_that_referred_to_it() {
+        let pairs =
+            |all: &'static [&str]| all.iter().flat_map(move |a| all.iter().map(move |b| (a, b)));
+        let mut referring = 0;
+        for (of_parent, of_child) in pairs(&TYPES) {
+            let connection = Connection::open_in_memory().unwrap();
+            let db = Db::of(&connection);
+            db.execute_batch(&format!(
+                "PRAGMA foreign_keys = OFF; CREATE TABLE p (id {of_parent} NOT NULL PRIMARY KEY); CREATE TABLE c (p {of_child} REFERENCES p)"
+            ))
+            .unwrap();
+            let schema = Schema::load(db).unwrap();
+            let violation = foreign_keys(db, &schema).unwrap()[0].violation(db).unwrap();
+            for (parent, child) in pairs(&VALUES) {
+                db.execute_batch(&format!(
+                    "DELETE FROM c; INSERT INTO p VALUES ({parent}); INSERT INTO c VALUES ({child})"
+                ))
+                .unwrap();
+                let refers =
+                    db.query_i64("SELECT 1 FROM pragma_foreign_key_check", &[]).unwrap().is_none();
+                let id = db
+                    .query_row("SELECT id FROM p", &[], |row| Ok(row.value(0)?.to_owned()))
+                    .unwrap()
+                    .unwrap();
+                db.execute_batch("DELETE FROM p").unwrap();
+                let is_found = db.query_i64(&violation, &[id.as_ref()]).unwrap().is_some();
+                assert!(is_found || !refers, "{of_child} {child} refers to {of_parent} {parent}");
+                referring += usize::from(refers);
+            }
+        }
+        assert!(referring > 300);
+    }
 }
