@@ -21,6 +21,9 @@ use crate::store::sqlite::{Budget, SqliteStore, Statement, StatementFailure, Wri
 
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
+/// A number that refers to a text, and a held row with a negative zero.
+const RARE_SEEDS: [u64; 2] = [1094, 1266];
+
 type Generator = fn(&mut Dice, &SqliteStore) -> String;
 
 /// Random tables seldom refer to each other's rows. These do, through other affinities and collations.
@@ -344,11 +347,11 @@ fn simulate(seed: u64) -> (u64, u64) {
 #[test]
 fn writers_end_as_the_witness_of_their_stream() {
     let seeds = match (seed_asked_for(), is_long()) {
-        (first, true) => first.unwrap_or(0)..first.unwrap_or(0) + 3000,
-        (Some(seed), false) => seed..seed + 1,
-        (None, false) => 0..100,
+        (first, true) => (first.unwrap_or(0)..).take(3000).collect(),
+        (Some(seed), false) => vec![seed],
+        (None, false) => (0..100).chain(RARE_SEEDS).collect(),
     };
-    let (merged, held): (Vec<_>, Vec<_>) = seeds.map(simulate).unzip();
+    let (merged, held): (Vec<_>, Vec<_>) = seeds.into_iter().map(simulate).unzip();
     let [merged, held] = [merged, held].map(|counts| counts.iter().sum::<u64>());
     assert!(held > 0 && merged > 2 * held, "{held} of {merged} transactions are held");
 }

@@ -28,6 +28,14 @@ fn borrowed(values: &[Value]) -> Vec<ValueRef<'_>> {
     values.iter().map(Value::as_ref).collect()
 }
 
+/// Equal copies may differ in the sign of a zero, so no reader of a row may see it.
+fn owned(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Real(real) => Value::Real(real + 0.0),
+        other => other.to_owned(),
+    }
+}
+
 fn select(
     statement: &mut RawStatement,
     arguments: &[Value],
@@ -39,7 +47,7 @@ fn select(
         while rows.len() < limit && statement.step()? {
             rows.push(
                 (0..statement.columns())
-                    .map(|column| Ok(statement.value(column)?.to_owned()))
+                    .map(|column| Ok(owned(statement.value(column)?)))
                     .collect::<Result<_>>()?,
             );
         }
