@@ -114,18 +114,20 @@ impl Database {
         }
         let held = match self.verdict(receipt)? {
             Confirmation::Confirmed => return Ok(()),
-            Confirmation::Held(id) => self.merge_state(REJECTED, Some(id))?.pop(),
+            Confirmation::Held(id) => self.merge_state::<Rejected>(REJECTED, Some(id))?.pop(),
             Confirmation::Unconfirmed | Confirmation::Discarded => None,
         };
-        let message = match held {
-            Some((id, Rejected { reason, is_whole, .. })) => {
-                let what = if is_whole { "the write" } else { "a part of the write" };
-                format!("{what} lost against another writer's, and is held as {id}: {reason}")
-            }
-            None => "the write lost against another writer's; an operator has replayed or discarded it since".into(),
+        let is_whole = held.as_ref().is_none_or(|(_, it)| it.is_whole);
+        let what = if is_whole { "the write" } else { "a part of the write" };
+        let fate = match held {
+            Some((id, Rejected { reason, .. })) => format!("is held as {id}: {reason}"),
+            None => "was replayed or discarded since".into(),
         };
-        Err(Error::diverged("WRITE_HELD", message)
-            .hint("read again and decide; `syncline held` shows, replays or discards it"))
+        Err(Error::diverged(
+            "WRITE_HELD",
+            format!("{what} lost against another writer's, and {fate}"),
+        )
+        .hint("read again and decide; `syncline held` shows, replays or discards it"))
     }
 
     /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.
