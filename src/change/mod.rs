@@ -68,6 +68,7 @@
 //! Meaning: nothing here knows whether an image fits its table, whether a chain is the one that a copy
 //! expects next, or whether a digest is true. Stores, ORDER and HEAL decide that, with these types.
 
+pub(crate) mod affinity;
 mod body;
 mod clock;
 mod codec;

@@ -81,20 +81,6 @@ impl Column {
         self.hidden == 2
     }
 
-    /// Whether SQLite gives it INTEGER, REAL or NUMERIC affinity in a table that is not STRICT.
-    pub(crate) fn is_numeric(&self) -> bool {
-        let declared = self.decltype.to_ascii_uppercase();
-        let is_other = ["CHAR", "CLOB", "TEXT", "BLOB"].iter().any(|word| declared.contains(word));
-        declared.contains("INT") || !(is_other || declared.is_empty())
-    }
-
-    /// Whether SQLite gives it TEXT affinity.
-    pub(crate) fn is_text(&self) -> bool {
-        let declared = self.decltype.to_ascii_uppercase();
-        !declared.contains("INT")
-            && ["CHAR", "CLOB", "TEXT"].iter().any(|word| declared.contains(word))
-    }
-
     /// Whether SQLite gives it REAL affinity: integers in it read back as reals.
     pub fn is_real(&self) -> bool {
         let t = self.decltype.to_ascii_uppercase();

@@ -9,10 +9,10 @@ use rusqlite::{
     Connection, OptionalExtension, Transaction, TransactionBehavior, params, params_from_iter,
 };
 
-use super::affinity::Affinity;
 use super::describe::{rows, texts};
 use super::failure::{failed, is_taken};
 use super::read::{self, Bound, KeyLookup};
+use crate::change::affinity::Affinity;
 use crate::change::{Digest, Value, quoted};
 use crate::endpoint::canon::form::uuid_bytes;
 use crate::endpoint::canon::{self};

@@ -12,10 +12,10 @@
 
 use rusqlite::{Connection, OptionalExtension};
 
-use super::affinity::Affinity;
 use super::failure::failed;
 use super::pages::{Pages, Rowids, damaged, varint};
 use super::read::{self, SqliteRenderer};
+use crate::change::affinity::Affinity;
 use crate::change::{Value, ValueRef, quoted};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};

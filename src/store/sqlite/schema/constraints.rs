@@ -2,6 +2,7 @@
 
 use super::Schema;
 use super::keys::{key_indexes, unique_keys};
+use crate::change::affinity::Affinity::{self, Blob, Integer, Numeric, Real, Text};
 use crate::change::layout::Layout;
 use crate::change::{TableShape, ValueRef, quoted};
 use crate::error::Result;
@@ -68,19 +69,12 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
     Ok(keys)
 }
 
-enum Affinity {
-    Numeric,
-    Text,
-    None,
-}
-
+/// A missing column converts nothing, and neither does ANY in a STRICT table.
 fn affinity(shape: &TableShape, column: &str) -> Affinity {
-    match shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column)) {
-        Some(it) if shape.strict && it.decltype.eq_ignore_ascii_case("ANY") => Affinity::None,
-        Some(it) if it.is_numeric() => Affinity::Numeric,
-        Some(it) if it.is_text() => Affinity::Text,
-        _ => Affinity::None,
-    }
+    let found = shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column));
+    found
+        .filter(|it| !(shape.strict && it.decltype.eq_ignore_ascii_case("ANY")))
+        .map_or(Blob, |it| Affinity::of(&it.decltype))
 }
 
 impl ForeignKey<'_> {
@@ -98,10 +92,10 @@ impl ForeignKey<'_> {
             let equal = format!("{column} = ?{n} COLLATE {collation}");
             // The parent's affinity decides: a child's '2' refers to the number 2, and a child's 2 to the text '2'.
             of_child.push(match (self.parent.map(|it| affinity(it, to)), affinity(self.child, from)) {
-                (Some(Affinity::Numeric), Affinity::Text | Affinity::None) => {
+                (Some(Integer | Real | Numeric), Text | Blob) => {
                     format!("({equal} OR ?{n} = {number} AND {column} = {number})")
                 }
-                (Some(Affinity::Text), Affinity::Numeric | Affinity::None) => format!(
+                (Some(Text), Integer | Real | Numeric | Blob) => format!(
                     "({equal} OR {column} IN (+{number}, 9e999, -9e999) AND CAST({column} AS TEXT) = ?{n} COLLATE {collation})"
                 ),
                 _ => equal,
