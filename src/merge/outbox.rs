@@ -63,7 +63,7 @@ impl OwnCursor {
         mut batch: WriterBatch,
         seen: u64,
     ) -> Result<()> {
-        // It is newer than every stamp, so it needs none.
+        // A new own transaction is newer than all that was merged, so no stamp can change its result.
         let mut stamps = Stamps::default();
         let (mut applier, number) = (Applier::new(&mut stamps), self.next_batch);
         applier.journal.room = Some(LARGEST_TRANSACTION);

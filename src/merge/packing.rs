@@ -21,7 +21,7 @@ pub(crate) fn pack(batch: &WriterBatch) -> Vec<u8> {
 
 fn compress(plain: &[u8]) -> Option<Vec<u8>> {
     thread_local! {
-        /// Making one takes about as long as compressing a batch.
+        /// Each thread keeps its compressor: creating one takes about as long as compressing a batch.
         static COMPRESSOR: RefCell<Option<Compressor<'static>>> = RefCell::new(Compressor::new(1).ok());
     }
     COMPRESSOR.with_borrow_mut(|compressor| compressor.as_mut()?.compress(plain).ok())

@@ -97,8 +97,7 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     writers[A].sql("UPDATE customers SET name = 'a' WHERE id = 1; DELETE FROM orders; ALTER TABLE hits ADD day");
     let is_removed =
         || writers.status(A).others.iter().any(|it| it.writer == "c" && it.state == "removed");
-    let left =
-        "SELECT (SELECT count(*) FROM syncline_recent) + (SELECT count(*) FROM syncline_outbox)";
+    let left = "SELECT (SELECT count(*) FROM syncline_recent) + (SELECT count(*) FROM syncline_row) + (SELECT count(*) FROM syncline_outbox)";
     eventually("the horizon passes c", || is_removed() && writers.text(A, left) == "0");
     expire_all(&writers);
     writers.queue.lies().cut_off.clear();

@@ -8,7 +8,7 @@ use crate::change::ValueRef;
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::{Db, RawStatement};
 
-/// It runs after every insert that may count. ORDER BY would triple its cost.
+/// The writer runs this after every insert into an AUTOINCREMENT table, so it avoids SQLite's sorter.
 const READ: &str = "SELECT name, seq, typeof(name) = 'text' AND typeof(seq) = 'integer' \
     FROM main.sqlite_sequence";
 
