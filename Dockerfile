@@ -4,6 +4,9 @@ WORKDIR /build
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY src src
 COPY data data
+# Cargo reads the manifests of all members of the workspace.
+COPY bench/Cargo.toml bench/
+COPY tests/merge/Cargo.toml tests/merge/
 RUN cargo build --release --locked --bin syncline
 
 FROM debian:stable-slim

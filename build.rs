@@ -48,6 +48,10 @@ const THEIRS: &[&str] = &[
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    if cfg!(clippy) {
+        // Clippy links nothing.
+        return;
+    }
     let sources =
         env::var("DEP_SQLITE3_INCLUDE").expect("libsqlite3-sys compiles the bundled SQLite");
     let mut build = cc::Build::new();

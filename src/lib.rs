@@ -57,7 +57,7 @@
 //!
 //! # The house
 //!
-//! A module names only modules below it (`tests/layers.rs` holds us to it):
+//! A module names only modules below it (`tests/integration/project/layers.rs` holds us to it):
 //!
 //! ```text
 //!            main                     the program: a table of contents
@@ -111,3 +111,16 @@ pub mod sync;
 mod planted;
 #[cfg(feature = "planted")]
 pub(crate) use planted::planted;
+
+/// What the unit tests share with those of `tests/`.
+#[cfg(test)]
+#[allow(dead_code, reason = "the unit tests use a part of it")]
+#[path = "../tests/support"]
+mod support {
+    pub mod mariadb;
+    mod ports;
+    pub mod postgres;
+    pub mod random;
+    pub mod tier;
+    mod waiting;
+}

@@ -1,6 +1,6 @@
 //! Bugs planted on purpose, so that the checkers can show that they catch them.
 //!
-//! Built only with `--features planted`, and chosen by the environment variable `SYNCLINE_PLANT`.
+//! Built only with `--features planted`, which every test build has, and chosen by the environment variable `SYNCLINE_PLANT`.
 
 use std::sync::OnceLock;
 

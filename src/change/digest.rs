@@ -57,6 +57,10 @@ impl fmt::Debug for Digest {
     }
 }
 
+#[cfg_attr(
+    feature = "planted",
+    expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")
+)]
 impl Add for Digest {
     type Output = Digest;
     fn add(self, other: Digest) -> Digest {
@@ -68,6 +72,10 @@ impl Add for Digest {
     }
 }
 
+#[cfg_attr(
+    feature = "planted",
+    expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")
+)]
 impl Sub for Digest {
     type Output = Digest;
     fn sub(self, other: Digest) -> Digest {

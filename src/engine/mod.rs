@@ -1,6 +1,6 @@
 //! One node's databases: where the five questions meet.
 //!
-//! A folder names only those below it (`tests/layers.rs` checks that):
+//! A folder names only those below it (`tests/integration/project/layers.rs` checks that):
 //!
 //! ```text
 //!        cluster           a node's databases under a manager: who asks for an epoch, and when

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! An implementation of [`Queue`] moves records, and reports every failure. Reconnecting, splitting large messages and
-//! noticing that a topic was rewritten are done once, above it. `tests/queues` has the suite that each must pass.
+//! noticing that a topic was rewritten are done once, above it. `tests/faults/relay` has the suite that each must pass.
 //!
 //! Left out: consumer groups and exactly-once delivery. A copy's position decides what it applies.
 

@@ -2,13 +2,18 @@
 //! `merge-check stamps`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
-#[expect(clippy::suspicious_arithmetic_impl, reason = "a planted bug")]
 #[path = "../../src"]
 mod product {
     pub mod change;
     pub mod error;
     pub mod merge;
     pub mod planted;
+}
+#[allow(dead_code, reason = "the other tests use the rest")]
+#[path = "../support"]
+mod support {
+    pub mod random;
+    mod tier;
 }
 mod memory;
 mod stamps;
@@ -18,6 +23,7 @@ mod world;
 use memory::{COUNTER, CUSTOMER, VISIT};
 use product::planted::planted;
 use product::{change, error, merge};
+use support::random::Random;
 use world::Sql::{self, Add, Delete, Insert, Set, SwapMails};
 use world::World;
 
@@ -56,43 +62,33 @@ fn in_order(case: usize) -> World {
     world
 }
 
-/// SplitMix64.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        ((mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) >> 33) as usize % end
-    }
-
-    fn statement(&mut self) -> Sql {
-        let [id, other] = [(); 2].map(|()| 1 + self.below(3) as i64);
-        match self.below(14) {
-            0 | 1 => Insert(self.below(2), id, other),
-            2 | 3 => Delete(self.below(3), id),
-            4..=6 => Set(CUSTOMER, id, [1, 1, 4, 5][self.below(4)], -1),
-            7 => Set(CUSTOMER, id, 2, self.below(5) as i64),
-            8 => Set(VISIT, id, 2 + self.below(2), other % 2),
-            9 => Set(VISIT, id, 1, other),
-            10 => Set(self.below(2), id, 0, other),
-            11 => Add(CUSTOMER, id, -2 * other),
-            12 => Add(COUNTER, [1, 9][self.below(2)], other),
-            _ => SwapMails(id, other),
-        }
+fn random_statement(random: &mut Random) -> Sql {
+    let [id, other] = [(); 2].map(|()| 1 + random.below(3) as i64);
+    match random.below(14) {
+        0 | 1 => Insert(random.below(2), id, other),
+        2 | 3 => Delete(random.below(3), id),
+        4..=6 => Set(CUSTOMER, id, [1, 1, 4, 5][random.below(4)], -1),
+        7 => Set(CUSTOMER, id, 2, random.below(5) as i64),
+        8 => Set(VISIT, id, 2 + random.below(2), other % 2),
+        9 => Set(VISIT, id, 1, other),
+        10 => Set(random.below(2), id, 0, other),
+        11 => Add(CUSTOMER, id, -2 * other),
+        12 => Add(COUNTER, [1, 9][random.below(2)], other),
+        _ => SwapMails(id, other),
     }
 }
 
 /// In one history of eight the queue loses its tail. In the others, writers are restored and removed.
 fn random_history(seed: usize) -> World {
-    let (mut world, mut random, mut delayed) = (World::new(), Random(seed as u64), Vec::new());
+    let (mut world, mut random, mut delayed) = (World::new(), Random::new(seed as u64), Vec::new());
     let loses = seed.is_multiple_of(8);
     world.skew = [0, 7, 500][random.below(3)];
     for _ in 0..10 + random.below(40) {
         let w = random.below(3);
         match random.below(32) {
             0..=12 => {
-                world.write(w, &[random.statement(), random.statement()][random.below(4).min(1)..])
+                let statements = [(); 2].map(|()| random_statement(&mut random));
+                world.write(w, &statements[random.below(4_usize).min(1)..])
             }
             13..=16 => delayed.extend(world.publish(w, random.below(6) > 0)),
             17..=22 => world.read(w, 1 + random.below(6)),

@@ -14,7 +14,7 @@ const ROWS: usize = 6;
 const SPREAD: usize = 20;
 
 pub fn check(seed: usize) {
-    let (mut tables, mut random) = (Memory::new(&Rows::new()), Random(seed as u64));
+    let (mut tables, mut random) = (Memory::new(&Rows::new()), Random::new(seed as u64));
     let (mut stamps, mut twin, mut horizon) = (Stamps::default(), BTreeMap::new(), 0);
     let key = |row: usize| row_key("t", &[Value::Integer(row as i64)]);
     for _ in 0..60 {

@@ -3,8 +3,6 @@
 //! It counts the protocol's messages in both directions together, so that every moment of a conversation has
 //! a number: the messages up to it arrive, the next one does not, and both ends lose the connection.
 
-#![allow(dead_code, reason = "each test that includes this module uses a part of it")]
-
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};

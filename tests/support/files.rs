@@ -1,13 +1,13 @@
 //! Two SQLite files, and the real binary run on them.
 
-#![allow(dead_code, reason = "each test that includes this module uses a part of it")]
-
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 use serde_json::Value as Json;
+
+use super::program;
 
 /// Two files that go with the test.
 pub struct Place {
@@ -57,9 +57,8 @@ impl Place {
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_syncline"));
-        command.args(arguments).current_dir(self.dir.path());
-        command.env_remove("SYNCLINE_A").env_remove("SYNCLINE_B").stdin(Stdio::null());
+        let mut command = program::command(arguments);
+        command.current_dir(self.dir.path()).stdin(Stdio::null());
         command
     }
 
@@ -111,13 +110,5 @@ impl Drop for Running {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
-    }
-}
-
-pub fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within a minute: {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -9,8 +9,6 @@
 //! `SYNCLINE_MYSQL=DIR` takes the `mysqld` in that folder in place of MariaDB, for `sync_values`: other tests need types
 //! that MySQL does not have. MariaDB's client is still needed.
 
-#![allow(dead_code, reason = "each test that includes this module uses a part of it")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -21,9 +19,7 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock};
 
-#[allow(clippy::duplicate_mod, reason = "each helper stands alone")]
-#[path = "ports.rs"]
-mod ports;
+use super::ports::Ports;
 
 /// Who the databases belong to, and what a URL must encode of its password: most of what can go wrong.
 pub const USER: &str = "syncline";
@@ -37,6 +33,7 @@ pub struct Server {
     /// Where its files, its log and its socket are.
     directory: PathBuf,
     port: u16,
+    _ports: Ports,
     databases: AtomicU32,
     /// The server stops when this is closed.
     shell: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
@@ -71,7 +68,7 @@ if openssl version >/dev/null 2>&1; then
 fi
 start() {
     "$program" $small $tls --socket="$dir/socket" --pid-file="$dir/pid" --bind-address=127.0.0.1 --port="$port" \
-        --skip-log-bin --loose-mysqlx=OFF --innodb-flush-log-at-trx-commit=1 --max-connections=60 \
+        --skip-log-bin --loose-mysqlx=OFF --innodb-flush-log-at-trx-commit=1 --max-connections=150 \
         --character-set-server=utf8mb4 </dev/null >>"$dir/log" 2>&1 &
     server=$!
     for i in $(seq 600); do
@@ -119,7 +116,8 @@ impl Server {
 
     fn hold() -> Result<Server, Box<dyn std::error::Error>> {
         let directory = tempfile::Builder::new().prefix("syncline-mariadb-").tempdir()?.keep();
-        let port = ports::free_port();
+        let ports = Ports::reserve(1);
+        let port = ports.port(0);
         let mut shell = Command::new("sh");
         shell.args(["-c", HOLD, "sh"]).arg(&directory).arg(port.to_string());
         shell.arg(std::env::var_os("SYNCLINE_MYSQL").unwrap_or_default());
@@ -134,7 +132,7 @@ impl Server {
         let orders = child.stdin.take().expect("it is piped");
         let answers = BufReader::new(child.stdout.take().expect("it is piped"));
         let shell = Mutex::new((orders, answers));
-        let server = Server { directory, port, databases: AtomicU32::new(0), shell };
+        let server = Server { directory, port, _ports: ports, databases: AtomicU32::new(0), shell };
         if !server.is_answered() {
             let log = fs::read_to_string(server.directory.join("log")).unwrap_or_default();
             return Err(format!("MariaDB did not start: {log}").into());
@@ -194,7 +192,9 @@ impl Server {
     fn run(&self, program: &str, arguments: &[&str], input: &str) -> String {
         let mut command = Command::new(program);
         command.arg("--no-defaults").arg("--socket").arg(self.directory.join("socket"));
-        command.args(["-u", "root", "--default-character-set=utf8mb4"]).args(arguments);
+        command
+            .args(["--skip-ssl", "-u", "root", "--default-character-set=utf8mb4"])
+            .args(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("it is installed with the server");
         child.stdin.take().expect("it is piped").write_all(input.as_bytes()).expect("it reads");

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use syncline::change::Position;
 use syncline::engine::{BackingPlace, Database, DatabaseOptions, State, Status, WorkingCopy};
 
-use super::{count, eventually, ok, reader_options};
+use super::engine::{count, ok, reader_options};
+use super::expect_soon;
 
 /// A writer with a table, and a reader that reaches the backing file through a link.
 pub struct Pair {
@@ -95,7 +96,7 @@ pub fn rows_of(database: &Database) -> i64 {
 
 /// Waits until it is in that state.
 pub fn wait_for(database: &Database, state: State) -> Status {
-    eventually(state.as_str(), || {
+    expect_soon(state.as_str(), || {
         database.wake();
         database.status().state == state
     });

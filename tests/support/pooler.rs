@@ -1,16 +1,14 @@
 //! PgBouncer in front of a server, for the tests of one process that have it installed.
 
+use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
-use std::{fs, thread};
 
-#[allow(clippy::duplicate_mod, reason = "each helper stands alone")]
-#[path = "ports.rs"]
-mod ports;
+use super::ports::Ports;
+use super::wait_until;
 
 /// A running pooler; ends when dropped.
 pub struct Pooler {
@@ -18,6 +16,7 @@ pub struct Pooler {
     pub address: SocketAddr,
     process: Child,
     _dir: tempfile::TempDir,
+    _ports: Ports,
 }
 
 impl Drop for Pooler {
@@ -35,7 +34,8 @@ impl Pooler {
             eprintln!("skipped: PgBouncer is not installed");
             return None;
         };
-        let port = ports::free_port();
+        let ports = Ports::reserve(1);
+        let port = ports.port(0);
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("pgbouncer.ini");
         let settings = format!(
@@ -56,13 +56,8 @@ impl Pooler {
             command.uid(NOBODY).gid(NOBODY);
         }
         let process = command.spawn().unwrap();
-        let pooler = Pooler { address: ([127, 0, 0, 1], port).into(), process, _dir: dir };
-        for _ in 0..400 {
-            if TcpStream::connect(pooler.address).is_ok() {
-                return Some(pooler);
-            }
-            thread::sleep(Duration::from_millis(25));
-        }
-        panic!("PgBouncer does not listen");
+        let pooler = Pooler { address: ports.address(0), process, _dir: dir, _ports: ports };
+        wait_until("PgBouncer listens", || TcpStream::connect(pooler.address).is_ok());
+        Some(pooler)
     }
 }

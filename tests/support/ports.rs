@@ -1,31 +1,76 @@
 //! Ports that stay free while a process is restarted on them.
 //!
 //! A port that the system hands out is handed out again, to another test or to an outgoing connection, while
-//! no process listens on it. These lie below the range that the system chooses from, and a lock keeps other tests'
-//! processes off each until this one has ended.
+//! no process listens on it. These lie below the range that the system chooses from, and a lock file keeps other
+//! tests off each until its reservation is dropped.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
-use std::sync::Mutex;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Not those of `cli_nodes`, which needs six at fixed distances.
-const RANGE: std::ops::Range<u16> = 10_000..19_999;
+use super::waiting::retry;
 
-/// A port of 127.0.0.1 that is this process's until it ends.
-pub fn free_port() -> u16 {
-    static HELD: Mutex<Vec<File>> = Mutex::new(Vec::new());
-    let user = fs::metadata("/proc/self").map_or(0, |me| me.uid());
-    let locks = std::env::temp_dir().join(format!("syncline-test-ports-{user}"));
-    fs::create_dir_all(&locks).unwrap();
-    let first = (std::process::id() % u32::from(RANGE.end - RANGE.start)) as u16;
-    let (low, high) = (RANGE.start..RANGE.start + first, RANGE.start + first..RANGE.end);
-    for port in high.chain(low) {
-        let lock = File::create(locks.join(port.to_string())).unwrap();
-        if lock.try_lock().is_ok() && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            HELD.lock().unwrap().push(lock);
-            return port;
+const FIRST: u32 = 10_000;
+const COUNT: u32 = 20_000;
+
+/// Consecutive ports of 127.0.0.1.
+pub struct Ports {
+    first: u16,
+    locks: Vec<File>,
+}
+
+impl Ports {
+    pub fn reserve(count: u16) -> Ports {
+        // The search never goes back, since the peers of a dropped node may still dial its ports.
+        static PASSED: AtomicU32 = AtomicU32::new(0);
+        let start = std::process::id() % 20 * 1_000;
+        for _ in 0..COUNT {
+            let passed = PASSED.fetch_add(count.into(), Ordering::Relaxed);
+            let first = (FIRST + (start + passed) % COUNT) as u16;
+            if let Some(ports) = Ports::try_at(first, count) {
+                return ports;
+            }
         }
+        panic!("no {count} consecutive ports are free");
     }
-    panic!("no port of {RANGE:?} is free");
+
+    /// Reserves given ports, which another run of the tests may be using for a moment.
+    pub fn wait_for(first: u16, count: u16) -> Ports {
+        retry("the ports are free", || {
+            Ports::try_at(first, count).ok_or(format!("{first} is taken"))
+        })
+    }
+
+    fn try_at(first: u16, count: u16) -> Option<Ports> {
+        let locks = (first..first + count).map(lock_if_free).collect::<Option<_>>()?;
+        Some(Ports { first, locks })
+    }
+
+    pub fn port(&self, index: u16) -> u16 {
+        assert!(usize::from(index) < self.locks.len(), "port {index} is not reserved");
+        self.first + index
+    }
+
+    pub fn address(&self, index: u16) -> SocketAddr {
+        ([127, 0, 0, 1], self.port(index)).into()
+    }
+}
+
+fn lock_if_free(port: u16) -> Option<File> {
+    let user = fs::metadata("/proc/self").map_or(0, |me| me.uid());
+    // The same for all runs of the tests, whatever their TMPDIR is.
+    let folder = PathBuf::from(format!("/tmp/syncline-test-ports-{user}"));
+    fs::create_dir_all(&folder).unwrap();
+    let lock = File::create(folder.join(port.to_string())).unwrap();
+    lock.try_lock().ok()?;
+    is_free(port).then_some(lock)
+}
+
+/// Does not listen to find out: a child process that another test is just starting would keep the listener open.
+fn is_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }

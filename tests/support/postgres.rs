@@ -1,13 +1,13 @@
 //! A private PostgreSQL server for the tests of one process.
 //!
-//! Started with the first test that asks for it, with everything that concerns durability at its default,
-//! and stopped when the process ends, however it ends: a shell holds the server, and the shell's input is
-//! a pipe that closes with us. Where PostgreSQL is not installed there is none, and the tests that need it
-//! say that they skip.
+//! Started with the first test that asks for it, and stopped when the process ends, however it ends: a shell holds the
+//! server, and the shell's input is a pipe that closes with us. Where PostgreSQL is not installed there is none, and
+//! the tests that need it say that they skip.
+//!
+//! All that concerns durability is at its default. Autovacuum and JIT are off: in hundreds of small databases they
+//! only take time.
 //!
 //! A test that stops, starts or promotes a server starts its own ([`Server::own`], [`Server::standby`]).
-
-#![allow(dead_code, reason = "each test that includes this module uses a part of it")]
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -19,15 +19,14 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, OnceLock};
 
-#[allow(clippy::duplicate_mod, reason = "each helper stands alone")]
-#[path = "ports.rs"]
-mod ports;
+use super::ports::Ports;
 
 /// The server of this process.
 pub struct Server {
     /// Where its files, its log and its socket are.
     directory: PathBuf,
     port: u16,
+    _ports: Ports,
     databases: AtomicU32,
     /// The server stops when this is closed.
     shell: Mutex<(ChildStdin, BufReader<ChildStdout>)>,
@@ -42,7 +41,7 @@ if [ -n "$primary" ]; then
     "$bin/pg_basebackup" -h "${primary%:*}" -p "${primary##*:}" -U postgres -D "$dir/data" -R -X stream -c fast \
         >"$dir/log" 2>&1 || exit 1
 else
-    "$bin/initdb" -U postgres -A trust -E UTF8 --no-locale -D "$dir/data" >"$dir/log" 2>&1 || exit 1
+    "$bin/initdb" -U postgres -A trust -E UTF8 --no-locale --no-sync -D "$dir/data" >"$dir/log" 2>&1 || exit 1
 fi
 tls=off
 if [ -z "$primary" ] && openssl version >/dev/null 2>&1; then
@@ -54,7 +53,8 @@ if [ -z "$primary" ] && openssl version >/dev/null 2>&1; then
 fi
 start() {
     "$bin/postgres" -D "$dir/data" -k "$dir" -h 127.0.0.1 -p "$port" -c ssl=$tls \
-        -c max_connections=60 -c shared_buffers=32MB -c max_wal_size=256MB </dev/null >>"$dir/log" 2>&1 &
+        -c autovacuum=off -c jit=off \
+        -c max_connections=150 -c shared_buffers=32MB -c max_wal_size=256MB </dev/null >>"$dir/log" 2>&1 &
     server=$!
     for i in $(seq 600); do
         "$bin/psql" -h "$dir" -p "$port" -U postgres -c '' postgres >/dev/null 2>&1 && return
@@ -107,7 +107,8 @@ impl Server {
 
     fn hold(programs: &Path, primary: &str) -> Result<Server, Box<dyn std::error::Error>> {
         let directory = tempfile::Builder::new().prefix("syncline-postgres-").tempdir()?.keep();
-        let port = ports::free_port();
+        let ports = Ports::reserve(1);
+        let port = ports.port(0);
         let mut shell = Command::new("sh");
         shell.args(["-c", HOLD, "sh"]).arg(programs).arg(&directory);
         shell.arg(port.to_string()).arg(primary);
@@ -123,7 +124,7 @@ impl Server {
         let orders = child.stdin.take().expect("it is piped");
         let answers = BufReader::new(child.stdout.take().expect("it is piped"));
         let shell = Mutex::new((orders, answers));
-        let server = Server { directory, port, databases: AtomicU32::new(0), shell };
+        let server = Server { directory, port, _ports: ports, databases: AtomicU32::new(0), shell };
         if !server.is_answered() {
             let log = fs::read_to_string(server.directory.join("log")).unwrap_or_default();
             return Err(format!("PostgreSQL did not start: {log}").into());

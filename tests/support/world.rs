@@ -11,7 +11,8 @@ use syncline::engine::{Database, DatabaseOptions, ReceiptState, Role, State, Wor
 use syncline::store::disk::Disk;
 use syncline::store::vfs::MemoryDisk;
 
-use super::*;
+use super::engine::*;
+use super::expect_soon;
 
 pub const MAIN: &str = "/main.db";
 
@@ -64,7 +65,7 @@ impl World {
         ok(&mut writer.session(), &sql);
         let begun = writer.position();
         let durable = || matches!(writer.receipt_state(begun), Ok(ReceiptState::Durable(_)));
-        eventually("row 1 is durable", durable);
+        expect_soon("row 1 is durable", durable);
         let copies = [("r", WorkingCopy::Memory), ("s", WorkingCopy::Disk)];
         let readers = copies.map(|(node, copy)| open_reader(&disk, node, copy)).into();
         let backup = backup(&disk);
@@ -82,7 +83,7 @@ impl World {
     /// Rows 2 and 3 are on readers and writer, and the mark knows them.
     pub fn wait_for_the_mark(&self) {
         let position = self.writer.position().to_string();
-        eventually("the mark knows the last commit, and no checkpoint is under way", || {
+        expect_soon("the mark knows the last commit, and no checkpoint is under way", || {
             let mark = self.disk.snapshot("/a/main.mark");
             let mark = String::from_utf8_lossy(&mark);
             mark.contains(&position) && !mark.contains(r#""page":null"#)

@@ -2,9 +2,10 @@
 
 use super::super::{Applied, Batch, Key, Plan, Range, Row, Type};
 use super::shapes::{self, TEXT, bag, many_things, text, thing, things};
-use super::{Random, Twin, World, apply, canonical, contents, filled, numbered, plan, puts, read};
+use super::{Twin, World, apply, canonical, contents, filled, numbered, plan, puts, read};
 use crate::change::Value;
 use crate::error::Kind;
+use crate::support::random::Random;
 
 fn key(plan: &Plan, id: i64) -> Key {
     canonical(plan, &thing(id, 0)).0
@@ -248,7 +249,7 @@ pub(crate) fn random_batches_end_as_asked(world: &mut dyn World) {
     for (table, rows) in shapes::keyed() {
         world.create(&table);
         let plan = plan(world.endpoint(), &table);
-        let (mut twin, mut random) = (Twin::new(), Random(3));
+        let (mut twin, mut random) = (Twin::new(), Random::new(3));
         for round in 0..12 {
             let (mut batch, mut deletes) = (Vec::new(), Vec::new());
             for values in &rows {

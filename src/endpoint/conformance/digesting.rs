@@ -6,8 +6,9 @@ use super::super::chunk::{self, Chunk, Chunker, Difference};
 use super::super::memory::MemoryEndpoint;
 use super::super::{Endpoint, Key, Plan, Range, Row, canon};
 use super::shapes::{bag, keyed, many_things, thing, things};
-use super::{Random, Twin, World, apply, canonical, filled, puts};
+use super::{Twin, World, apply, canonical, filled, puts};
 use crate::change::Digest;
+use crate::support::random::Random;
 
 const LEVELS: [u32; 8] = [0, 1, 2, 3, 4, 5, 8, 64];
 
@@ -144,7 +145,7 @@ pub(crate) fn narrowing_finds_exactly_what_differs(world: &mut dyn World) {
     other.define(things());
     let rows: Vec<(Key, Row)> = twin.clone().into_iter().collect();
     apply(&mut other, &plan, &rows, &[]).unwrap();
-    let mut random = Random(11);
+    let mut random = Random::new(11);
     for round in 0..12 {
         let mut edits = Vec::new();
         let mut gone = Vec::new();

@@ -185,19 +185,3 @@ fn put_or_refuse(world: &mut dyn World, plan: &Plan, rows: &[Vec<Value>]) -> Twi
     }
     kept
 }
-
-/// Numbers that look random, the same ones in every run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (self.0 >> 33) % n
-    }
-
-    fn shuffle<T>(&mut self, items: &mut [T]) {
-        for i in (1..items.len()).rev() {
-            items.swap(i, self.below(i as u64 + 1) as usize);
-        }
-    }
-}

@@ -1,8 +1,8 @@
 //! Tables and rows that the cases are about.
 
 use super::super::{Column, ForeignKey, OnDelete, Table, Type};
-use super::Random;
 use crate::change::Value;
+use crate::support::random::Random;
 
 pub(super) const TEXT: Type = Type::Text { padded: false };
 pub(super) const REAL: Type = Type::Real { single: false };
@@ -128,7 +128,7 @@ pub(super) fn keyed() -> Vec<(Table, Vec<Vec<Value>>)> {
         (table("by_two", 2, &[("k", TEXT), ("l", Type::Integer), ("v", TEXT)]), pairs.collect()),
     ];
     for (_, rows) in &mut shapes {
-        Random(7).shuffle(rows);
+        Random::new(7).shuffle(rows);
         for (i, row) in rows.iter_mut().enumerate() {
             row.push(text(format!("row {i}")));
         }

@@ -27,9 +27,6 @@ mod multiset;
 mod order;
 mod read;
 mod reinsert;
-#[cfg(test)]
-#[path = "../../../tests/support/mariadb.rs"]
-mod server;
 mod session;
 mod state;
 mod value;

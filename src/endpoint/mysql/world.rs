@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::MysqlEndpoint;
-use super::server::{Server, name_in};
 use crate::endpoint::conformance::{World, suite};
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, Table};
+use crate::support::mariadb::{Server, name_in};
 
 struct Mysql {
     server: &'static Server,

@@ -6,20 +6,17 @@ use super::PostgresEndpoint;
 use crate::endpoint::Endpoint;
 use crate::endpoint::conformance::{World, suite};
 use crate::endpoint::sqlite::Access;
-
-#[allow(clippy::duplicate_mod, reason = "the store's tests, which stand beside, have their own")]
-#[path = "../../../tests/support/postgres.rs"]
-mod server;
+use crate::support::postgres::Server;
 
 /// A database on the server.
 struct Postgres {
     url: String,
     endpoint: PostgresEndpoint,
-    server: &'static server::Server,
+    server: &'static Server,
 }
 
 fn world() -> Option<Postgres> {
-    let server = server::Server::get()?;
+    let server = Server::get()?;
     let url = server.database();
     let endpoint = PostgresEndpoint::open(&url, Access::Write).unwrap();
     Some(Postgres { url, endpoint, server })

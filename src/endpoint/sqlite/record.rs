@@ -446,7 +446,7 @@ mod tests {
         Connection::open(file.path()).unwrap().execute_batch(&sql).unwrap();
         let good = std::fs::read(file.path()).unwrap();
         let mut refused = 0;
-        for at in (1024..good.len()).step_by(7) {
+        for at in (1024..good.len()).step_by(crate::support::tier::sized(35, 7, 7)) {
             let mut bad = good.clone();
             bad[at] ^= 0x85;
             std::fs::write(file.path(), &bad).unwrap();
@@ -462,6 +462,6 @@ mod tests {
             refused += usize::from(read.is_err());
             assert!(rows < 100_000, "{at}");
         }
-        assert!(refused > 20, "{refused}");
+        assert!(refused > crate::support::tier::sized(3, 20, 20), "{refused}");
     }
 }

@@ -236,6 +236,7 @@ mod tests {
 
     /// Two bytes for each key that is the long one before it again.
     #[test]
+    #[ignore = "its size is the point: ./test --all"]
     fn keys_that_unfold_to_too_much_are_refused() {
         let mut bytes = Vec::new();
         let long = vec![7; 1 << 20];

@@ -12,6 +12,7 @@ use crate::change::*;
 use crate::error::{Error, Result};
 use crate::store::answers::StoredResponse;
 use crate::store::{Encoding, SnapshotItem, Source, Standing};
+use crate::support::tier::is_long;
 
 fn draw(seed: u64, n: u64) -> u64 {
     xxh3_64_with_seed(&n.to_le_bytes(), seed)
@@ -304,7 +305,7 @@ fn sessions_are_bounded_and_expire() {
 
 #[test]
 fn a_hundred_differences_in_a_million_rows_cost_under_128_kib() {
-    if std::env::var_os("SYNCLINE_LONG").is_none() {
+    if !is_long() {
         return;
     }
     let local = rows(1_000_000);

@@ -14,9 +14,6 @@ mod applying;
 mod faults;
 mod filling;
 mod keeping;
-#[cfg(feature = "postgres")]
-#[path = "../../../tests/support/postgres.rs"]
-pub(crate) mod server;
 mod undoing;
 
 use std::path::PathBuf;
@@ -49,7 +46,7 @@ enum Place {
     },
     /// As schemas, in a database of its own.
     #[cfg(feature = "postgres")]
-    Postgres { server: &'static server::Server, url: String },
+    Postgres { server: &'static crate::support::postgres::Server, url: String },
 }
 
 impl Place {
@@ -70,7 +67,7 @@ impl Place {
     /// None where PostgreSQL is not installed.
     #[cfg(feature = "postgres")]
     fn postgres() -> Option<Place> {
-        let server = server::Server::get()?;
+        let server = crate::support::postgres::Server::get()?;
         Some(Place::Postgres { server, url: server.database() })
     }
 

@@ -18,7 +18,7 @@ use super::types::ColumnType;
 use super::{PostgresSource, PostgresStore, copy};
 use crate::change::{Value, ValueRef};
 use crate::dial::postgres::PostgresPlace;
-use crate::store::conformance::server::Server;
+use crate::support::postgres::Server;
 
 fn place(server: &Server) -> PostgresPlace {
     PostgresPlace::read(&server.database()).unwrap()

@@ -26,12 +26,13 @@ use crate::store::disk::Disk;
 use crate::store::vfs::MemoryDisk;
 use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
+use crate::support::tier::sized;
 
 const PATH: &str = "/p.db";
 
 /// How many crashes a test may take.
 fn crashes() -> u64 {
-    if std::env::var("SYNCLINE_LONG").is_ok() { 2_000 } else { 250 }
+    sized(40, 250, 2_000)
 }
 
 /// Others at work on the same file: readers with old snapshots, and checkpoints.

@@ -49,6 +49,7 @@ fn narrowed(a: &mut dyn Endpoint, b: &mut dyn Endpoint, plan: &Plan) -> Vec<Key>
 }
 
 #[test]
+#[ignore = "its size is the point: ./test --all"]
 fn a_million_rows_are_compared_over_a_thin_line() {
     let directory = tempfile::tempdir().unwrap();
     let here = customers(directory.path(), "here.db", 1_000_000);
@@ -144,12 +145,13 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     let served = Served::file(&customers(directory.path(), "a.db", 40));
     let (digest, keys, bytes) = asked(&served.url()).unwrap();
     let errors = AtomicUsize::new(0);
+    let stride = crate::support::tier::sized(8, 1, 1);
     std::thread::scope(|scope| {
         for worker in 0..8 {
             let (served, errors, digest, keys) = (&served, &errors, &digest, &keys);
             scope.spawn(move || {
                 let proxy = Proxy::before(served.address);
-                for place in (worker..bytes).step_by(8) {
+                for place in (worker..bytes).step_by(8 * stride) {
                     for (there, back) in harms(place) {
                         proxy.harm(there, back);
                         match asked(&proxy.url()) {
@@ -165,7 +167,7 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     });
     // Half of all bytes go one way; of these all but few matter.
     let errors = errors.into_inner() as u64;
-    assert!(errors > bytes, "only {errors} errors for {bytes} bytes");
+    assert!(errors > bytes / stride as u64, "only {errors} errors for {bytes} bytes");
 }
 
 fn harms(place: u64) -> [(Harm, Harm); 3] {

@@ -15,9 +15,10 @@ use crate::merge::merger::Merger;
 use crate::merge::message::{StreamMessage, Summary};
 use crate::merge::packing::unpack;
 use crate::merge::{Rules, reload, state};
-use crate::store::sqlite::random::{self, Dice, Transcript, is_long, seed_asked_for};
+use crate::store::sqlite::random::{self, Dice, Transcript};
 use crate::store::sqlite::tests::{assert_replicates, assert_same, rows};
 use crate::store::sqlite::{Budget, SqliteStore, Statement, StatementFailure, WriterShare};
+use crate::support::tier::{is_long, seed_asked_for, sized};
 
 const RULES: [&str; 6] = ["last-writer", "last-writer", "versions", "sum", "max", "older || newer"];
 
@@ -349,7 +350,7 @@ fn writers_end_as_the_witness_of_their_stream() {
     let seeds = match (seed_asked_for(), is_long()) {
         (first, true) => (first.unwrap_or(0)..).take(3000).collect(),
         (Some(seed), false) => vec![seed],
-        (None, false) => (0..100).chain(RARE_SEEDS).collect(),
+        (None, false) => (0..sized(5, 100, 100)).chain(RARE_SEEDS).collect(),
     };
     let (merged, held): (Vec<_>, Vec<_>) = seeds.into_iter().map(simulate).unzip();
     let [merged, held] = [merged, held].map(|counts| counts.iter().sum::<u64>());

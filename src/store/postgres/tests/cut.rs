@@ -11,9 +11,9 @@ use std::thread;
 
 use super::super::{Listener, PostgresPlace, PostgresStore};
 use crate::change::{Tag, Timestamp, Version};
-use crate::store::conformance::server::Server;
 use crate::store::conformance::{Author, holder, look};
 use crate::store::{Source, Store};
+use crate::support::postgres::Server;
 
 /// Passes messages on, until it has passed so many.
 struct Proxy {
@@ -91,6 +91,7 @@ fn history() -> Author {
 }
 
 #[test]
+#[ignore = "it searches a whole conversation for the COMMIT: ./test --all"]
 fn an_apply_is_whole_or_not_there_wherever_the_connection_is_cut() {
     let Some(server) = Server::get() else { return };
     let url = server.database();

@@ -3,8 +3,8 @@
 use super::super::{PostgresPlace, PostgresStore};
 use crate::change::Version;
 use crate::store::Store;
-use crate::store::conformance::server::Server;
 use crate::store::conformance::{Author, look};
+use crate::support::postgres::Server;
 
 /// Every step, over rows of every type; there and back again.
 const STEPS: [&[&str]; 9] = [

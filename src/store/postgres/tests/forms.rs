@@ -6,11 +6,11 @@ use proptest::test_runner::TestRunner;
 
 use super::place;
 use crate::change::ValueRef;
-use crate::store::conformance::server::Server;
 use crate::store::postgres::connect::{Purpose, StoreSession};
 use crate::store::postgres::form::TextForm;
 use crate::store::postgres::parameter::text;
 use crate::store::postgres::types::ColumnType;
+use crate::support::postgres::Server;
 
 /// What becomes of a text in a type; nothing if it is none of its values.
 const BACK: &str = "CREATE FUNCTION back(given text, kind text) RETURNS text LANGUAGE plpgsql AS $$ \
@@ -132,7 +132,8 @@ fn a_form_holds_what_the_server_gives_back_and_nothing_else() {
     ] {
         let change = (any::<usize>(), proptest::char::range(' ', 'z'));
         let mut held = 0;
-        for _ in 0..300 {
+        let rounds = crate::support::tier::sized(60, 300, 300);
+        for _ in 0..rounds {
             let given = texts.new_tree(&mut runner).unwrap().current();
             let (at, with) = change.new_tree(&mut runner).unwrap().current();
             let written = back(&mut session, &given, form).unwrap_or_default();
@@ -143,7 +144,7 @@ fn a_form_holds_what_the_server_gives_back_and_nothing_else() {
                 held += usize::from(expected);
             }
         }
-        assert!(held > 50, "{form:?}: only {held} texts are held");
+        assert!(held > rounds / 6, "{form:?}: only {held} texts are held");
     }
 }
 

@@ -6,11 +6,12 @@
 
 use super::super::{PostgresPlace, PostgresStore};
 use crate::change::{Timestamp, Version};
-use crate::store::conformance::server::Server;
 use crate::store::conformance::{Author, look};
 use crate::store::sqlite::{Budget, Statement, StatementFailure};
 use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
+use crate::support::postgres::Server;
+use crate::support::tier::sized;
 
 const TABLES: [&str; 5] = [
     "CREATE TABLE a(id INTEGER PRIMARY KEY, u INTEGER UNIQUE, t TEXT, n NUMERIC(6, 2))",
@@ -103,6 +104,6 @@ fn life(server: &Server, seed: u64) {
 #[test]
 fn whatever_sqlite_accepts_postgresql_follows() {
     let Some(server) = Server::get() else { return };
-    let lives = if std::env::var_os("SYNCLINE_LONG").is_some() { 60 } else { 4 };
+    let lives = sized(1, 4, 60);
     (1..=lives).for_each(|seed| life(server, seed));
 }

@@ -27,6 +27,7 @@ use crate::change::{Commit, Tag, Timestamp, Version};
 use crate::store::vfs::MemoryDisk;
 use crate::store::vfs::rng::Rng;
 use crate::store::{Source, Store};
+use crate::support::tier::{is_long, seed_asked_for, sized};
 
 /// What is drawn from.
 pub(crate) struct Dice(Rng);
@@ -294,21 +295,10 @@ fn checked(seed: u64) -> usize {
     life.transactions
 }
 
-pub(crate) fn seed_asked_for() -> Option<u64> {
-    std::env::var("SYNCLINE_SEED").ok().and_then(|seed| seed.parse().ok())
-}
-
-pub(crate) fn is_long() -> bool {
-    std::env::var("SYNCLINE_LONG").is_ok()
-}
-
 #[test]
 fn whatever_sql_does_the_log_tells_it_all() {
-    let wanted = match (seed_asked_for(), is_long()) {
-        (_, true) => 100_000,
-        (Some(_), false) => 1,
-        (None, false) => 3_000,
-    };
+    let wanted =
+        if seed_asked_for().is_some() && !is_long() { 1 } else { sized(500, 3_000, 100_000) };
     let (mut seed, mut transactions) = (seed_asked_for().unwrap_or(1), 0);
     while transactions < wanted {
         transactions += checked(seed);

@@ -1,0 +1,3 @@
+//! Clusters of processes that lose their leader.
+
+mod failover;

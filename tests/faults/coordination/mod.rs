@@ -1,0 +1,3 @@
+//! Transactions over several databases while nodes are killed.
+
+mod bank;

@@ -1,0 +1,4 @@
+//! Records what clients were told, and checks it.
+
+mod linearizable;
+pub mod recorder;

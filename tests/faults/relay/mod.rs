@@ -1,0 +1,4 @@
+//! Queues that lose, repeat and expire messages, on real brokers (`tests/brokers/install`).
+
+mod conformance;
+mod kills;

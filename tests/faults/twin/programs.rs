@@ -1,0 +1,42 @@
+//! Random SQL, and the rows of every copy compared with the writer's by SELECT: no digest is believed.
+//!
+//! A writer, a reader in memory and a reader on disk run each program, and plain SQLite runs it beside them.
+//! After every few steps all rows, the schema, sequences and settings are compared: the type and every byte of
+//! each value. A program that shows a difference is made small and printed; what it prints is a script, which
+//! `tests/faults/twin/scripts` keeps once the fault is mended.
+
+use std::fs;
+
+use super::{Hunt, Script, replay};
+use crate::support::{postgres, repository, sized};
+
+#[test]
+fn every_script_ends_equal() {
+    let folder = repository("tests/faults/twin/scripts");
+    let mut paths: Vec<_> =
+        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    let mut failures = Vec::new();
+    for path in paths {
+        let script = Script::read(&fs::read_to_string(&path).unwrap());
+        if script.on_postgres && postgres::Server::get().is_none() {
+            continue;
+        }
+        if let Err(finding) = replay(&script, true) {
+            failures.push(format!("{}: {finding}", path.file_stem().unwrap().display()));
+        }
+    }
+    assert!(failures.is_empty(), "{} scripts:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn random_programs_end_equal() {
+    Hunt { on_postgres: false, programs: sized(5, 250, 20_000) }.run();
+}
+
+#[test]
+fn random_programs_end_equal_over_postgres() {
+    if postgres::Server::get().is_some() {
+        Hunt { on_postgres: true, programs: sized(1, 12, 2_000) }.run();
+    }
+}

@@ -1,0 +1,9 @@
+//! The commands of the program. Those of `diff` and `sync` are in `sync`.
+
+mod commands;
+mod import;
+mod nodes;
+mod output;
+mod secrets;
+mod supervised;
+mod terminal;

@@ -1,0 +1,4 @@
+//! Clusters of processes, as an operator changes them.
+
+mod members;
+mod operating;

@@ -1,0 +1,110 @@
+//! `syncline lock`, and the examples of its page.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use crate::support::peers::{Peer, Site};
+use crate::support::program::PROGRAM;
+use crate::support::trio::{numbers, operate};
+use crate::support::wait_until;
+
+fn lock(node: &Peer, flags: &[&str], script: &str) -> Child {
+    Command::new(PROGRAM)
+        .args(["lock", &node.url(), "job"])
+        .args(flags)
+        .args(["--", "sh", "-c", script])
+        .current_dir(node.folder())
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap()
+}
+
+/// Returns once the command runs, and has a child of its own.
+fn holding(node: &Peer) -> Child {
+    let mut child =
+        lock(node, &["--ttl", "3s", "--wait", "30s"], "sleep 600 & echo $SYNCLINE_LOCK; wait");
+    BufReader::new(child.stdout.as_mut().unwrap())
+        .lines()
+        .next()
+        .unwrap()
+        .unwrap()
+        .parse::<u128>()
+        .unwrap();
+    child
+}
+
+/// Reads to the end of its output, so it returns only when the command's children are gone too.
+fn exit_code(child: Child) -> i32 {
+    child.wait_with_output().unwrap().status.code().unwrap()
+}
+
+#[test]
+fn commands_take_turns_and_give_their_exit_codes() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    let all = [10, 11, 12, 13, 14].map(|code| {
+        lock(
+            &node,
+            &["--wait", "1m"],
+            &format!("mkdir inside && sleep 0.1 && rmdir inside && exit {code}"),
+        )
+    });
+    assert_eq!(all.map(exit_code), [10, 11, 12, 13, 14]);
+    let holder = holding(&node);
+    wait_until("it was renewed", || node.status()["locks"][0]["age_ms"].as_u64() > Some(3500));
+    assert_eq!(exit_code(lock(&node, &[], "exit 9")), 1);
+    // SAFETY: it only sends a signal, to a child of this test.
+    unsafe { libc::kill(holder.id() as i32, libc::SIGTERM) };
+    assert_eq!(exit_code(holder), 128 + libc::SIGTERM);
+    assert_eq!(exit_code(lock(&node, &[], "exit 9")), 9);
+}
+
+#[test]
+fn the_command_ends_when_the_lock_is_taken_or_cannot_be_renewed() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    let holder = holding(&node);
+    operate(&node, "end lock URL job");
+    assert_eq!(exit_code(holder), 4);
+    let holder = holding(&node);
+    node.signal(libc::SIGSTOP);
+    assert_eq!(exit_code(holder), 4);
+}
+
+#[test]
+fn the_examples_of_the_page_work_even_when_run_five_times() {
+    let site = Site::new();
+    let node = site.start("a", "[databases.orders]\n[databases.stock]");
+    let path = format!(
+        "{}:{}",
+        Path::new(PROGRAM).parent().unwrap().display(),
+        std::env::var("PATH").unwrap()
+    );
+    let page = include_str!("../../../docs/locks.md").replace("http://127.0.0.1:8080", &node.url());
+    for block in page.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap()) {
+        for _ in 0..if block.contains("CREATE TABLE") { 1 } else { 5 } {
+            assert!(
+                Command::new("sh")
+                    .args(["-ec", block])
+                    .env("PATH", &path)
+                    .env("no_proxy", "*")
+                    .current_dir(node.folder())
+                    .status()
+                    .unwrap()
+                    .success(),
+                "{block}"
+            );
+        }
+    }
+    assert_eq!(
+        numbers(
+            &node,
+            "orders",
+            "SELECT count(*) FROM reports UNION ALL SELECT balance FROM accounts"
+        ),
+        [1, 70]
+    );
+    assert_eq!(numbers(&node, "stock", "SELECT count FROM items"), [3]);
+}

@@ -1,0 +1,17 @@
+//! The library: a writer and its readers in this process.
+
+mod callers;
+mod demotion;
+mod groups;
+mod held;
+mod promises;
+mod reader_ahead;
+mod readers;
+mod reads;
+mod receipts;
+mod replaced_copies;
+mod restored_at_start;
+mod restores;
+mod retries;
+mod transactions;
+mod verify;

@@ -1,0 +1,20 @@
+//! The HTTP and WebSocket interfaces.
+
+mod access;
+mod console;
+mod cursor;
+mod feed;
+mod limits;
+mod logins;
+mod protocol;
+mod reader;
+mod reports;
+mod restore;
+mod rights;
+mod server;
+mod socket;
+mod socket_reader;
+mod sql;
+mod stateless;
+mod statements;
+mod tls;

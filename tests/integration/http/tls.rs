@@ -1,0 +1,222 @@
+//! Nodes that speak TLS, with certificates of a private authority: to their clients, and to each other.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+
+use crate::support::process::Node;
+use crate::support::program::PROGRAM;
+use crate::support::{process, wait_until};
+
+/// Who signs certificates.
+struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its own certificate.
+    file: PathBuf,
+}
+
+impl Authority {
+    fn new(dir: &Path, name: &str) -> Authority {
+        let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let file = dir.join(name).with_extension("pem");
+        std::fs::write(&file, params.self_signed(&key).unwrap().pem()).unwrap();
+        Authority { issuer: Issuer::new(params, key), file }
+    }
+
+    /// Writes a certificate for this machine, and its key.
+    fn certify(&self, chain: &Path, private: &Path) {
+        self.certify_until(4096, chain, private);
+    }
+
+    fn certify_until(&self, year: i32, chain: &Path, private: &Path) {
+        let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(names).unwrap();
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        let certificate = params.signed_by(&key, &self.issuer);
+        std::fs::write(private, key.serialize_pem()).unwrap();
+        std::fs::write(chain, certificate.unwrap().pem()).unwrap();
+    }
+}
+
+/// A folder with certificates and tokens, and what nodes there have in common.
+struct Place {
+    dir: tempfile::TempDir,
+    authority: Authority,
+    token: String,
+}
+
+impl Place {
+    fn new() -> Place {
+        let dir = tempfile::tempdir().unwrap();
+        let authority = Authority::new(dir.path(), "authority");
+        let place = Place { authority, token: String::new(), dir };
+        place.authority.certify(&place.file("cert.pem"), &place.file("key.pem"));
+        let token = place.token_for("ops", "*:admin");
+        std::fs::write(place.file("node-token"), place.token_for("nodes", "*:replicate")).unwrap();
+        Place { token, ..place }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn token_for(&self, name: &str, scope: &str) -> String {
+        let tokens = self.file("tokens").display().to_string();
+        let create = ["token", "create", name, "--scope", scope, "--file", &tokens];
+        let output = Command::new(PROGRAM).args(create).output().unwrap();
+        assert!(output.status.success());
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    fn configure(&self, name: &str, database: &str) -> Node {
+        let more = format!(
+            "{database}\n[tls]\nmode = \"files\"\ncert = {:?}\nkey = {:?}\nca = {:?}\n\
+             [auth]\nmode = \"tokens\"\ntokens_file = {:?}\nnode_token_file = {:?}\n",
+            self.file("cert.pem"),
+            self.file("key.pem"),
+            self.authority.file,
+            self.file("tokens"),
+            self.file("node-token"),
+        );
+        Node::new(self.dir.path(), name, &more)
+    }
+
+    fn start(&self, name: &str, database: &str) -> Node {
+        let mut node = self.configure(name, database);
+        node.start();
+        wait_until("it serves", || {
+            assert_eq!(node.ended(), None, "{}", node.logged());
+            node.logged().contains(&format!("node {name} serves https"))
+        });
+        node
+    }
+
+    /// Runs a command that trusts `authority`: what it prints, or why it failed.
+    fn run(&self, arguments: &[&str], authority: &Path) -> Result<String, String> {
+        let mut command = Command::new(PROGRAM);
+        command.args(arguments).env("SYNCLINE_TOKEN", &self.token).env("SSL_CERT_FILE", authority);
+        let output = command.output().unwrap();
+        match output.status.success() {
+            true => Ok(String::from_utf8(output.stdout).unwrap()),
+            false => Err(String::from_utf8(output.stderr).unwrap()),
+        }
+    }
+
+    fn sql(&self, node: &Node, sql: &str) -> String {
+        let arguments = ["shell", &url(node), "--format", "csv", "-c", sql];
+        self.run(&arguments, &self.authority.file)
+            .unwrap_or_else(|why| panic!("{sql}: {why}\n{}", node.logged()))
+    }
+}
+
+fn url(node: &Node) -> String {
+    format!("https://{}", node.listen)
+}
+
+#[test]
+fn a_reader_forwards_and_is_woken_over_tls_and_strangers_are_not_trusted() {
+    let place = Place::new();
+    let writer = place.start("w", "role = \"writer\"\nbacking = \"sqlite:main.db\"");
+    let backing = writer.folder().join("main.db");
+    let database = format!("role = \"reader\"\nbacking = \"sqlite:{}\"", backing.display());
+    let reader = place.start("r", &database);
+
+    place.sql(&reader, "CREATE TABLE t (n)");
+    place.sql(&reader, "INSERT INTO t VALUES (1)");
+    assert_eq!(place.sql(&reader, "SELECT n FROM t"), "n\n1\n");
+    assert_eq!(place.sql(&writer, "SELECT n FROM t"), "n\n1\n");
+    // It tells the writer of itself with its own token, so that it is woken.
+    let status = ["status", &format!("https://{}", writer.admin), "--json"];
+    wait_until("the writer knows its reader", || {
+        place.run(&status, &place.authority.file).is_ok_and(|said| said.contains("\"node\":\"r\""))
+    });
+
+    let stranger = Authority::new(place.dir.path(), "stranger");
+    let refused = place.run(&["shell", &url(&writer), "-c", "SELECT 1"], &stranger.file);
+    assert!(
+        refused.is_err_and(|why| why.contains("certificate")),
+        "it trusts whom it does not know"
+    );
+    assert!(process::request(writer.listen, "GET", "/health", "").is_err(), "it answers in clear");
+}
+
+#[test]
+fn a_certificate_is_exchanged_while_the_node_serves() {
+    let place = Place::new();
+    let node = place.start("w", "role = \"writer\"\nbacking = \"sqlite:main.db\"");
+    let health = ["health", &url(&node)];
+
+    // A file that is being written is no reason to stop serving.
+    std::fs::write(place.file("cert.pem"), "half of a certif").unwrap();
+    node.signal(libc::SIGHUP);
+    wait_until("it says so", || node.logged().contains("the one before stays"));
+    place.run(&health, &place.authority.file).unwrap();
+
+    // Nor is one that never ends.
+    std::fs::remove_file(place.file("cert.pem")).unwrap();
+    let made = Command::new("mkfifo").arg(place.file("cert.pem")).status().unwrap();
+    assert!(made.success());
+    wait_until("it says so", || node.logged().contains("it is no regular file"));
+    place.run(&health, &place.authority.file).unwrap();
+    std::fs::remove_file(place.file("cert.pem")).unwrap();
+
+    let next = Authority::new(place.dir.path(), "next");
+    let refused = || node.logged().matches("the one before stays").count();
+    let before = refused();
+    next.certify(&place.file("cert.pem"), &place.file("another-key.pem"));
+    wait_until("it says that they do not fit", || refused() > before);
+    place.run(&health, &place.authority.file).unwrap();
+
+    next.certify(&place.file("cert.pem"), &place.file("key.pem"));
+    node.signal(libc::SIGHUP);
+    wait_until("it shows the new one", || place.run(&health, &next.file).is_ok());
+    assert!(place.run(&health, &place.authority.file).is_err(), "and the old one no more");
+
+    let last = Authority::new(place.dir.path(), "last");
+    last.certify(&place.file("cert.pem"), &place.file("key.pem"));
+    wait_until("it looks by itself, too", || place.run(&health, &last.file).is_ok());
+
+    last.certify_until(2020, &place.file("cert.pem"), &place.file("key.pem"));
+    wait_until("an expired certificate is refused", || {
+        place.run(&health, &last.file).is_err_and(|why| why.contains("xpired"))
+    });
+}
+
+#[test]
+fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
+    let place = Place::new();
+    let leader = place.start("a", "preset = 'leader'\n[limits]\nbusy_timeout = '60s'");
+    let follower =
+        place.start("b", &format!("follow = ['{}']\n[limits]\nbusy_timeout = '60s'", url(&leader)));
+    place.sql(&leader, "CREATE TABLE t (n)");
+    place.run(&["promote", &format!("https://{}", follower.admin)], &place.authority.file).unwrap();
+    place.sql(&leader, "INSERT INTO t VALUES (1)");
+    assert_eq!(place.sql(&follower, "SELECT n FROM t"), "n\n1\n");
+}
+
+#[test]
+fn a_cluster_forms_over_tls_and_drops_its_channels_when_their_token_is_revoked() {
+    let place = Place::new();
+    let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));
+    let members = format!("a={},b={},c={}", url(&nodes[0]), url(&nodes[1]), url(&nodes[2]));
+    nodes.iter_mut().for_each(|node| {
+        node.start_with(&[
+            ("SYNCLINE__CLUSTER__MEMBERS", members.clone()),
+            ("SYNCLINE__CLUSTER__LEASE", "3s".into()),
+        ])
+    });
+    let run = |arguments: &[&str]| place.run(arguments, &place.authority.file);
+    wait_until("all is well", || {
+        run(&["cluster", "status", &format!("https://{}", nodes[0].admin)]).is_ok()
+    });
+    nodes
+        .iter()
+        .zip(1..)
+        .for_each(|(node, n)| drop(place.sql(node, &format!("CREATE TABLE t{n} (n)"))));
+    run(&["token", "revoke", "nodes", "--file", place.file("tokens").to_str().unwrap()]).unwrap();
+    wait_until("the nodes lose each other", || nodes[0].logged().contains("it answers 401"));
+}

@@ -1,0 +1,7 @@
+//! A leader and its followers, as processes that are joined by hand.
+
+mod commands;
+mod first_copy;
+mod proxy;
+mod replays;
+mod scenarios;

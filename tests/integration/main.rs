@@ -1,0 +1,21 @@
+//! One scenario a test, through the library, HTTP or the program. `tests/README.md` has the map.
+
+mod change;
+mod cli;
+mod cluster;
+mod coordination;
+mod engine;
+mod http;
+mod leader;
+mod monitoring;
+#[cfg(feature = "postgres")]
+mod postgres;
+mod project;
+mod readers;
+mod relay;
+mod releases;
+mod sync;
+mod writers;
+
+#[path = "../support/mod.rs"]
+mod support;

@@ -1,0 +1,6 @@
+//! Metrics, logs and traces.
+
+mod metrics;
+#[cfg(feature = "otlp")]
+mod otlp;
+mod requests;

@@ -1,0 +1,13 @@
+//! PostgreSQL as the backing database.
+
+mod adopting;
+mod altering;
+mod backing;
+mod changed_rows;
+mod changed_start;
+mod decimals;
+mod edited;
+mod outages;
+mod reading;
+mod restores;
+mod types;

@@ -1,0 +1,8 @@
+//! The pages, packages and layers agree with the code.
+
+#[cfg(feature = "postgres")]
+mod compose;
+mod docs;
+mod layers;
+mod packages;
+mod reference;

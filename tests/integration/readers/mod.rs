@@ -1,0 +1,4 @@
+//! A writer and its readers as processes, stopped and replaced.
+
+mod drained_node;
+mod one_writer;

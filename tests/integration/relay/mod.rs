@@ -1,0 +1,4 @@
+//! Datacenters that are joined by a queue.
+
+mod operating;
+mod security;

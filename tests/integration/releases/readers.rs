@@ -1,0 +1,174 @@
+//! Data directories of a writer, with its backing file, and of a reader with a copy on disk.
+//!
+//! A restore was decided before they stopped, so that something is held. Files are copied before they are opened:
+//! other inodes, other folders, other addresses, and years between the leases in them and today.
+//!
+//! Left out: what a killed process leaves. With a write-ahead log beside it, a file under another inode
+//! counts as a restore, and is meant to.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::{Value as Json, json};
+
+use super::{
+    assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate, save,
+};
+use crate::support::process::{Node, execute, request};
+use crate::support::program::previous_version;
+use crate::support::wait_until;
+
+const WRITER: &str = "backing = \"sqlite:main.db\"\n";
+
+fn reader(writer: &Node) -> String {
+    let backing = writer.folder().join("main.db");
+    format!(
+        "role = \"reader\"\nworking_copy = \"disk\"\nbacking = \"sqlite:{}\"\n",
+        backing.display()
+    )
+}
+
+/// A writer and its reader in `dir`, running.
+fn writer_and_reader(dir: &Path, program: Option<OsString>) -> (Node, Node) {
+    let mut first = Node::new(dir, "writer", WRITER);
+    first.program = program.clone();
+    first.start();
+    first.wait_ready();
+    let mut second = Node::new(dir, "reader", &reader(&first));
+    second.program = program;
+    second.start();
+    second.wait_ready();
+    (first, second)
+}
+
+/// Waits until both stand at the same place with the same rows; where that is.
+fn in_step(writer: &Node, reader: &Node) -> Json {
+    let mut at = Json::Null;
+    wait_until("the copies are equal", || {
+        at = writer.position().unwrap();
+        at == reader.position().unwrap()
+    });
+    at
+}
+
+fn run(node: &Node, sql: &str) -> Json {
+    execute(node.listen, sql, &[]).unwrap_or_else(|error| panic!("{sql}: {error}"))
+}
+
+/// Runs statements as one transaction: a small log.
+fn run_together(node: &Node, statements: &[&str]) {
+    let sql = format!("BEGIN; {}; COMMIT", statements.join("; "));
+    let requests = json!({"requests": [{"type": "sequence", "sql": sql}, {"type": "close"}]});
+    let answer = request(node.listen, "POST", "/v2/pipeline", &requests.to_string()).unwrap();
+    assert!(answer.0 == 200 && !answer.1.contains("\"error\""), "{answer:?}");
+}
+
+/// Every version's directories open as if nothing had happened in between, prove the same, and go on.
+#[test]
+fn data_directories_of_every_version_open_and_go_on() {
+    if let Some(fixture) = fixture_to_write("readers") {
+        write_fixture(&fixture);
+    }
+    for version in fixtures("readers") {
+        eprintln!("{}", version.display());
+        opens_and_goes_on(&version);
+    }
+}
+
+fn opens_and_goes_on(version: &Path) {
+    let dir = tempfile::tempdir().unwrap();
+    copy_data(version, dir.path());
+    let expected = expected(version);
+    let (writer, reader) = writer_and_reader(dir.path(), None);
+
+    // A new reign, the same history: version, chain and digests are as they were left.
+    let at = in_step(&writer, &reader);
+    for part in ["version", "digest", "tables"] {
+        assert_eq!(at[part], expected["position"][part], "{part}: {}", writer.logged());
+    }
+    assert_eq!(run(&writer, EVERYTHING)["rows"], expected["rows"]);
+    assert_eq!(listed("held list", &reader), expected["held"].as_array().unwrap()[..]);
+    for node in [&writer, &reader] {
+        assert_verified(node);
+    }
+    let copied = reader.logged();
+    assert!(!copied.contains("copying everything"), "its copy was not good enough:\n{copied}");
+
+    // It writes on where it was, and what was held can still be brought back.
+    run(&reader, "INSERT INTO notes (text) VALUES ('years later')");
+    let id = listed("held list", &reader)[0]["id"].to_string();
+    operate("held replay", &reader, &[&id]).unwrap();
+    run(&writer, "ALTER TABLE notes ADD COLUMN more TEXT");
+    let after = in_step(&writer, &reader);
+    let version = |at: &Json| at["version"].as_str().unwrap().parse::<u64>().unwrap();
+    assert_eq!(version(&after), version(&at) + 3);
+    let texts = "SELECT group_concat(text) FROM (SELECT text FROM notes WHERE id > 1 \
+                 UNION ALL SELECT x FROM keyless WHERE y = 1)";
+    let texts = &run(&reader, texts)["rows"][0][0]["value"];
+    assert_eq!(texts, "after the restore,years later,undone by the restore");
+    for mut node in [writer, reader] {
+        node.stop();
+    }
+}
+
+/// One of each thing that a file keeps in a form of its own.
+const CONTENT: &[&str] = &[
+    "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)",
+    "CREATE TABLE pairs (a TEXT, b INTEGER, c BLOB, PRIMARY KEY (a, b)) WITHOUT ROWID",
+    "CREATE TABLE keyless (x, y REAL)",
+    "CREATE TABLE strict (id INTEGER PRIMARY KEY, n ANY, twice INT AS (n * 2) STORED) STRICT",
+    "CREATE TABLE child (id INTEGER PRIMARY KEY AUTOINCREMENT, note REFERENCES notes ON DELETE CASCADE)",
+    "CREATE VIRTUAL TABLE search USING fts5(text)",
+    "CREATE INDEX by_text ON notes (text)",
+    "CREATE VIEW long AS SELECT * FROM notes WHERE length(text) > 5",
+    "CREATE TRIGGER into_search AFTER INSERT ON notes BEGIN INSERT INTO search VALUES (new.text); END",
+    "INSERT INTO notes VALUES (1, 'größer als ASCII ✓')",
+    "INSERT INTO pairs VALUES ('a', 1, x'00ff'), ('b', 9223372036854775807, NULL)",
+    "INSERT INTO keyless VALUES (1, -0.0), ('1', 1e300), (x'31', NULL)",
+    "INSERT INTO strict (n) VALUES (21)",
+    "INSERT INTO child (note) VALUES (1)",
+    "DELETE FROM keyless WHERE x = 1",
+    "ALTER TABLE pairs ADD COLUMN d DEFAULT 7",
+    "PRAGMA user_version = 3",
+];
+
+/// What the tables hold, as one row.
+const EVERYTHING: &str = "SELECT (SELECT group_concat(text) FROM notes), \
+    (SELECT group_concat(a || b || d || quote(c)) FROM pairs), \
+    (SELECT group_concat(quote(x) || quote(y)) FROM keyless), (SELECT twice FROM strict), \
+    (SELECT count(*) FROM child), (SELECT count(*) FROM search WHERE search MATCH 'als')";
+
+fn write_fixture(fixture: &Path) {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut writer, mut reader) = writer_and_reader(dir.path(), previous_version());
+    run_together(&writer, CONTENT);
+    in_step(&writer, &reader);
+    let (file, backup) = (writer.folder().join("main.db"), dir.path().join("backup.db"));
+    copy_pages(&file, &backup);
+    run(&writer, "INSERT INTO keyless VALUES ('undone by the restore', 1)");
+    in_step(&writer, &reader);
+    writer.stop();
+    fs::rename(&backup, &file).unwrap();
+    writer.start();
+    let restored = || matches!(request(writer.admin, "GET", "/v1/status", ""), Ok((200, _)));
+    wait_until("the writer has found the restore", restored);
+    operate("resolve", &writer, &["--database", "main", "--keep", "backing"]).unwrap();
+    run(&writer, "INSERT INTO notes (text) VALUES ('after the restore')");
+    wait_until("the reader holds what it undid", || !listed("held list", &reader).is_empty());
+    let position = in_step(&writer, &reader);
+    let (rows, held) = (run(&writer, EVERYTHING)["rows"].clone(), listed("held list", &reader));
+    let expected = json!({"position": position, "rows": rows, "held": held});
+    reader.stop();
+    writer.stop();
+    save(fixture, &[writer, reader], &expected);
+}
+
+/// As SQLite's own backup does it: the only safe way while a writer runs.
+fn copy_pages(from: &Path, to: &Path) {
+    let from = rusqlite::Connection::open(from).unwrap();
+    let mut to = rusqlite::Connection::open(to).unwrap();
+    let backup = rusqlite::backup::Backup::new(&from, &mut to).unwrap();
+    backup.run_to_completion(1_000, Duration::ZERO, None).unwrap();
+}

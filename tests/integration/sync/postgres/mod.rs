@@ -1,0 +1,6 @@
+//! PostgreSQL as an endpoint.
+
+mod filters;
+mod reading;
+mod side;
+mod writing;

@@ -1,0 +1,4 @@
+//! Many writers over real stores. `tests/merge` checks the rules themselves.
+
+mod outcomes;
+mod schema;

@@ -1,0 +1,232 @@
+//! What becomes of writes that meet.
+
+use std::time::Duration;
+
+use syncline::acknowledge::Level;
+use syncline::change::Value;
+use syncline::engine::{Confirmation, RequestOptions, Resolution, StepOutcome, VerifyMode};
+
+use crate::support::brokers::finish;
+use crate::support::writers::{A, B, C, NAMES, Writers};
+use crate::support::{Random, sized, wait_until};
+
+const CUSTOMERS: &str = "SELECT id, name, mail FROM customers";
+
+/// `a` writes first, but comes second in the stream; then `b`. A query, its rows, and how much is held.
+#[rustfmt::skip]
+const CASES: [(&str, &str, &str, &str, u64); 12] = [
+    ("UPDATE customers SET name = 'a', mail = 'z' WHERE id = 1", "UPDATE customers SET name = 'b' WHERE id = 1", CUSTOMERS, "1 b z, 2 two y", 0),
+    ("UPDATE customers SET name = 'a'", "DELETE FROM customers WHERE id = 2", CUSTOMERS, "1 a x", 1),
+    ("DELETE FROM customers WHERE id = 2", "REPLACE INTO customers (id, name, mail) VALUES (2, 'new', 'y')", CUSTOMERS, "1 one x, 2 new y", 0),
+    ("DELETE FROM customers WHERE id = 1", "DELETE FROM customers WHERE id = 1", CUSTOMERS, "2 two y", 0),
+    ("INSERT INTO customers (id, name, mail) VALUES (3, 'a', 'Z'), (5, 'a', 'w')", "INSERT INTO customers (id, name, mail) VALUES (4, 'b', 'z')", CUSTOMERS, "1 one x, 2 two y, 4 b z", 1),
+    ("UPDATE customers SET mail = 'z' WHERE id = 1", "INSERT INTO customers (id, name, mail) VALUES (3, 'b', 'z')", CUSTOMERS, "1 one x, 2 two y, 3 b z", 1),
+    ("BEGIN; UPDATE customers SET mail = NULL; UPDATE customers SET mail = iif(id = 1, 'y', 'x'); COMMIT", "UPDATE customers SET name = 'b'", CUSTOMERS, "1 b y, 2 b x", 0),
+    ("DELETE FROM customers WHERE id = 2", "INSERT INTO orders VALUES (2, 2)", "SELECT * FROM orders", "1 1, 2 2", 1),
+    ("INSERT INTO orders VALUES (2, 2)", "DELETE FROM customers WHERE id = 2", "SELECT * FROM orders", "1 1", 1),
+    ("UPDATE customers SET stock = stock - 3, price = 4.5, cart = '{\"a\":1,\"n\":1}'", "UPDATE customers SET stock = stock - 3, price = 6, cart = '{\"n\":2}'", "SELECT DISTINCT stock, price, cart FROM customers", "4 Real(4.5) {\"a\":1,\"n\":2}", 0),
+    ("UPDATE customers SET stock = stock - 6", "UPDATE customers SET stock = stock - 7", "SELECT stock FROM customers", "3, 3", 1),
+    ("INSERT INTO hits VALUES ('/', 2)", "INSERT INTO hits VALUES ('/', 3)", "SELECT * FROM hits", "/ 5", 0),
+];
+
+#[test]
+fn each_conflict_ends_as_the_table_of_outcomes_says() {
+    let writers = Writers::start();
+    for (of_a, of_b, query, rows, held) in CASES {
+        let receipts = writers.race(A, &[(A, of_a), (B, of_b)]);
+        assert_eq!(
+            (writers.text(C, query).as_str(), writers[C].status().held),
+            (rows, held),
+            "{of_a}"
+        );
+        let id = writers[C].held_list().unwrap().pop().map(|held| held.id);
+        assert_eq!(
+            writers[A].confirmation(receipts[0]).unwrap(),
+            Some(id.map_or(Confirmation::Confirmed, Confirmation::Held))
+        );
+        writers.reset();
+        // The reset has discarded what was held.
+        assert_eq!(
+            (
+                writers[A].confirmation(receipts[0]).unwrap(),
+                writers[A].level_reached(receipts[0]) == Some(Level::All)
+            ),
+            (Some(id.map_or(Confirmation::Confirmed, |_| Confirmation::Discarded)), id.is_none())
+        );
+    }
+    writers.wait_equal();
+    assert_eq!(writers.reloads(), 0);
+}
+
+#[test]
+fn what_lost_is_replayed_or_decided_at_any_writer() {
+    let writers = Writers::start();
+    let notes = ["a", "b"].map(|name| {
+        format!("UPDATE customers SET note = '{name}'; INSERT INTO customers (mail) VALUES ('z')")
+    });
+    writers.race(A, &[(A, &notes[0]), (B, &notes[1])]);
+    let (conflicts, held) =
+        (writers[C].conflicts().unwrap(), writers[C].held_list().unwrap()[0].id);
+    let [first, _] =
+        [1, 2].map(|id| conflicts.iter().find(|it| it.key == [Value::Integer(id)]).unwrap());
+    assert!(
+        first
+            .versions
+            .iter()
+            .map(|it| (it.writer.as_str(), it.value.clone()))
+            .eq(["b", "a"].map(|it| (it, Value::Text(it.into()))))
+    );
+    finish(writers[C].resolve_conflict(first.id, Resolution::Take("a".into()))).unwrap();
+    assert!(
+        finish(writers[C].held_replay(held))
+            .unwrap_err()
+            .contains("UNIQUE constraint failed: customers.mail (REPLAY_CONFLICT)")
+    );
+    writers[C].sql("UPDATE customers SET note = 'seen' WHERE id = 2; UPDATE customers SET mail = 'w' WHERE mail = 'z'");
+    finish(writers[C].held_replay(held)).unwrap();
+    writers.wait_merged();
+    assert_eq!(
+        writers.text(A, "SELECT mail, note FROM customers ORDER BY 1"),
+        "w Null, x a, y seen, z Null"
+    );
+    assert_eq!((writers.status(B).conflicts, writers[B].status().held), (0, 0));
+
+    writers.race(
+        A,
+        &[
+            (A, "UPDATE customers SET name = 'back' WHERE id = 2"),
+            (B, "DELETE FROM customers WHERE id = 2"),
+        ],
+    );
+    finish(writers[B].held_replay(writers[B].held_list().unwrap()[0].id)).unwrap();
+    writers.wait_equal();
+    assert_eq!(writers.text(A, "SELECT name FROM customers WHERE id = 2"), "back");
+}
+
+#[test]
+fn acknowledge_all_waits_for_the_verdict() {
+    let (writers, all) = (
+        Writers::start(),
+        RequestOptions { acknowledge: Some(Level::All), ..RequestOptions::default() },
+    );
+    writers.queue.lies().cut_off = vec!["a"];
+    let insert = "INSERT INTO customers (mail) VALUES ('z')";
+    let won = writers[B].try_sql(insert, &all).unwrap().unwrap();
+    assert_eq!(
+        (writers[B].level_reached(won), writers[A].receipt_state(won).unwrap_err().code()),
+        (Some(Level::All), "RECEIPT_FOREIGN")
+    );
+    let soon = RequestOptions { timeout: Some(Duration::from_secs(1)), ..all.clone() };
+    assert_eq!(
+        writers[A].try_sql("INSERT INTO hits VALUES ('/', 1)", &soon).unwrap_err().code(),
+        "OUTCOME_UNKNOWN"
+    );
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| writers[A].try_sql(insert, &all));
+        wait_until("both are unconfirmed", || writers.status(A).unconfirmed == 2);
+        writers.queue.lies().cut_off.clear();
+        assert_eq!(waiting.join().unwrap().unwrap_err().code(), "WRITE_HELD");
+    });
+}
+
+#[test]
+fn a_merge_fails_only_the_transactions_that_read_its_tables() {
+    let (writers, options) = (Writers::start(), RequestOptions::default());
+    writers[A].sql("CREATE VIEW pages AS SELECT * FROM hits");
+    for (read, succeeds) in [("customers", true), ("HITS", false), ("pages", false)] {
+        let mut session = writers[A].session();
+        finish(session.sequence(&format!("BEGIN; SELECT count(*) FROM {read}"), &options)).unwrap();
+        writers[B].sql("INSERT INTO hits VALUES (random(), 1)");
+        writers.wait_merged();
+        match finish(session.sequence("UPDATE customers SET stock = stock + 1; COMMIT", &options)) {
+            Ok(outcome) => {
+                assert!(succeeds && matches!(outcome.steps[1], StepOutcome::Done(_)), "{read}")
+            }
+            Err(error) => {
+                assert!(!succeeds && error.contains("SQLITE_BUSY_SNAPSHOT"), "{read}: {error}")
+            }
+        }
+    }
+}
+
+#[test]
+#[ignore = "its size is the point: ./test --all"]
+fn a_table_that_was_rewritten_a_hundred_times_leaves_no_state() {
+    let writers = Writers::start();
+    writers[A].sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200) INSERT INTO hits SELECT i, 0 FROM n");
+    writers.wait_merged();
+    for turn in 0..100 {
+        writers[turn % 3].sql("UPDATE hits SET n = n + 1");
+    }
+    writers.wait_merged();
+    assert_eq!(writers.text(B, "SELECT DISTINCT n FROM hits"), "100");
+    let bytes = ["recent", "row", "outbox", "undo", "writer", "origin"]
+        .map(|table| format!("(SELECT total(length(key) + length(value)) FROM syncline_{table})"));
+    wait_until("the state is gone", || {
+        (0..3).all(|writer| {
+            writers.text(writer, &format!("SELECT {} < 400", bytes.join(" + "))) == "1"
+        })
+    });
+}
+
+const MORE_SCHEMA: &str = "
+    CREATE TABLE seats (id INT NOT NULL, part TEXT NOT NULL, line NUMERIC, place, mail REFERENCES customers (mail) ON DELETE SET NULL,
+        twice AS (2 * line), PRIMARY KEY (id, part), UNIQUE (line, place));
+    CREATE TABLE tree (id INTEGER PRIMARY KEY, up REFERENCES tree DEFERRABLE INITIALLY DEFERRED, open) WITHOUT ROWID;
+    CREATE UNIQUE INDEX one_open ON tree (up) WHERE open = 1;
+    CREATE TRIGGER counts AFTER INSERT ON orders BEGIN INSERT INTO hits VALUES ('orders', 1) ON CONFLICT DO UPDATE SET n = n + 1; END";
+
+/// Each `#` becomes a digit from 1 to 4.
+const STATEMENTS: [&str; 20] = [
+    "INSERT INTO customers (id, mail) VALUES (#, 'm#')",
+    "REPLACE INTO customers (id, mail) VALUES (#, 'M#')",
+    "UPDATE customers SET mail = 'm#', name = random() WHERE id = #",
+    "UPDATE OR FAIL customers SET stock = stock + # - 3.0, price = #",
+    "UPDATE customers SET note = #, cart = json_object('k#', #) WHERE id = #",
+    "UPDATE customers SET id = # WHERE id = #",
+    "DELETE FROM customers WHERE id = #",
+    "INSERT INTO orders (customer) VALUES ('#')",
+    "UPDATE orders SET customer = # WHERE customer = #",
+    "INSERT INTO seats (id, part, line, place, mail) VALUES (#, 'p', #, # % 2, nullif('m#', 'm1'))",
+    "UPDATE seats SET line = #.0 WHERE id = #",
+    "UPDATE seats SET place = # % 2 WHERE id = #",
+    "DELETE FROM seats WHERE id = #",
+    "BEGIN; REPLACE INTO tree (id, up) VALUES (#, #); REPLACE INTO tree (id, up) VALUES (#, #); COMMIT",
+    "UPDATE tree SET open = # % 2 WHERE id = #",
+    "PRAGMA foreign_keys = OFF; DELETE FROM tree WHERE id = #",
+    "ALTER TABLE seats ADD COLUMN c# DEFAULT #",
+    "ALTER TABLE seats DROP COLUMN c#",
+    "UPDATE seats SET c# = random()",
+    "PRAGMA user_version = #",
+];
+
+/// A reload would hide a wrong merge, so there must be none.
+#[test]
+fn random_sql_at_all_writers_ends_equal_without_healing() {
+    let (writers, mut chance, mut written) = (Writers::start(), Random::fresh(), 0);
+    writers[A].sql(MORE_SCHEMA);
+    let turns = sized(300, 1500, 30_000);
+    for turn in 0..turns {
+        if turn % 100 == 0 {
+            writers.queue.lies().cut_off.clear();
+            writers.wait_merged();
+            writers.queue.lies().cut_off.extend(NAMES.get(chance.below(9)));
+        }
+        let template = STATEMENTS[chance.below(STATEMENTS.len())];
+        let sql: String = template
+            .chars()
+            .map(|c| if c == '#' { (b'1' + chance.below(4) as u8).into() } else { c })
+            .collect();
+        written += usize::from(matches!(
+            writers[chance.below(3)].try_sql(&sql, &RequestOptions::default()),
+            Ok(Some(_))
+        ));
+    }
+    writers.queue.lies().cut_off.clear();
+    writers.wait_equal();
+    assert!(written > turns / 5 && writers.reloads() == 0, "{written} writes");
+    // A small round may have no conflict.
+    assert!(writers[A].status().held >= sized(0, 1, 1));
+    assert!(writers.all.iter().all(|writer| writer.verify(VerifyMode::Report).unwrap().equal));
+    assert_eq!(writers.text(B, "PRAGMA user_version"), writers.text(C, "PRAGMA user_version"));
+}

@@ -1,0 +1,85 @@
+//! Schema steps, what is refused, and generated keys.
+
+use crate::support::writers::{A, B, C, Writers};
+
+#[test]
+fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
+    let writers = Writers::start();
+    writers[A].sql("CREATE TABLE hens (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs); CREATE UNIQUE INDEX one_each ON hens (egg)");
+    for (sql, hint) in [
+        ("CREATE TABLE t (id INTEGER PRIMARY KEY)", "AUTOINCREMENT"),
+        ("CREATE TABLE t (code TEXT PRIMARY KEY)", "NOT NULL"),
+        ("CREATE TABLE t AS SELECT * FROM customers", "PRIMARY KEY"),
+        ("CREATE VIRTUAL TABLE t USING fts5(body)", "another database"),
+        ("CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens)", "leave out one"),
+        ("CREATE UNIQUE INDEX names ON customers (name)", "while the table is empty"),
+        ("ALTER TABLE hits RENAME TO visits", "copy the values"),
+        ("BEGIN; ALTER TABLE hits RENAME n TO count; COMMIT", "copy the values"),
+        (
+            "PRAGMA foreign_keys = OFF; BEGIN; INSERT INTO orders VALUES (7, 7); COMMIT",
+            "FOREIGN KEY",
+        ),
+        ("DELETE FROM syncline_writer", "only read"),
+        ("DROP TABLE syncline_row", "only read"),
+    ] {
+        let refusal = writers.refusal(A, sql);
+        assert!(refusal.contains(hint), "{sql}: {refusal}");
+    }
+    assert!(writers.refusal(B, "CREATE INDEX i ON hits (n)").contains("only the writer a"));
+    writers[B].sql("CREATE TABLE IF NOT EXISTS hits (page)");
+    writers.wait_equal();
+    assert_eq!(
+        writers.text(C, "SELECT name FROM sqlite_schema WHERE sql LIKE 'CREATE TABLE%' ORDER BY 1"),
+        "customers, hens, hits, orders, sqlite_sequence"
+    );
+}
+
+#[test]
+fn schema_steps_run_at_their_place_and_columns_are_matched_by_name() {
+    let writers = Writers::start();
+    for late in [A, B] {
+        let create = "CREATE TABLE t (id INT NOT NULL PRIMARY KEY, old, kept); CREATE INDEX i ON t (kept); INSERT INTO t VALUES (1, 'o', 'k')";
+        writers[A].sql(&format!("BEGIN; {create}; COMMIT"));
+        writers.wait_merged();
+        let migrate = "ALTER TABLE t DROP old; BEGIN; ALTER TABLE t ADD new DEFAULT 7; UPDATE t SET new = 8; COMMIT; UPDATE t SET new = 9";
+        writers.race(
+            late,
+            &[(A, migrate), (B, "UPDATE t SET kept = 'b'; INSERT INTO t VALUES (2, 'o', 'k')")],
+        );
+        assert_eq!(writers.text(C, "SELECT * FROM t INDEXED BY i ORDER BY kept"), "1 b 9, 2 k 7");
+        writers.race(late, &[(A, "DROP TABLE t"), (B, "UPDATE t SET kept = 'c'")]);
+        assert!(writers.text(B, "SELECT * FROM t").contains("no such table"));
+        assert_eq!(writers[C].status().held, u64::from(late == B));
+    }
+    writers.race(
+        A,
+        &[
+            (A, "CREATE UNIQUE INDEX u ON hits (n)"),
+            (B, "INSERT INTO hits VALUES ('x', 1), ('y', 1)"),
+        ],
+    );
+    writers.wait_equal();
+    assert_eq!((writers[C].status().held, writers.reloads()), (2, 0));
+}
+
+#[test]
+fn generated_keys_lie_in_their_writers_blocks() {
+    let writers = Writers::start();
+    writers[A].sql("CREATE TRIGGER t AFTER INSERT ON customers BEGIN INSERT INTO orders (customer) VALUES (new.id); END");
+    writers.wait_merged();
+    let insert = |id: &str, count: usize| {
+        format!(
+            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count}) INSERT INTO customers (id, name) SELECT {id}, syncline_node() FROM n"
+        )
+    };
+    let (few, many) =
+        (insert("NULL", 3), format!("BEGIN; {0}; {0}; {0}; COMMIT", insert("NULL", 1500)));
+    writers.race(A, &[(A, &few), (B, &many), (C, &few), (A, &few)]);
+    writers.race(B, &[(A, &few), (B, &few), (C, &few)]);
+    let blocks = "SELECT count(*), count(DISTINCT c.id / 4096 % 64), count(DISTINCT name || (c.id / 4096 % 64) || (o.id / 4096 % 64))
+        FROM customers AS c JOIN orders AS o ON customer = c.id WHERE c.id > 2";
+    assert_eq!((writers.text(C, blocks).as_str(), writers[C].status().held), ("4518 3 3", 0));
+    assert!(writers.refusal(B, &insert("NULL", 4097)).contains("fewer rows"));
+    assert!(writers.refusal(B, &insert("i + 2", 4097)).contains("keys for orders"));
+    writers[A].sql(&format!("DROP TRIGGER t; {}", insert("i + 2", 4200)));
+}
