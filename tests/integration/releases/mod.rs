@@ -3,7 +3,10 @@
 //! `tests/fixtures/vVERSION/PRESET/` holds the data directories that a version left when its nodes were asked to end.
 //! `expected.json` beside them says what they held. `tests/README.md` says how to write those of a new release.
 
+mod deployment;
+mod own_disks;
 mod readers;
+mod rolling_upgrade;
 
 use std::fs;
 use std::path::{Path, PathBuf};
