@@ -74,7 +74,11 @@ impl Recounter {
         if !self.is_ok() {
             return Ok(());
         }
-        self.shared.record_recount(difference);
+        // A server was not counted, so a difference that `verify` found there stands.
+        let is_whole = self.shared.options.backing.file().is_some();
+        if is_whole || difference.is_some() {
+            self.shared.record_recount(difference);
+        }
         if report.equal {
             self.queue.deferred_task(move |leader| {
                 leader.ensure_leader()?;

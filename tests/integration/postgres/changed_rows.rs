@@ -208,6 +208,29 @@ fn rows_that_no_copy_can_take_are_refused() {
     [a, b].iter().for_each(Database::close);
 }
 
+#[test]
+fn a_recount_of_the_copy_alone_does_not_clear_a_difference_on_the_server() {
+    let Some(server) = Server::get() else { return };
+    let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
+    let full_every = Duration::from_millis(20);
+    let options = DatabaseOptions { full_every, ..writer_options(&url, dir.path(), "a") };
+    let writer = Database::open(options).unwrap();
+    let mut session = writer.session();
+    ok(&mut session, &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+    server.sql(name_in(&url), "INSERT INTO t VALUES (7)");
+    assert!(!writer.verify(VerifyMode::Report).unwrap().equal);
+
+    ok(&mut session, &["INSERT INTO t VALUES (1)"]);
+    let version = writer.position().version;
+    expect_soon("the copy is recounted", || writer.status().verified == version);
+    assert_eq!(writer.status().state, State::SourceDamaged);
+
+    server.sql(name_in(&url), "DELETE FROM t WHERE id = 7");
+    assert!(writer.verify(VerifyMode::Report).unwrap().equal);
+    assert_eq!(writer.status().state, State::Ok);
+    writer.close();
+}
+
 /// A commit too large for one body goes to the server, and from there to readers, in parts.
 #[test]
 fn many_rows_are_adopted_in_parts() {
