@@ -220,18 +220,33 @@ mod tests {
         let disk = OpenOptions::new().read(true).write(true).open(&path).unwrap();
         let file = Arc::new(AuditFile::open(&path).unwrap());
         let (said, all) = std::sync::mpsc::channel();
-        let (teller, long) = (file.clone(), "a".repeat(100));
+        let teller = file.clone();
+        let last = 3 * QUEUED_LINES;
         std::thread::spawn(move || {
-            (0..3 * QUEUED_LINES).for_each(|_| say(&teller, &long));
+            (0..last).for_each(|number| say(&teller, &format!("{number:0100}")));
             said.send(()).unwrap();
         });
         all.recv_timeout(Duration::from_secs(20)).expect("no request waits");
 
-        let mut lines = BufReader::new(disk).lines().map(Result::unwrap);
-        assert_eq!(lines.by_ref().take(QUEUED_LINES).count(), QUEUED_LINES, "it goes on");
-        say(&file, "last");
-        let rest: Vec<String> = lines.take_while(|line| line != "last").collect();
-        // A slow thread may have fallen behind before that, too, and said so there.
-        assert_eq!(rest.last().map(String::as_str), Some("missing"));
+        let mut rest = BufReader::new(disk).lines().map(Result::unwrap);
+        let mut lines: Vec<String> = rest.by_ref().take(QUEUED_LINES).collect();
+        say(&file, &last.to_string());
+        lines.extend(rest.take_while(|line| line.parse() != Ok(last)));
+        lines.push(last.to_string());
+
+        // Where lines are dropped depends on when the file's thread ran. Each such place is marked, and no other.
+        let mut expected = 0;
+        let mut is_marked = false;
+        for line in &lines {
+            let Ok(number) = line.parse::<usize>() else {
+                assert_eq!(line, "missing");
+                is_marked = true;
+                continue;
+            };
+            assert_eq!(is_marked, number != expected, "before line {number}");
+            expected = number + 1;
+            is_marked = false;
+        }
+        assert!(lines.iter().any(|line| line == "missing"), "the pipe and the queue hold fewer");
     }
 }
