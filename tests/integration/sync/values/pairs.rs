@@ -326,7 +326,10 @@ fn id(plan: &Plan, row: &[u8]) -> i64 {
 
 /// Whether a value came back as what it was.
 fn is_back(tried: &Tried, was: &str, is: &str, types: [&Held; 2]) -> bool {
-    let both_numbers = types.iter().all(|held| held.writes == Writes::Number);
+    let [source, target] = types;
+    // A column of SQLite without a type takes a number as a number.
+    let takes_number = target.writes == Writes::Number || target.declared.is_empty();
+    let both_numbers = source.writes == Writes::Number && takes_number;
     let may_be_rewritten = both_numbers || types.iter().any(|held| held.writes == Writes::Itself);
     // Arithmetic left these digits; no program wrote them.
     let is_noise = || {
