@@ -23,7 +23,7 @@ use crate::support::cutter;
 #[cfg(feature = "postgres")]
 use crate::support::postgres;
 use crate::support::process::{Node, execute};
-use crate::support::{Random, is_long, repository};
+use crate::support::{Random, repository, sized};
 
 /// A table: its name, what stands in parentheses, and what follows them.
 const TABLES: [(&str, &str, &str); 5] = [
@@ -58,27 +58,26 @@ const TABLES: [(&str, &str, &str); 5] = [
 ];
 
 const FLIGHTS: usize = 336_776;
+const FEW_FLIGHTS: usize = 4_000;
 const ROWS_A_STATEMENT: usize = 500;
 const MOST_KILLS: usize = 12;
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
 fn real_data_arrives_whole_while_nodes_are_killed() {
     let dir = tempfile::tempdir().unwrap();
     let backing = dir.path().join("main.db");
     let url = format!("sqlite:{}", backing.display());
     let nodes = nodes(dir.path(), [&url, &url, &url], ["disk", "memory", "disk"]);
-    let position = arrives_whole(nodes, FLIGHTS, |_, _| {});
+    let position = arrives_whole(nodes, sized(FEW_FLIGHTS, FLIGHTS, FLIGHTS), |_, _| {});
     recount(&[backing.to_str().unwrap()], &position);
 }
 
 #[cfg(feature = "postgres")]
 #[test]
-#[ignore = "each cut waits for a timeout: ./test --all"]
 fn real_data_arrives_whole_in_postgres_while_nodes_are_killed() {
     let Some(server) = postgres::Server::get() else { return };
     let (dir, url) = (tempfile::tempdir().unwrap(), server.database());
-    let flights = if is_long() { FLIGHTS } else { 40_000 };
+    let flights = sized(FEW_FLIGHTS, 40_000, FLIGHTS);
     let cutters = [(); 2].map(|()| cutter::Cutter::start(server.address()));
     let [writers, readers] = cutters
         .each_ref()
@@ -159,7 +158,10 @@ fn arrives_whole(
         drop(falls);
         let rows: Vec<usize> = load.join().expect("the whole load is answered");
         assert_eq!(rows.last(), Some(&flights));
-        assert!(kills >= 2, "only {kills} kills: the load was too short to show anything");
+        assert!(
+            kills >= sized(1, 2, 2),
+            "only {kills} kills: the load was too short to show anything"
+        );
         eprintln!("{kills} kills, {} other writes", written.load(Ordering::SeqCst));
     });
 
@@ -284,7 +286,7 @@ fn kill_at_random(
     let mut kills = 0;
     while loading.load(Ordering::SeqCst) && !over() {
         // Each start loads a copy anew: more of them and the load would never end.
-        if kills == MOST_KILLS {
+        if kills == sized(3, MOST_KILLS, MOST_KILLS) {
             std::thread::sleep(Duration::from_millis(100));
             continue;
         }
@@ -298,7 +300,7 @@ fn kill_at_random(
         if whom == 0 {
             victim.wait_ready();
         }
-        std::thread::sleep(Duration::from_millis(100 + chance.below(5000)));
+        std::thread::sleep(Duration::from_millis(100 + chance.below(sized(500, 5000, 5000))));
     }
     kills
 }

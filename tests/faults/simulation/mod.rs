@@ -121,42 +121,42 @@ fn a_seed_gives_the_same_run_with_and_without_stores() {
     assert_eq!(end(true), end(false));
 }
 
-/// A twin is caught when it loses an acknowledged write with a seed that the real rules pass.
-fn assert_caught(twin: Twin) {
+/// A twin is caught when it loses an acknowledged write with a seed that the real rules pass. The search begins at
+/// a seed that is known to catch it, and goes on only after the simulation has changed.
+fn assert_caught(twin: Twin, known_seed: u64) {
     let violation = |seed, twin| run(Setup { seed, twin, ..Setup::default() }).checker.violation;
     let loses = |seed: &u64| violation(*seed, Some(twin)).is_some_and(Violation::is_loss);
-    let seed = (0..10_000).find(loses).expect("the twin loses a write");
+    let seed = (known_seed..known_seed + 10_000).find(loses).expect("the twin loses a write");
     assert_eq!(violation(seed, None), None, "replay with SYNCLINE_SEED={seed}");
     println!("seed {seed} catches {twin:?}");
 }
 
 #[test]
 fn a_twin_that_confirms_before_its_sync_is_caught() {
-    assert_caught(Twin::ConfirmBeforeSync);
+    assert_caught(Twin::ConfirmBeforeSync, 130);
 }
 
 #[test]
 fn a_twin_that_counts_a_joiner_at_once_is_caught() {
-    assert_caught(Twin::JoinerCountsAtOnce);
+    assert_caught(Twin::JoinerCountsAtOnce, 105);
 }
 
 #[test]
 fn a_twin_that_promotes_the_longest_log_is_caught() {
-    assert_caught(Twin::LongestLogWins);
+    assert_caught(Twin::LongestLogWins, 68);
 }
 
 #[test]
 fn a_twin_that_knows_members_by_name_is_caught() {
-    assert_caught(Twin::NameAsId);
+    assert_caught(Twin::NameAsId, 205);
 }
 
 #[test]
 fn a_twin_that_ignores_its_seal_is_caught() {
-    assert_caught(Twin::SealIgnored);
+    assert_caught(Twin::SealIgnored, 13);
 }
 
 #[test]
-#[ignore = "it searches thousands of seeds: ./test --all"]
 fn a_twin_that_ranks_a_restart_above_a_promotion_is_caught() {
-    assert_caught(Twin::RestartOutranksPromotion);
+    assert_caught(Twin::RestartOutranksPromotion, 1_153);
 }

@@ -136,21 +136,21 @@ fn acknowledged_writes_survive_changes_of_leader_members_and_w() {
     );
 }
 
+/// Each search begins at a seed that is known to catch its twin.
 #[test]
-#[ignore = "it searches thousands of seeds: ./test --all"]
 fn each_known_bad_twin_loses_a_write() {
     use Twin::*;
-    for twin in [
-        SkipComplete,
-        CompleteLate,
-        LongestLogWins,
-        NameAsId,
-        ConfirmBeforeSync,
-        PromiseInMemory,
-        NextBest,
+    for (twin, known_seed) in [
+        (SkipComplete, 11),
+        (CompleteLate, 8),
+        (LongestLogWins, 108),
+        (NameAsId, 3),
+        (ConfirmBeforeSync, 117),
+        (PromiseInMemory, 4_922),
+        (NextBest, 620),
     ] {
-        let seed =
-            (0..50_000).find(|seed| run(*seed, Some(twin), false).checker.violation.is_some());
+        let seed = (known_seed..50_000)
+            .find(|seed| run(*seed, Some(twin), false).checker.violation.is_some());
         let seed = seed.unwrap_or_else(|| panic!("{twin:?} is not caught"));
         assert_eq!(run(seed, None, false).checker.violation, None);
         println!("seed {seed} catches {twin:?}");
