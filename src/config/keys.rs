@@ -135,7 +135,7 @@ declare_keys! {
         [.response_bytes] key("limits.response", Size, Some("10MiB"), "The largest answer."),
         [.response_rows] key("limits.response_rows", Count, Some("100000"), "The most rows in one answer."),
         [.statement] key("limits.statement", Duration, Some("5s"), "How long a statement may run."),
-        [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema step may run."),
+        [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema step may run; also a transaction that has one, and each of its later statements."),
         [.idle_transaction] key("limits.idle_transaction", Duration, Some("10s"), "How long a transaction may be idle."),
         [.contended_idle_transaction] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long it may be idle while others wait for the writer."),
         [.total_transaction] key("limits.total_transaction", Duration, Some("30s"), "How long a transaction may last."),

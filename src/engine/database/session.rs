@@ -22,7 +22,7 @@ use crate::engine::read::pool::{ReadResult, ReadTransaction};
 use crate::engine::read::row_stream::Sink;
 use crate::engine::sql::fence::Fence;
 use crate::engine::sql::program::{
-    ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome,
+    ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome, transaction_aborted,
 };
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
@@ -31,7 +31,9 @@ use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::state::task::closing;
 use crate::engine::write::idempotency::IdempotentRequest;
-use crate::engine::write::job::{JobOptions, JobResult, SystemWrite, WriteJob};
+use crate::engine::write::job::{
+    JobOptions, JobReply, JobResult, SystemWrite, TransactionAfter, WriteJob,
+};
 use crate::engine::write::leader::outcome_unknown;
 use crate::engine::write::writer::transaction_gone;
 use crate::error::{Error, Kind, Result};
@@ -56,8 +58,8 @@ enum SessionTransaction {
     /// A mutex only because a connection may not be looked at by two threads, and a session may.
     Reading(Mutex<Box<ReadTransaction>>),
     Writing(u64),
-    /// Rolled back by a change of role. Its remaining statements must not commit one by one at the next writer.
-    Lost,
+    /// Rolled back by Syncline. Its remaining statements get this error, so that they do not commit one by one.
+    Lost(fn() -> Error),
 }
 
 /// A client's stream. Dropping it rolls its transaction back and frees the writer.
@@ -176,10 +178,10 @@ impl Session {
         sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         if matches!(program.kinds.first(), Some(StatementKind::Control(Control::Begin(_)))) {
-            self.open.take_if(|open| matches!(open, SessionTransaction::Lost));
+            self.open.take_if(|open| matches!(open, SessionTransaction::Lost(_)));
         }
         match &self.open {
-            Some(SessionTransaction::Lost) => self.refuse_lost(&program),
+            Some(SessionTransaction::Lost(why)) => self.refuse_lost(&program, *why),
             Some(SessionTransaction::Writing(id)) => {
                 let id = *id;
                 self.write(program, options, Some(id)).await
@@ -191,23 +193,23 @@ impl Session {
     }
 
     fn release_admission(&mut self) {
-        if matches!(self.open, None | Some(SessionTransaction::Lost)) {
+        if matches!(self.open, None | Some(SessionTransaction::Lost(_))) {
             self.admission = None;
         }
     }
 
     /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK succeeds.
-    fn refuse_lost(&mut self, program: &ClassifiedProgram) -> Result<Outcome> {
+    fn refuse_lost(&mut self, program: &ClassifiedProgram, why: fn() -> Error) -> Result<Outcome> {
         let ends =
             program.has_control(|control| matches!(control, Control::Commit | Control::Rollback));
-        self.open = (!ends).then_some(SessionTransaction::Lost);
+        self.open = (!ends).then_some(SessionTransaction::Lost(why));
         match program.kinds[..] {
             [StatementKind::Control(Control::Rollback)] => Ok(Outcome {
                 steps: vec![StepOutcome::Done(Default::default())],
                 receipt: None,
                 share: Default::default(),
             }),
-            _ => Err(writer_demoted()),
+            _ => Err(why()),
         }
     }
 
@@ -328,7 +330,11 @@ impl Session {
             self.admission = Some(self.database.admit(options.timeout).await?);
         }
         let Ok(queue) = self.database.write_queue() else {
-            return if is_repeatable { Err(self.not_writer()) } else { self.refuse_lost(&program) };
+            return if is_repeatable {
+                Err(self.not_writer())
+            } else {
+                self.refuse_lost(&program, writer_demoted)
+            };
         };
         check_request(&program, options)?;
         let caller = self.stream.caller.as_deref();
@@ -357,23 +363,31 @@ impl Session {
         };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
-        let ran = match if self.may_block { queue.run_here(job) } else { queue.run(job) } {
-            Ok(()) => answer.await.map_or_else(|_| Err(closing()), |reply| reply.ran),
+        let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
+        let ran = match sent {
             Err(refused) => Err(refused),
+            Ok(()) => match answer.await {
+                Ok(JobReply { ran: Err(error), program })
+                    if error.code() == "TRANSACTION_TIMEOUT" =>
+                {
+                    return self.refuse_lost(&program, transaction_gone);
+                }
+                Ok(reply) => reply.ran,
+                Err(_) => Err(closing()),
+            },
         };
-        if let Err(error) = &ran
-            && error.code() == "TRANSACTION_TIMEOUT"
-        {
-            self.open = None;
-        }
         let JobResult { mut outcome, stream, transaction } =
             ran.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         outcome.steps.drain(..passed);
         self.stream = stream;
-        self.open = transaction.map(SessionTransaction::Writing);
+        self.open = match transaction {
+            TransactionAfter::None => None,
+            TransactionAfter::Open(id) => Some(SessionTransaction::Writing(id)),
+            TransactionAfter::Aborted => Some(SessionTransaction::Lost(transaction_aborted)),
+        };
         if let Some(receipt) = outcome.receipt {
             self.acknowledge(receipt, by_header, deadline).await?;
-        } else if let (Some(before), None) = (linearizable, transaction) {
+        } else if let (Some(before), None) = (linearizable, &self.open) {
             let confirmed = Box::pin(self.database.confirm_read(before, deadline)).await;
             confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         }
@@ -447,21 +461,26 @@ impl Session {
                 .write_queue()?
                 .within(id, move |leader| Ok(leader.store().client.describe(&sql)));
             return answer.get().await.unwrap_or_else(|_| {
-                self.open = None;
+                self.open = Some(SessionTransaction::Lost(transaction_gone));
                 Err(transaction_gone())
             });
         }
         let transaction = self.take_reading();
         let answer = self.database.readers().describe(sql, transaction)?;
         let (described, transaction) = answer.get().await?;
-        self.open = transaction.map(|t| SessionTransaction::Reading(Mutex::new(t)));
+        if let Some(transaction) = transaction {
+            self.open = Some(SessionTransaction::Reading(Mutex::new(transaction)));
+        }
         described
     }
 
-    /// The open transaction, if it has only read.
+    /// The open transaction, if it has only read. It counts as lost until the caller puts it back.
     fn take_reading(&mut self) -> Option<Box<ReadTransaction>> {
         match self.open.take() {
-            Some(SessionTransaction::Reading(transaction)) => Some(unlocked(transaction)),
+            Some(SessionTransaction::Reading(transaction)) => {
+                self.open = Some(SessionTransaction::Lost(transaction_aborted));
+                Some(unlocked(transaction))
+            }
             other => {
                 self.open = other;
                 None

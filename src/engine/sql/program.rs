@@ -142,6 +142,15 @@ pub(crate) fn write_in_readonly() -> Error {
         .hint("begin the transaction with BEGIN or BEGIN IMMEDIATE")
 }
 
+/// The error of a statement in a transaction that Syncline has rolled back.
+pub(crate) fn transaction_aborted() -> Error {
+    Error::invalid(
+        "TRANSACTION_ROLLED_BACK",
+        "the transaction was rolled back after an earlier error",
+    )
+    .hint("nothing of it was written; send ROLLBACK, and begin it again")
+}
+
 /// SQLite's own error for transaction control that does not fit the stream's state.
 pub(crate) fn misplaced(control: &Control) -> Error {
     let message = match control {

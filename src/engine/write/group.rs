@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use super::idempotency::answered_before;
 use super::intake::Intake;
-use super::job::{JobResult, WriteJob, WriterMessage};
+use super::job::{JobResult, TransactionAfter, WriteJob, WriterMessage};
 use super::leader::{Leader, outcome_unknown};
 use super::run::{GroupAbort, RunMode, Runner, WriteTransaction};
 use crate::acknowledge::Level;
@@ -222,11 +222,13 @@ impl CommitGroup<'_> {
         let mut runner =
             Runner::new(self.leader, &mut stream, &mut transaction, mode, level, request);
         let ran = runner.program(&member.job.program, member.job.options.system.as_ref());
+        let after =
+            if runner.is_aborted { TransactionAfter::Aborted } else { TransactionAfter::None };
         let (units, receipt, room) = (runner.units, runner.receipt, runner.room);
         match ran {
             Ok(steps) if transaction.is_none() => {
                 let outcome = Outcome { steps, receipt, share: room.into_share() };
-                member.ran = Some(JobResult { outcome, stream, transaction: None });
+                member.ran = Some(JobResult { outcome, stream, transaction: after });
                 MemberRan::Over
             }
             Ok(_) if units == 0 => match self.leader.store().rollback_unit() {
@@ -252,7 +254,8 @@ impl CommitGroup<'_> {
                     let stream = Stream { changes: 0, ..std::mem::take(&mut job.stream) };
                     let steps = vec![StepOutcome::Failed(error)];
                     let outcome = Outcome { steps, receipt: None, share: Share::default() };
-                    self.intake.answer(job, Ok(JobResult { outcome, stream, transaction: None }));
+                    let transaction = TransactionAfter::None;
+                    self.intake.answer(job, Ok(JobResult { outcome, stream, transaction }));
                 } else {
                     self.alone.push_back(job);
                 }

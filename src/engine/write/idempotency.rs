@@ -7,7 +7,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::job::{JobResult, WriteJob};
+use super::job::{JobResult, TransactionAfter, WriteJob};
 use super::leader::Leader;
 use crate::buffers::Share;
 use crate::change::{Decoder, Encoder, RequestId};
@@ -159,7 +159,7 @@ pub(crate) fn answered_before(
         let mut stream = job.stream.clone();
         stream.receipt = receipt.or(stream.receipt);
         let outcome = Outcome { steps, receipt, share: Share::default() };
-        Ok(JobResult { outcome, stream, transaction: None })
+        Ok(JobResult { outcome, stream, transaction: TransactionAfter::None })
     });
     Some(ran)
 }

@@ -161,7 +161,7 @@ impl Intake {
             ran.stream.notify_caller();
         }
         self.waiting.program_answered();
-        let _ = job.reply.send(JobReply { ran, _program: job.program });
+        let _ = job.reply.send(JobReply { ran, program: job.program });
     }
 
     /// Refuses what has waited for too long.

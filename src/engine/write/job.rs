@@ -46,8 +46,16 @@ pub(crate) struct JobOptions {
 pub(crate) struct JobResult {
     pub outcome: Outcome,
     pub stream: Stream,
-    /// The transaction that it left open.
-    pub transaction: Option<u64>,
+    pub transaction: TransactionAfter,
+}
+
+/// The client's transaction after a program.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TransactionAfter {
+    None,
+    Open(u64),
+    /// Rolled back by Syncline. The client has yet to end it.
+    Aborted,
 }
 
 /// The result sent back to the caller.
@@ -55,7 +63,7 @@ pub(crate) struct JobReply {
     pub ran: Result<JobResult>,
     /// It goes back to the thread that made it: freeing what another thread allocated is slow, and the
     /// writer has enough to do.
-    pub _program: ClassifiedProgram,
+    pub program: ClassifiedProgram,
 }
 
 /// A program, with the channel for its result.

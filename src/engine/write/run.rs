@@ -19,7 +19,8 @@ use crate::acknowledge::Level;
 use crate::change::{Position, Timestamp, quoted};
 use crate::engine::replica::Replica;
 use crate::engine::sql::program::{
-    ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, write_in_readonly,
+    ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, transaction_aborted,
+    write_in_readonly,
 };
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
@@ -56,6 +57,8 @@ pub(crate) struct WriteTransaction {
     opened_by_savepoint: bool,
     /// BEGIN TRANSACTION READONLY: SQLite would let it write.
     readonly: bool,
+    /// It has changed the schema, so it is a migration and gets `limits.schema_statement`.
+    pub is_migration: bool,
 }
 
 /// One program on its way.
@@ -74,6 +77,8 @@ pub(crate) struct Runner<'a> {
     pub room: ResultQuota,
     /// What the steps so far gave, for a retry of a write that brought its own id.
     pub answers: StoredAnswers,
+    /// Syncline has rolled the client's transaction back, and the client has not ended it yet.
+    pub is_aborted: bool,
 }
 
 type Stepped = Result<StatementResult, Stop>;
@@ -114,6 +119,7 @@ impl<'a> Runner<'a> {
             units: 0,
             room,
             answers,
+            is_aborted: false,
         }
     }
 
@@ -178,7 +184,8 @@ impl<'a> Runner<'a> {
         kind: &StatementKind,
         outcomes: &[StepOutcome],
     ) -> Result<StepOutcome, GroupAbort> {
-        if !step.runs(outcomes, self.transaction.is_none()) {
+        let is_autocommit = self.transaction.is_none() && !self.is_aborted;
+        if !step.runs(outcomes, is_autocommit) {
             return Ok(StepOutcome::Skipped);
         }
         match self.step(&step.statement, kind) {
@@ -189,6 +196,9 @@ impl<'a> Runner<'a> {
     }
 
     fn step(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
+        if self.is_aborted {
+            return self.step_after_abort(kind);
+        }
         if let StatementKind::Control(control) = kind {
             return self.control(control);
         }
@@ -211,6 +221,26 @@ impl<'a> Runner<'a> {
         ran
     }
 
+    /// The rest of an aborted transaction must not commit statement by statement.
+    fn step_after_abort(&mut self, kind: &StatementKind) -> Stepped {
+        assert!(self.transaction.is_none(), "an aborted transaction is rolled back");
+        match kind {
+            StatementKind::Control(begin @ Control::Begin(_)) => {
+                self.is_aborted = false;
+                self.control(begin)
+            }
+            StatementKind::Control(Control::Rollback) => {
+                self.is_aborted = false;
+                Ok(StatementResult::default())
+            }
+            StatementKind::Control(Control::Commit) => {
+                self.is_aborted = false;
+                Err(transaction_aborted().into())
+            }
+            _ => Err(transaction_aborted().into()),
+        }
+    }
+
     /// Refuses a statement beyond the stream's rights, and returns whether it changes the schema.
     fn authorize(&mut self, statement: &Statement) -> Result<bool> {
         // With all rights and no caller to notify, the answer is not needed.
@@ -230,8 +260,12 @@ impl<'a> Runner<'a> {
         kind: &StatementKind,
     ) -> Result<StatementResult, StatementFailure> {
         let limits = &self.leader.shared().options.limits;
-        let time =
-            if *kind == StatementKind::Schema { limits.schema_statement } else { limits.statement };
+        let is_in_migration = self.transaction.as_ref().is_some_and(|open| open.is_migration);
+        let time = match kind {
+            StatementKind::Schema => limits.schema_statement,
+            _ if is_in_migration => limits.schema_statement.max(limits.statement),
+            _ => limits.statement,
+        };
         let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
         // Between statements the log's own rows are inserted.
         let db = self.leader.store().db();
@@ -380,13 +414,24 @@ impl<'a> Runner<'a> {
             return Err(write_in_readonly().into());
         }
         match self.bounded(statement, kind) {
-            Ok(result) => Ok(result),
+            Ok(result) => {
+                self.open_transaction().is_migration |= *kind == StatementKind::Schema;
+                Ok(result)
+            }
             Err(StatementFailure::Statement(error)) => Err(error.into()),
             Err(StatementFailure::Unit(error)) => {
                 *self.transaction = None;
+                self.is_aborted = true;
                 self.undo_for(error.into())
             }
-            Err(StatementFailure::Transaction(error)) => self.lost(error),
+            // OR ROLLBACK and RAISE(ROLLBACK): the client's own SQL has ended the transaction.
+            Err(StatementFailure::Transaction(error)) if error.code() == "SQLITE_CONSTRAINT" => {
+                self.lost(error)
+            }
+            Err(StatementFailure::Transaction(error)) => {
+                self.is_aborted = true;
+                self.lost(with_rollback_named(error))
+            }
         }
     }
 
@@ -470,6 +515,16 @@ impl<'a> Runner<'a> {
         went?;
         Ok(StatementResult::default())
     }
+}
+
+fn with_rollback_named(error: Error) -> Error {
+    if error.code() != "STATEMENT_TIMEOUT" {
+        return error;
+    }
+    let message = format!("{}; its transaction was rolled back", error.message());
+    Error::new(error.kind(), error.code(), message)
+        .with_extended(error.extended())
+        .hint(error.hint_text())
 }
 
 /// Whether a lone statement that fails so may keep the rows before: OR FAIL does, and RAISE(FAIL). After any other

@@ -15,7 +15,7 @@ use std::time::Instant;
 
 use super::idempotency::answered_before;
 use super::intake::Intake;
-use super::job::{JobResult, WriteJob, WriterMessage};
+use super::job::{JobResult, TransactionAfter, WriteJob, WriterMessage};
 use super::leader::{Leader, outcome_unknown};
 use super::prepared::is_prepared;
 use super::run::{GroupAbort, RunMode, Runner, WriteTransaction};
@@ -165,7 +165,11 @@ impl Writer {
             false => limits.idle_transaction,
             true => limits.contended_idle_transaction,
         };
-        (open.used + idle).min(open.began + limits.total_transaction)
+        let total = match open.transaction.is_migration {
+            true => limits.schema_statement.max(limits.total_transaction),
+            false => limits.total_transaction,
+        };
+        (open.used + idle).min(open.began + total)
     }
 
     fn expire(&mut self) {
@@ -237,6 +241,7 @@ impl Writer {
         let mut runner =
             Runner::new(leader, &mut job.stream, &mut transaction, RunMode::Alone, level, request);
         let ran = runner.program(&job.program, job.options.system.as_ref());
+        let is_aborted = runner.is_aborted;
         let (receipt, room) = (runner.receipt, runner.room);
         if transaction.is_none() {
             self.reset_settings();
@@ -244,7 +249,11 @@ impl Writer {
         let answer = match ran {
             Ok(steps) => {
                 let stream = std::mem::take(&mut job.stream);
-                let transaction = transaction.is_some().then_some(id);
+                let transaction = match transaction {
+                    Some(_) => TransactionAfter::Open(id),
+                    None if is_aborted => TransactionAfter::Aborted,
+                    None => TransactionAfter::None,
+                };
                 let outcome = Outcome { steps, receipt, share: room.into_share() };
                 Ok(JobResult { outcome, stream, transaction })
             }
@@ -332,7 +341,7 @@ pub(crate) fn transaction_gone() -> Error {
     Error::new(
         Kind::Conflict,
         "TRANSACTION_TIMEOUT",
-        "the transaction was idle for too long and was rolled back",
+        "the transaction was idle or open for too long, and was rolled back",
     )
-    .hint("begin it again; keep transactions short")
+    .hint("roll back, and begin it again; keep transactions short")
 }

@@ -67,6 +67,9 @@ impl Trial {
 
     pub(super) fn statement(&mut self, sql: &str) -> Checked {
         let said = requests::run(&mut self.stream, &[sql.to_owned()]).remove(0);
+        if said.is_err() && self.is_in_transaction() {
+            self.end_if_rolled_back()?;
+        }
         if self.is_refused(&said)? {
             return Ok(());
         }
@@ -77,6 +80,15 @@ impl Trial {
         self.agree(sql, &said, &there)?;
         if open != there_open {
             return self.part(format!("{sql}: in a transaction {open}, SQLite {there_open}"));
+        }
+        Ok(())
+    }
+
+    /// Sends the ROLLBACK that a stream waits for after the writer has rolled its transaction back.
+    fn end_if_rolled_back(&mut self) -> Checked {
+        let mut run = |sql: &str| requests::run(&mut self.stream, &[sql.to_owned()]).remove(0);
+        if run("SELECT 1").is_err_and(|refusal| refusal.code == "TRANSACTION_ROLLED_BACK") {
+            run("ROLLBACK").map_err(|refusal| refusal.finding())?;
         }
         Ok(())
     }

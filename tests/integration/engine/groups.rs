@@ -235,10 +235,12 @@ fn expected_of_batch(code: &'static str, offender: &str, rows: i64) -> (Vec<&'st
         // The key is looked at when the transaction ends; then all of it goes.
         "SQLITE_CONSTRAINT_FOREIGNKEY" => (vec![code], 0),
         // SQLite ends the transaction: what follows stands alone, and there is nothing to commit.
-        "SQLITE_CONSTRAINT_TRIGGER" | "STATEMENT_TIMEOUT" => (vec![code, "SQLITE_ERROR"], 1),
+        "SQLITE_CONSTRAINT_TRIGGER" => (vec![code, "SQLITE_ERROR"], 1),
         _ if offender.contains("OR ROLLBACK") => (vec![code, "SQLITE_ERROR"], 1),
-        // What cannot be kept and cannot be undone alone takes its transaction along.
-        "TEXT_NOT_UTF8" | "RESPONSE_TOO_LARGE" => (vec![code, "SQLITE_ERROR"], 1),
+        // What cannot be kept and cannot be undone alone takes its transaction along, to its end.
+        "STATEMENT_TIMEOUT" | "TEXT_NOT_UTF8" | "RESPONSE_TOO_LARGE" => {
+            (vec![code, "TRANSACTION_ROLLED_BACK", "TRANSACTION_ROLLED_BACK"], 0)
+        }
         _ => (vec![code], 2 + rows),
     }
 }
@@ -413,8 +415,60 @@ fn a_transaction_has_an_end() {
     };
     assert_eq!(code, "TRANSACTION_TIMEOUT");
     assert!(began.elapsed() >= total_transaction);
+    assert_eq!(run(&mut busy, &["INSERT INTO bulk VALUES (2)"]), ["TRANSACTION_TIMEOUT"]);
+    assert!(!busy.is_autocommit());
+    ok(&mut busy, &["ROLLBACK"]);
     assert_eq!(count(&mut pair.writer.session(), "bulk"), 0);
     pair.close();
+}
+
+#[test]
+fn the_rest_of_a_transaction_that_timed_out_is_refused() {
+    let limits = Limits { statement: Duration::from_millis(100), ..Limits::default() };
+    let pair = Pair::new(|o| DatabaseOptions { limits: limits.clone(), ..o });
+    let endless = "INSERT INTO bulk WITH RECURSIVE s(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM s) SELECT count(*) FROM s";
+    let insert = "INSERT INTO bulk VALUES (1)";
+    let mut client = pair.writer.session();
+    for end in ["ROLLBACK", "BEGIN IMMEDIATE"] {
+        ok(&mut client, &["BEGIN IMMEDIATE"]);
+        assert_eq!(
+            run(&mut client, &[endless, insert]),
+            ["STATEMENT_TIMEOUT", "TRANSACTION_ROLLED_BACK"]
+        );
+        assert_eq!(run(&mut client, &[insert]), ["TRANSACTION_ROLLED_BACK"]);
+        assert!(!client.is_autocommit());
+        ok(&mut client, &[end]);
+    }
+    ok(&mut client, &["ROLLBACK"]);
+    assert_eq!(
+        run(&mut client, &["BEGIN", endless, insert, "COMMIT"]),
+        ["STATEMENT_TIMEOUT", "TRANSACTION_ROLLED_BACK", "TRANSACTION_ROLLED_BACK"]
+    );
+    assert!(client.is_autocommit());
+    assert_eq!(count(&mut client, "bulk"), 0);
+
+    // The client's own SQL ends a transaction as it does in SQLite.
+    let twice = "INSERT OR ROLLBACK INTO t VALUES (70, 'a', 0), (70, 'b', 0)";
+    assert_eq!(run(&mut client, &["BEGIN", twice, insert]).len(), 1);
+    assert_eq!(count(&mut client, "bulk"), 1);
+    pair.close();
+}
+
+#[test]
+fn a_migration_has_the_time_of_a_schema_step() {
+    let short = Duration::from_millis(1);
+    let limits = Limits { statement: short, total_transaction: short, ..Limits::default() };
+    let dir = tempfile::tempdir().unwrap();
+    let database =
+        syncline::engine::Database::open(DatabaseOptions { limits, ..options(dir.path()) })
+            .unwrap();
+    let copy = "INSERT INTO new WITH RECURSIVE s(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM s WHERE i < 200000) SELECT count(*) FROM s";
+    let mut client = database.session();
+    ok(&mut client, &["BEGIN IMMEDIATE", "CREATE TABLE new (n)"]);
+    ok(&mut client, &[copy]);
+    ok(&mut client, &["COMMIT"]);
+    assert_eq!(run(&mut client, &[copy]), ["STATEMENT_TIMEOUT"]);
+    database.close();
 }
 
 /// A client that waits longer than `busy_timeout` for the writer is told so; a request may say how long.
