@@ -89,15 +89,19 @@ impl ShellSession {
                 ScriptInput::Statements(statements) => statements,
             };
             for (at, sql) in statements {
-                if !self.statement(&sql, numbered.then_some(at)).await? {
-                    return Ok(Exit::No);
+                let exit = self.statement(&sql, numbered.then_some(at)).await?;
+                if exit != Exit::Yes {
+                    return Ok(exit);
                 }
             }
         }
-        match script.rest() {
-            Some((at, sql)) if !self.statement(sql, numbered.then_some(at)).await? => Ok(Exit::No),
-            _ => self.script_ends(),
+        if let Some((at, sql)) = script.rest() {
+            let exit = self.statement(sql, numbered.then_some(at)).await?;
+            if exit != Exit::Yes {
+                return Ok(exit);
+            }
         }
+        self.script_ends()
     }
 
     /// Fails if the script left a transaction open, because its changes are rolled back.
@@ -165,8 +169,8 @@ impl ShellSession {
     /// Runs the statements of one interactive line up to the first error. The shell continues either way.
     async fn run_all(&mut self, statements: &[(usize, String)]) {
         for (_, sql) in statements {
-            let well = self.interruptible(async |shell| shell.statement(sql, None).await).await;
-            if well != Some(true) {
+            let exit = self.interruptible(async |shell| shell.statement(sql, None).await).await;
+            if exit != Some(Exit::Yes) {
                 break;
             }
         }
@@ -202,8 +206,8 @@ impl ShellSession {
         None
     }
 
-    /// Runs one statement and prints what it gave; false if it failed.
-    async fn statement(&mut self, sql: &str, line: Option<usize>) -> Result<bool, Failure> {
+    /// Runs one statement and prints what it gave.
+    async fn statement(&mut self, sql: &str, line: Option<usize>) -> Outcome {
         let began = Instant::now();
         let by_row =
             self.format != Format::Table && begins_with(sql, &["SELECT", "VALUES", "WITH"]);
@@ -217,11 +221,11 @@ impl ShellSession {
                 if self.timer {
                     print(&format!("{:.1} ms\n", began.elapsed().as_secs_f64() * 1e3))?;
                 }
-                Ok(true)
+                Ok(Exit::Yes)
             }
             Err(error) => {
                 note(words(&error, line));
-                Ok(false)
+                Ok(exit_of(&error))
             }
         }
     }
@@ -252,9 +256,14 @@ impl ShellSession {
     async fn query(&mut self, sql: &str, arguments: &[Value]) -> Result<Rows, Failure> {
         self.stream.execute(sql, arguments).await?.map_err(|error| {
             let hint = error.hint.as_deref().unwrap_or_default();
-            Failure::new(Exit::No, &error.code, &error.message, hint)
+            Failure::new(exit_of(&error), &error.code, &error.message, hint)
         })
     }
+}
+
+/// A script that retries after exit code 1 must not repeat a write that may have happened.
+fn exit_of(error: &SqlError) -> Exit {
+    if error.code == "OUTCOME_UNKNOWN" { Exit::Unknown } else { Exit::No }
 }
 
 /// The lines of a script. Only the LF between them is taken: a CR before it may belong to a text.
