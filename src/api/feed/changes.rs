@@ -33,15 +33,15 @@ pub(in crate::api) async fn changes(
 ) -> ApiResult {
     let head = &call.head;
     let moved = database.watch();
-    let now = database.position();
     let after = match query(&head.uri, "after") {
         Some(after) => after.parse()?,
         None => match head.headers.get("last-event-id").and_then(|id| id.to_str().ok()) {
             Some(after) => after.parse()?,
-            None => now,
+            None => database.position(),
         },
     };
-    let until = if flag(&head.uri, "follow")? { None } else { Some(now.version) };
+    database.wait_for_position(after).await?;
+    let until = if flag(&head.uri, "follow")? { None } else { Some(database.position().version) };
     let accept = head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     let events = accept.is_some_and(|accept| accept.contains("text/event-stream"));
     let form = if events { FeedFormat::Events } else { FeedFormat::Lines };

@@ -44,12 +44,7 @@ impl Database {
             }
             let moved = tokio::time::timeout_at(deadline, positions.changed()).await;
             if moved.is_err() {
-                let message = format!(
-                    "this copy has not reached {receipt} yet; it stands at {}",
-                    self.position()
-                );
-                return Err(Error::new(Kind::Behind, "BEHIND", message)
-                    .hint("wait longer (Syncline-Timeout), or read from the writer"));
+                return Err(behind(self.position(), receipt));
             }
         }
         if self.position().chain == receipt.chain {
@@ -69,6 +64,30 @@ impl Database {
             )
             .hint("try again in a moment")),
         }
+    }
+
+    /// Gives a position that may still arrive some time to do so. Fails with `BEHIND` if it has not.
+    pub(crate) async fn wait_for_position(&self, position: Position) -> Result<()> {
+        if !self.may_arrive(position) {
+            return Ok(());
+        }
+        match self.reached(position, self.options().limits.busy_timeout).await {
+            Err(error) if error.code() == "BEHIND" => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether this copy lacks a position only because it is behind, as far as it can tell.
+    fn may_arrive(&self, position: Position) -> bool {
+        let here = self.position();
+        let is_following = self.role() == Role::Reader && here.version < position.version;
+        let undone = *lock(&self.shared().undone);
+        let was_undone = undone.is_some_and(|undone| {
+            undone.epoch == position.epoch && position.version <= undone.version
+        });
+        (is_following || self.is_of_later_leader(here, position))
+            && !was_undone
+            && !self.is_superseded(position)
     }
 
     /// A former leader may have more versions than a receipt of its successor, and has still not reached it.
@@ -170,8 +189,8 @@ impl Database {
     }
 
     /// The commits after `position`, at most about `bytes` of them (at least one if there is one), or
-    /// `DIVERGED` (with the fork in the message, if what is held tells it) or `COMPACTED`. Blocks on
-    /// storage.
+    /// `DIVERGED` (with the fork in the message, if what is held tells it), `BEHIND` or `COMPACTED`.
+    /// Blocks on storage.
     pub fn changes_after(&self, position: Position, bytes: usize) -> Result<Vec<Commit>> {
         let found = self.with_reader(|reader| {
             let standing = reader.standing()?;
@@ -189,7 +208,13 @@ impl Database {
                 .hint("take a snapshot and follow from its position")),
             }
         })?;
-        found.or_else(|end| Err(diverged(end, self.fork_of(position)?)))
+        match found {
+            Ok(commits) => Ok(commits),
+            Err(end) if self.may_arrive(position) || !self.is_history_final() => {
+                Err(behind(end, position))
+            }
+            Err(end) => Err(diverged(end, self.fork_of(position)?)),
+        }
     }
 
     /// The schema's objects, and the position at which they were read. Blocks on storage.
@@ -232,6 +257,15 @@ impl Database {
             Ok(standing.position)
         })
     }
+}
+
+fn behind(here: Position, wanted: Position) -> Error {
+    Error::new(
+        Kind::Behind,
+        "BEHIND",
+        format!("this copy has not reached {wanted} yet; it stands at {here}"),
+    )
+    .hint("wait longer (Syncline-Timeout), or read from the writer")
 }
 
 fn undone(receipt: Position) -> Error {
