@@ -1,7 +1,7 @@
 //! A voter's durable state: one SQLite file with JSON values. Every write is synced before it returns.
 //!
 //! The voter's id holds only in the file in which it was drawn, by inode and birth time. A copied or restored file may
-//! have forgotten votes, so it is emptied and becomes a new voter.
+//! have forgotten votes, so it is emptied and becomes a new voter. So does a file with a gap in its log.
 
 use std::io;
 use std::path::Path;
@@ -12,6 +12,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::storage::has_gap;
 use crate::change::member::MemberId;
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
@@ -60,8 +61,9 @@ impl RaftFile {
             let mut connection = connect(disk.as_ref(), path)?;
             let anchor = (disk.identity(path)?.map(|id| id.object), disk.created(path));
             let transaction = connection.transaction()?;
+            let is_whole = !has_gap(&transaction)?;
             let known = read::<VoterIdentity>(&transaction, "identity")?
-                .filter(|known| known.anchor == anchor);
+                .filter(|known| known.anchor == anchor && is_whole);
             if known.is_none() {
                 transaction.execute_batch("DELETE FROM log; DELETE FROM state")?;
             }

@@ -24,6 +24,8 @@ pub(crate) struct RaftStorage {
     file: RaftFile,
     applied: Applied,
     register: watch::Sender<Register>,
+    /// How far openraft has purged the log. The file keeps those entries until its snapshot covers them.
+    purged: watch::Sender<Option<LogId<u64>>>,
 }
 
 fn failed(error: impl std::error::Error + 'static) -> StorageError<u64> {
@@ -34,7 +36,13 @@ impl RaftStorage {
     pub async fn load(file: RaftFile) -> Stored<RaftStorage> {
         let snapshot = file.transact(|file| read(file, "snapshot")).await.map_err(failed)?;
         let (applied, register): (Applied, Register) = snapshot.unwrap_or_default();
-        Ok(RaftStorage { file, applied, register: watch::Sender::new(register) })
+        let purged = file.transact(|file| read(file, "purged")).await.map_err(failed)?;
+        Ok(RaftStorage {
+            file,
+            applied,
+            register: watch::Sender::new(register),
+            purged: watch::Sender::new(purged),
+        })
     }
 
     pub fn register(&self) -> watch::Receiver<Register> {
@@ -51,12 +59,41 @@ impl RaftStorage {
     /// A snapshot that was built slowly must not replace a newer one that the leader has sent meanwhile.
     async fn save_snapshot(&self) -> Stored<()> {
         let state = (self.applied.clone(), self.register.borrow().clone());
-        self.transact(move |file| match read::<(Applied, Register)>(file, "snapshot")? {
-            Some((saved, _)) if saved.last_log_id > state.0.last_log_id => Ok(()),
-            _ => write(file, "snapshot", &state),
+        let purged = self.purged.clone();
+        self.transact(move |file| {
+            if snapshot_end(file)? <= state.0.last_log_id {
+                write(file, "snapshot", &state)?;
+            }
+            let purged = *purged.borrow();
+            delete_purged(file, purged)
         })
         .await
     }
+}
+
+fn snapshot_end(file: &Connection) -> FileResult<Option<LogId<u64>>> {
+    let snapshot = read::<(Applied, Register)>(file, "snapshot")?;
+    Ok(snapshot.and_then(|(applied, _)| applied.last_log_id))
+}
+
+/// openraft purges the log while it is still installing a snapshot. Deleting the entries first would leave a gap after
+/// a crash.
+fn delete_purged(file: &Connection, purged: Option<LogId<u64>>) -> FileResult<()> {
+    let Some(through) = purged else { return Ok(()) };
+    if snapshot_end(file)? < purged {
+        return Ok(());
+    }
+    file.execute("DELETE FROM log WHERE position <= ?1", [through.index as i64])?;
+    write(file, "purged", &through)
+}
+
+/// Whether entries were deleted that the snapshot does not cover. Version 0.2.0 can leave such a file.
+pub(super) fn has_gap(file: &Connection) -> FileResult<bool> {
+    Ok(snapshot_end(file)? < read(file, "purged")?)
+}
+
+fn last_entry(file: &Connection) -> FileResult<Option<LogId<u64>>> {
+    Ok(entries(file, "ORDER BY position DESC LIMIT 1", [])?.pop().map(|entry| entry.log_id))
 }
 
 fn snapshot((meta, register): (Applied, Register)) -> Snapshot<RaftTypes> {
@@ -86,8 +123,9 @@ impl RaftLogReader<RaftTypes> for RaftStorage {
             Bound::Excluded(n) => n.saturating_add(inward),
             Bound::Unbounded => open,
         };
-        let bounds =
-            [inclusive(range.start_bound(), 1, 0), inclusive(range.end_bound(), -1, i64::MAX)];
+        let first_kept = self.purged.borrow().map_or(0, |purged| purged.index as i64 + 1);
+        let first = inclusive(range.start_bound(), 1, 0).max(first_kept);
+        let bounds = [first, inclusive(range.end_bound(), -1, i64::MAX)];
         self.transact(move |file| {
             entries(file, "WHERE position BETWEEN ?1 AND ?2 ORDER BY position", bounds)
         })
@@ -99,15 +137,10 @@ impl RaftLogStorage<RaftTypes> for RaftStorage {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Stored<LogState<RaftTypes>> {
-        self.transact(|file| {
-            let (purged, mut last) =
-                (read(file, "purged")?, entries(file, "ORDER BY position DESC LIMIT 1", [])?);
-            Ok(LogState {
-                last_purged_log_id: purged,
-                last_log_id: last.pop().map(|entry| entry.log_id).or(purged),
-            })
-        })
-        .await
+        let last = self.transact(last_entry).await?;
+        let purged = *self.purged.borrow();
+        let kept = last.filter(|last| purged.is_none_or(|purged| purged.index < last.index));
+        Ok(LogState { last_purged_log_id: purged, last_log_id: kept.or(purged) })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -155,11 +188,8 @@ impl RaftLogStorage<RaftTypes> for RaftStorage {
     }
 
     async fn purge(&mut self, through: LogId<u64>) -> Stored<()> {
-        self.transact(move |file| {
-            file.execute("DELETE FROM log WHERE position <= ?1", [through.index as i64])?;
-            write(file, "purged", &through)
-        })
-        .await
+        self.purged.send_replace(Some(through));
+        self.transact(move |file| delete_purged(file, Some(through))).await
     }
 }
 

@@ -1,12 +1,13 @@
+use std::io::Cursor;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite, log_id};
-use openraft::{Entry, EntryPayload, RaftSnapshotBuilder, StorageError, Vote};
+use openraft::{Entry, EntryPayload, RaftSnapshotBuilder, SnapshotMeta, StorageError, Vote};
 
-use super::file::{FileResult, OpenRaftFile, connect};
+use super::file::{FileResult, OpenRaftFile, connect, write};
 use super::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
 use crate::change::member::MemberId;
 use crate::store::disk::NativeDisk;
@@ -75,6 +76,35 @@ async fn a_restart_begins_with_the_newest_snapshot() {
     }
     let register = RaftStorage::load(file).await.unwrap().register();
     assert_eq!(register.borrow().get("main"), Some((2, "b")));
+}
+
+#[tokio::test]
+async fn a_crash_between_purging_and_installing_a_snapshot_keeps_the_log() {
+    let file = forgetful_file();
+    let mut storage = RaftStorage::load(file.clone()).await.unwrap();
+    let blank = |index| Entry { log_id: log_id(1, 1, index), payload: EntryPayload::Blank };
+    storage.blocking_append([blank(0), blank(1)]).await.unwrap();
+    storage.purge(log_id(1, 1, 900)).await.unwrap();
+    let state_after_crash = async || {
+        let state = RaftStorage::load(file.clone()).await.unwrap().get_log_state().await.unwrap();
+        [state.last_purged_log_id, state.last_log_id].map(|id| id.map(|id| id.index))
+    };
+    assert_eq!(state_after_crash().await, [None, Some(1)]);
+
+    let meta = SnapshotMeta { last_log_id: Some(log_id(1, 1, 900)), ..SnapshotMeta::default() };
+    storage.install_snapshot(&meta, Box::new(Cursor::new(b"{}".to_vec()))).await.unwrap();
+    assert_eq!(state_after_crash().await, [Some(900), Some(900)]);
+}
+
+#[test]
+fn a_file_with_a_gap_is_a_new_voter() {
+    let dir = tempfile::tempdir().unwrap();
+    let open =
+        |id| RaftFile::open(Arc::new(NativeDisk), &dir.path().join("raft"), MemberId(id)).unwrap();
+    let (file, _) = open(1);
+    write(&file.0.lock().unwrap().connection, "purged", &log_id::<u64>(1, 1, 900)).unwrap();
+    drop(file);
+    assert_eq!(open(2).1, MemberId(2));
 }
 
 #[tokio::test]
