@@ -40,7 +40,7 @@ mod session;
 mod tests;
 mod tuples;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::chunk::{Chunk, Range};
@@ -68,6 +68,10 @@ pub struct PostgresEndpoint {
     leaves: Leaves,
     /// Tables whose keys PostgreSQL does not give in canonical order.
     unordered: HashSet<String>,
+    /// Tables that are locked, and known to be visible to the open snapshot.
+    pinned: HashSet<u32>,
+    /// Tables that were rewritten under an earlier snapshot, as SQL names them. The next one locks them first.
+    rewritten: BTreeSet<String>,
 }
 
 impl PostgresEndpoint {
@@ -86,6 +90,8 @@ impl PostgresEndpoint {
             relations,
             leaves,
             unordered,
+            pinned: HashSet::new(),
+            rewritten: BTreeSet::new(),
         })
     }
 
@@ -122,7 +128,7 @@ impl PostgresEndpoint {
     fn readable(&mut self, plan: &Plan) -> Result<Arc<Relation>> {
         let relation = self.relation(&plan.table)?;
         match relation.planned(plan)?.iter().all(|(_, storage)| storage.readable) {
-            true => Ok(relation),
+            true => self.pin(&relation).map(|()| relation),
             false => {
                 self.relations.remove(&plan.table);
                 Err(failure::forbidden(
@@ -131,6 +137,24 @@ impl PostgresEndpoint {
                 ))
             }
         }
+    }
+
+    /// Fails if the open snapshot cannot see the table's rows. From then on, its lock keeps the table as it is.
+    fn pin(&mut self, relation: &Relation) -> Result<()> {
+        if !self.session.is_in_transaction() || self.pinned.contains(&relation.oid) {
+            return Ok(());
+        }
+        let rows = self.session()?.rows(&relation.is_rewritten_sql())?;
+        if rows.first().is_some_and(|row| !row.get::<_, bool>(0)) {
+            self.pinned.insert(relation.oid);
+            return Ok(());
+        }
+        self.rewritten.insert(relation.sql.clone());
+        let message = format!(
+            "{} was truncated, rewritten or replaced while it was being compared",
+            relation.table.name
+        );
+        Err(Error::retry("ENDPOINT_CONFLICT", message).hint("run the same command again"))
     }
 
     fn may_write(&self) -> Result<()> {
@@ -147,6 +171,7 @@ impl PostgresEndpoint {
     fn forget(&mut self) {
         self.leaves.forget();
         self.relations.clear();
+        self.pinned.clear();
     }
 }
 
@@ -170,8 +195,13 @@ impl Endpoint for PostgresEndpoint {
 
     fn begin(&mut self) -> Result<Horizon> {
         self.end()?;
+        let rewritten = std::mem::take(&mut self.rewritten);
         let session = self.session()?;
         session.begin_snapshot()?;
+        // LOCK takes no snapshot, so the one below sees what the job has loaded.
+        for table in rewritten {
+            session.batch(&format!("LOCK TABLE {table} IN ACCESS SHARE MODE"))?;
+        }
         let rows = session.rows(
             "SELECT txid_snapshot_xmin(s), txid_snapshot_xmax(s) FROM txid_current_snapshot() s",
         )?;

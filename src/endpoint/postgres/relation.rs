@@ -68,6 +68,21 @@ impl Relation {
         if self.partitioned { self.sql.clone() } else { format!("ONLY {}", self.sql) }
     }
 
+    /// A query that locks the table, and says whether its files or its name have changed since the snapshot began.
+    /// PostgreSQL shows such a table as empty. `pg_class` is read in the snapshot, while the functions see the present.
+    pub fn is_rewritten_sql(&self) -> String {
+        let Relation { oid, partitioned, .. } = self;
+        let name = self.sql.replace('\\', "\\\\").replace('\'', "''");
+        format!(
+            "WITH RECURSIVE tree(oid) AS (SELECT {oid}::oid UNION \
+             SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid WHERE {partitioned}) \
+             SELECT EXISTS (SELECT FROM {} LIMIT 0) OR E'{name}'::regclass::oid <> {oid}::oid OR EXISTS (\
+             SELECT FROM pg_class JOIN tree ON tree.oid = pg_class.oid \
+             WHERE relfilenode <> 0 AND relfilenode IS DISTINCT FROM pg_relation_filenode(tree.oid))",
+            self.from()
+        )
+    }
+
     pub fn planned<'a>(&'a self, plan: &'a Plan) -> Result<Vec<Planned<'a>>> {
         let columns = plan.columns.iter().map(|column| {
             let place = self.table.columns.iter().position(|c| c.name == column.name);

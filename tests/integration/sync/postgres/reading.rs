@@ -424,3 +424,25 @@ fn keys_without_an_index_are_asked_for_at_once() {
     let bytes = side.endpoint.traffic().bytes - before;
     assert!(bytes < 10_000, "{bytes} bytes for three keys");
 }
+
+#[test]
+fn a_table_that_was_rewritten_under_the_snapshot_is_not_read_as_empty() {
+    for rewrite in [
+        "TRUNCATE t; INSERT INTO t VALUES (1, 1)",
+        "ALTER TABLE t ALTER v TYPE int USING v + 1",
+        "CREATE TABLE u (LIKE t INCLUDING ALL); INSERT INTO u TABLE t; ALTER TABLE t RENAME TO old; ALTER TABLE u RENAME TO t",
+    ] {
+        let Some(mut side) =
+            side("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)")
+        else {
+            return;
+        };
+        let plan = side.plan("t");
+        side.endpoint.begin().unwrap();
+        side.sql(rewrite);
+        let error = side.endpoint.digest(&plan, &[Range::ALL], 64).unwrap_err();
+        assert_eq!((error.kind(), error.code()), (Kind::Retry, "ENDPOINT_CONFLICT"), "{rewrite}");
+        side.endpoint.begin().unwrap();
+        assert_eq!(all(&mut side.endpoint, &plan).len(), 1);
+    }
+}
