@@ -247,6 +247,38 @@ impl Words<'_> {
     }
 }
 
+/// Whether an expression in a CREATE TABLE or CREATE INDEX has `word` in double quotes, where a column could stand.
+pub(crate) fn has_quoted_operand(sql: &str, is_index: bool, word: &str) -> bool {
+    let wanted = format!("\"{}\"", word.replace('"', "\"\""));
+    let all: Vec<_> = tokens(sql).collect();
+    let mut depth = 0;
+    // The depth outside the expression that is being read. Those of an index last to the end.
+    let mut outside = None;
+    for (i, token) in all.iter().enumerate().skip(1) {
+        let previous = &all[i - 1];
+        match token.text {
+            "(" => {
+                if outside.is_none() && (is_index || previous.is("CHECK") || previous.is("AS")) {
+                    outside = Some(depth);
+                }
+                depth += 1;
+            }
+            ")" => {
+                depth -= 1;
+                outside = outside.filter(|outside| is_index || *outside < depth);
+            }
+            text if outside.is_some() && text.eq_ignore_ascii_case(&wanted) => {
+                let is_prefix = all.get(i + 1).is_some_and(|next| matches!(next.text, "(" | "."));
+                if !is_prefix && !previous.is("COLLATE") && !previous.is("AS") {
+                    return true;
+                }
+            }
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Whether a bare word or a name stands somewhere in the text.
 pub(crate) fn has_word(sql: &str, word: &str) -> bool {
     tokens(sql).any(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(word)))

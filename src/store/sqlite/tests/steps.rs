@@ -217,3 +217,18 @@ fn no_connection_attaches_a_file() {
         assert!(refused.message().contains("too many attached databases"), "{refused}");
     }
 }
+
+#[test]
+fn a_new_column_cannot_take_over_a_quoted_word() {
+    let adds_b = |schema: &[&str]| {
+        let mut store = writer();
+        assert!(run_each(&mut store, schema).is_empty());
+        run_one(&mut store, "ALTER TABLE t ADD COLUMN b DEFAULT 'Q'").is_ok()
+    };
+    assert!(!adds_b(&[r#"CREATE TABLE t(a, g AS ("b") STORED)"#]));
+    assert!(!adds_b(&[r#"CREATE TABLE t(a CHECK (lower(a) <> "B"))"#]));
+    assert!(!adds_b(&["CREATE TABLE t(a)", r#"CREATE INDEX i ON t(a) WHERE a = "b""#]));
+    // ORMs quote every name.
+    assert!(adds_b(&[r#"CREATE TABLE t(a CHECK (a <> 'b') CONSTRAINT "b" REFERENCES "b"("b"))"#]));
+    assert!(adds_b(&["CREATE TABLE t(a)", r#"CREATE INDEX "b" ON t("a")"#]));
+}

@@ -11,7 +11,9 @@ use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::SchemaEntry;
 use crate::store::sqlite::schema::{self, Schema, keys};
+use crate::store::sqlite::text::has_quoted_operand;
 
 impl SqliteStore {
     /// Captures a statement's schema changes. `altered` means that it was ALTER TABLE.
@@ -27,6 +29,9 @@ impl SqliteStore {
         }
         schema::check_names(&steps, before, &after)?;
         keys::check(self.db, &steps, before, &after)?;
+        for step in &steps {
+            check_quoted_words(step, before, &after)?;
+        }
         self.writer_share
             .iter()
             .try_for_each(|share| share.check_steps(self.db, &steps, before, &after))?;
@@ -106,6 +111,34 @@ fn check_virtual_columns(db: Db, step: &SchemaStep, after: &Schema) -> Result<()
                 }
                 _ => error,
             })?;
+        }
+    }
+    Ok(())
+}
+
+/// SQLite reads a double-quoted word as a string until a column has that name. Adding the column would change a stored
+/// expression without computing it again, and copies that are made later would differ.
+fn check_quoted_words(step: &SchemaStep, before: &Schema, after: &Schema) -> Result<()> {
+    let SchemaStep::Alter { objects, .. } = step else { return Ok(()) };
+    for (was, is) in objects.iter().filter(|(was, _)| was.kind == ObjectKind::Table) {
+        let (Some(old), Some(new)) = (before.shapes.get(&was.name), after.shapes.get(&is.name))
+        else {
+            continue;
+        };
+        let Some(added) = new.columns.get(old.columns.len()) else { continue };
+        for SchemaEntry { object, .. } in &before.entries {
+            let is_index =
+                object.kind == ObjectKind::Index && object.table.eq_ignore_ascii_case(&was.name);
+            if (is_index || object == was) && has_quoted_operand(&object.sql, is_index, &added.name)
+            {
+                let word = quoted(&added.name);
+                let message = format!(
+                    "{} uses {word} as a string, and the new column would change its meaning",
+                    object.name
+                );
+                return Err(Error::invalid("QUOTED_WORD_IN_USE", message)
+                    .hint("choose another name, or create that table or index again with the string in single quotes"));
+            }
         }
     }
     Ok(())
