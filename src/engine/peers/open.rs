@@ -7,7 +7,8 @@ use crate::engine::database::Database;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
-    copy_failed, copy_path, current_number, make_current, open_synced, random, remove_database,
+    copy_failed, copy_path, current_number, highest_copy_found, make_current, open_synced, random,
+    remove_database,
 };
 use crate::engine::state::Shared;
 use crate::error::Result;
@@ -50,6 +51,18 @@ fn exists(options: &DatabaseOptions, number: u64) -> Result<bool> {
     Ok(options.disk.identity(&copy_path(options, number)).map_err(copy_failed)?.is_some())
 }
 
+/// A backup of a follower's file is often put into an empty directory under the name that it had.
+fn adopt_backup(options: &DatabaseOptions) -> Result<()> {
+    let has_built =
+        options.disk.identity(&options.data_file("building")).map_err(copy_failed)?.is_some();
+    if has_built || exists(options, current_number(options)?)? {
+        return Ok(());
+    }
+    let Some(number) = highest_copy_found(options) else { return Ok(()) };
+    tracing::info!(database = %options.name, file = %copy_path(options, number).display(), "starting with the copy that was found");
+    make_current(options, number)
+}
+
 fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Option<Replica>> {
     let (shared, options) = (database.shared(), database.options());
     let is_managed = shared.membership.is_managed();
@@ -59,6 +72,9 @@ fn open_copy(database: &Database, leads: bool, wants_to_lead: bool) -> Result<Op
     }
     if was_backed && may_lead && exists(options, 0)? {
         make_current(options, 0)?;
+    }
+    if was_backed && shared.is_on_disk() {
+        adopt_backup(options)?;
     }
     let number = current_number(options)?;
     let has_copy = leads || (shared.is_on_disk() && exists(options, number)?);

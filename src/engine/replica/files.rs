@@ -1,7 +1,7 @@
 //! The files of a database in the data directory.
 //!
 //! A copy on disk is `NAME.copy-7.db`, and `NAME.copy` holds the number of the current one. A new copy is built
-//! under the next number, over whatever an interrupted build left there.
+//! under the next number. `NAME.building` has that number first, so a leftover can be told from an operator's file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -64,11 +64,46 @@ pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
     Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).trim().parse().unwrap_or(0))
 }
 
-/// The number for a new copy, whose files do not exist.
+/// The number for a new copy, whose files do not exist. A file that no build has left is renamed, never removed.
 pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
     let number = current_number(options)? + 1;
-    remove_database(options.disk.as_ref(), &copy_path(options, number));
+    let disk = options.disk.as_ref();
+    let path = copy_path(options, number);
+    let marker = options.data_file("building");
+    let text = number.to_string().into_bytes();
+    if disk.read(&marker).map_err(copy_failed)?.as_ref() != Some(&text) {
+        set_aside(options, &path)?;
+        let marked = disk.write_atomic(&marker, &text);
+        marked.map_err(|error| {
+            disk_full("a copy cannot be begun", &error).unwrap_or_else(|| copy_failed(error))
+        })?;
+    }
+    remove_database(disk, &path);
     Ok(number)
+}
+
+fn set_aside(options: &DatabaseOptions, path: &Path) -> Result<()> {
+    let disk = options.disk.as_ref();
+    if disk.identity(path).map_err(copy_failed)?.is_none() {
+        return Ok(());
+    }
+    let kept = beside(path, &format!(".found-{}", options.clock.now().0));
+    for suffix in ["-wal", ""] {
+        if disk.identity(&beside(path, suffix)).map_err(copy_failed)?.is_some() {
+            disk.rename(&beside(path, suffix), &beside(&kept, suffix)).map_err(copy_failed)?;
+        }
+    }
+    tracing::warn!(database = %options.name, file = %kept.display(), "an unknown file had the name of the next copy, and was renamed");
+    Ok(())
+}
+
+/// The highest number among the files that are named like copies.
+pub(crate) fn highest_copy_found(options: &DatabaseOptions) -> Option<u64> {
+    let prefix = format!("{}.copy-", options.name);
+    let number = |entry: std::fs::DirEntry| {
+        entry.file_name().to_str()?.strip_prefix(&prefix)?.strip_suffix(".db")?.parse().ok()
+    };
+    std::fs::read_dir(&options.data_dir).ok()?.flatten().filter_map(number).max()
 }
 
 pub(crate) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {
