@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{print, print_line};
+use super::output::{note, print, print_line};
 use crate::config::{Config, Database, Flag, Problems, Sources};
 use crate::engine::Role;
 
@@ -14,12 +14,23 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
         ConfigAction::Check { config } => {
             let config = load(config.as_deref(), Vec::new())?;
             print_line(format_args!("ok: {}", summary(&config)))?;
+            if let Some(warning) = no_default_database(&config) {
+                note(format_args!("warning: {warning}"));
+            }
         }
         ConfigAction::Show { config } => {
             print(&load(config.as_deref(), Vec::new())?.written.show())?;
         }
     }
     Ok(Exit::Yes)
+}
+
+/// An only database is the default one, so adding a second one can take the root address from its clients.
+pub fn no_default_database(config: &Config) -> Option<&'static str> {
+    let has_default = config.databases.iter().any(|database| database.default);
+    (config.databases.len() > 1 && !has_default).then_some(
+        "no database is at the root of the address, so clients must add /NAME; set default = true for the one that they reach without",
+    )
 }
 
 /// The node's role for each database, on one line.

@@ -301,6 +301,9 @@ async fn serve(
             .map_or(database.role().as_str().into(), |status| status.role);
         tracing::info!("{role} of {} at {}", configured.name, database.position());
     }
+    if let Some(warning) = super::configure::no_default_database(config) {
+        tracing::warn!("{warning}");
+    }
     let operators = admin.local_addr()?;
     let (name, advertise) = (&config.node.name, server.advertised());
     tracing::info!("node {name} serves {advertise}, operators {}://{operators}", scheme(config));

@@ -33,6 +33,10 @@ pub fn run(arguments: &ExplainArgs) -> Outcome {
         .as_deref()
         .map(|file| configure::load(Some(file), Vec::new()))
         .transpose()?;
+    let had_default = earlier.iter().flat_map(|earlier| &earlier.databases).any(|it| it.default);
+    if had_default && let Some(warning) = configure::no_default_database(&config) {
+        note(format_args!("warning: {warning}"));
+    }
     for database in chosen(&config, arguments.database.as_deref())? {
         let explanation = explain(database);
         print(&match earlier
