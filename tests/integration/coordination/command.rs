@@ -1,6 +1,7 @@
 //! `syncline lock`, and the examples of its page.
 
 use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -10,7 +11,17 @@ use crate::support::trio::{numbers, operate};
 use crate::support::wait_until;
 
 fn lock(node: &Peer, flags: &[&str], script: &str) -> Child {
-    Command::new(PROGRAM)
+    let mut command = Command::new(PROGRAM);
+    // Under `nohup` or in the background, the tests inherit ignored signals.
+    let heed_signals = || {
+        for signal in [libc::SIGHUP, libc::SIGQUIT] {
+            // SAFETY: it restores the default action.
+            unsafe { libc::signal(signal, libc::SIG_DFL) };
+        }
+        Ok(())
+    };
+    // SAFETY: the closure only makes system calls.
+    unsafe { command.pre_exec(heed_signals) }
         .args(["lock", &node.url(), "job"])
         .args(flags)
         .args(["--", "sh", "-c", script])
@@ -107,4 +118,31 @@ fn the_examples_of_the_page_work_even_when_run_five_times() {
         [1, 70]
     );
     assert_eq!(numbers(&node, "stock", "SELECT count FROM items"), [3]);
+}
+
+#[test]
+fn no_process_of_the_job_outlives_a_holder_that_gets_a_signal() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    for signal in [libc::SIGHUP, libc::SIGQUIT, libc::SIGKILL] {
+        let holder = holding(&node);
+        // SAFETY: it only sends a signal, to a child of this test.
+        unsafe { libc::kill(holder.id() as i32, signal) };
+        let reading = std::thread::spawn(|| holder.wait_with_output().unwrap());
+        wait_until("every process has closed the output", || reading.is_finished());
+    }
+}
+
+#[test]
+fn the_job_goes_on_while_one_of_the_addresses_answers() {
+    let site = Site::new();
+    let a = site.leader("acknowledge = 'disk'");
+    let b = site.follower("b", &a, "");
+    let urls = format!("{},{}", b.url(), a.url());
+    let job = format!("kill -STOP {}; sleep 4; exit 7", b.pid());
+    let arguments = ["lock", &urls, "job", "--ttl", "3s", "--wait", "30s", "--", "sh", "-c", &job];
+    assert_eq!(
+        Command::new(PROGRAM).args(arguments).stdin(Stdio::null()).status().unwrap().code(),
+        Some(7)
+    );
 }

@@ -1,14 +1,13 @@
 //! `lock`: runs a command while a lock is held.
 
+mod job;
+
+use std::cell::Cell;
 use std::ffi::OsString;
-use std::io::IsTerminal;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command, ExitStatus};
+use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
 
 use clap::Args;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::arguments::NodeArgs;
@@ -18,6 +17,7 @@ use super::output::{note, printable};
 use super::runtime::block_on;
 use crate::client::{self, Client};
 use crate::engine::{Fence, duration};
+use job::Job;
 
 const LONGEST_WAIT: Duration = Duration::from_secs(600);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,7 +25,8 @@ const RETRY_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub struct LockArgs {
-    /// A node's address for clients: http(s)://HOST:PORT/DATABASE. SYNCLINE_TOKEN holds a token for it.
+    /// A node's address for clients: http(s)://HOST:PORT/DATABASE, or several with commas between them.
+    /// SYNCLINE_TOKEN holds a token for them.
     url: String,
     /// The lock.
     name: String,
@@ -42,8 +43,9 @@ pub struct LockArgs {
 
 pub fn run(arguments: &LockArgs) -> Outcome {
     let code = block_on(async {
-        let client = NodeArgs { url: arguments.url.clone() }
-            .client(arguments.wait.min(LONGEST_WAIT) + RESPONSE_TIMEOUT)?;
+        let within = arguments.wait.min(LONGEST_WAIT) + RESPONSE_TIMEOUT;
+        let connect = |url: &str| NodeArgs { url: url.trim().into() }.client(within);
+        let clients = arguments.url.split(',').map(connect).collect::<Result<_, _>>()?;
         // Containers share host names and process ids.
         let owner = format!(
             "{}:{}:{:08x}",
@@ -51,7 +53,7 @@ pub fn run(arguments: &LockArgs) -> Outcome {
             std::process::id(),
             getrandom::u32().map_err(|error| std::io::Error::other(error.to_string()))?
         );
-        let holder = LockHolder { arguments, client, owner };
+        let holder = LockHolder { arguments, clients, current: Cell::new(0), owner };
         let (fence, asked_at) = holder.acquire().await?;
         holder.run_command(&fence, asked_at).await
     })?;
@@ -60,7 +62,9 @@ pub fn run(arguments: &LockArgs) -> Outcome {
 
 struct LockHolder<'a> {
     arguments: &'a LockArgs,
-    client: Client,
+    clients: Vec<Client>,
+    /// The node that answered last.
+    current: Cell<usize>,
     owner: String,
 }
 
@@ -69,8 +73,27 @@ fn is_passing(failure: &client::Failure) -> bool {
 }
 
 impl LockHolder<'_> {
+    /// Tries each node once, until one answers. `wait` is how long the request may wait there.
+    async fn at_any_node<T>(&self, wait: Duration, request: impl AsyncFn(&Client) -> client::Result<T>) -> client::Result<T> {
+        let patience = wait + (self.arguments.ttl / 6).min(RESPONSE_TIMEOUT);
+        for _ in 1..self.clients.len() {
+            match timeout(patience, request(&self.clients[self.current.get()])).await {
+                Ok(Err(failure)) if is_passing(&failure) && failure.code() != "LOCK_HELD" => {}
+                Ok(answer) => return answer,
+                Err(_) => {}
+            }
+            self.current.set((self.current.get() + 1) % self.clients.len());
+        }
+        request(&self.clients[self.current.get()]).await
+    }
+
     async fn ask(&self, wait: Duration) -> client::Result<Fence> {
-        self.client.acquire_lock(&self.arguments.name, &self.owner, self.arguments.ttl, wait).await
+        let LockArgs { name, ttl, .. } = self.arguments;
+        self.at_any_node(wait, async |client| client.acquire_lock(name, &self.owner, *ttl, wait).await).await
+    }
+
+    async fn release(&self, fence: &Fence) -> client::Result<()> {
+        self.at_any_node(Duration::ZERO, async |client| client.release_lock(fence).await).await
     }
 
     /// Also returns a moment before the lock's time began to run.
@@ -118,7 +141,7 @@ impl LockHolder<'_> {
             match timeout_at(renewed_at + ttl * 5 / 6, renewal).await {
                 Ok(Ok(renewed)) if renewed == *fence => (renewed_at, pause) = (asked_at, ttl / 3),
                 Ok(Ok(unwanted)) => {
-                    let _ = timeout(ttl / 6, self.client.release_lock(&unwanted)).await;
+                    let _ = timeout(ttl / 6, self.release(&unwanted)).await;
                     return "it had expired or was ended".into();
                 }
                 Ok(Err(held)) if held.code() == "LOCK_HELD" => return printable(&held.to_string()),
@@ -129,7 +152,7 @@ impl LockHolder<'_> {
     }
 
     async fn run_command(&self, fence: &Fence, asked_at: Instant) -> Result<i32, Failure> {
-        let code = match RunningCommand::start(&self.arguments.command, fence) {
+        let code = match Job::start(&self.arguments.command, fence, self.arguments.ttl / 6) {
             Err(error) => {
                 note(format!(
                     "error: {:?} cannot be run: {error} (COMMAND_FAILED)",
@@ -140,12 +163,12 @@ impl LockHolder<'_> {
             Ok(mut command) => tokio::select! {
                 status = command.wait() => status.map(|status| status.code().unwrap_or(128 + status.signal().unwrap_or(0)))?,
                 why = self.keep(fence, asked_at) => {
-                    command.end(self.arguments.ttl / 6).await;
+                    command.end().await;
                     return Err(Failure::new(Exit::Decision, "LOCK_LOST", &format!("the lock was lost, and the command was ended: {why}"), "a longer --ttl outlasts longer outages"));
                 }
             },
         };
-        if let Ok(Err(failure)) = timeout(RESPONSE_TIMEOUT, self.client.release_lock(fence)).await {
+        if let Ok(Err(failure)) = timeout(RESPONSE_TIMEOUT, self.release(fence)).await {
             note(format!(
                 "warning: the lock was not released: {}",
                 printable(&failure.to_string())
@@ -155,59 +178,3 @@ impl LockHolder<'_> {
     }
 }
 
-struct RunningCommand {
-    child: Child,
-    /// Not at a terminal, from which only the foreground group may read.
-    has_own_group: bool,
-}
-
-impl RunningCommand {
-    fn start(words: &[OsString], fence: &Fence) -> std::io::Result<RunningCommand> {
-        let (mut command, has_own_group) =
-            (Command::new(&words[0]), !std::io::stdin().is_terminal());
-        command.args(&words[1..]).env("SYNCLINE_LOCK", fence.token.to_string());
-        if has_own_group {
-            command.process_group(0);
-        }
-        // SAFETY: the closure makes one system call, and allocates nothing.
-        #[cfg(target_os = "linux")]
-        unsafe {
-            command.pre_exec(|| {
-                Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?)
-            })
-        };
-        Ok(RunningCommand { child: command.spawn()?, has_own_group })
-    }
-
-    fn signal(&self, signal: Signal) {
-        let send = if self.has_own_group { kill_process_group } else { kill_process };
-        let _ = send(Pid::from_child(&self.child), signal);
-    }
-
-    /// Passes signals on meanwhile.
-    async fn wait(&mut self) -> std::io::Result<ExitStatus> {
-        let (mut ended, mut terminate, mut interrupt) = (
-            signal(SignalKind::child())?,
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
-        );
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(status);
-            }
-            tokio::select! {
-                _ = ended.recv() => {}
-                _ = terminate.recv() => self.signal(Signal::TERM),
-                _ = interrupt.recv(), if self.has_own_group => self.signal(Signal::INT),
-            }
-        }
-    }
-
-    async fn end(&mut self, grace: Duration) {
-        self.signal(Signal::TERM);
-        if timeout(grace, self.wait()).await.is_err() || self.has_own_group {
-            self.signal(Signal::KILL);
-        }
-        let _ = self.child.wait();
-    }
-}
