@@ -170,7 +170,9 @@ impl SqliteStore {
 
     /// Enables SQLite's automatic checkpoints, for copies that take no client writes.
     pub(crate) fn checkpoint_by_itself(&self) -> Result<()> {
-        self.db.execute_batch("PRAGMA wal_autocheckpoint = 4000")
+        // A long read makes the log grow. The limit, twice its usual size, shrinks it afterwards.
+        self.db
+            .execute_batch("PRAGMA wal_autocheckpoint = 4000; PRAGMA journal_size_limit = 33554432")
     }
 
     /// Makes statements fail if the backing store would refuse their changes.
