@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::change::member::{Contact, MemberId};
 use crate::error::{Error, Result};
 use crate::raft::{RaftTypes, Swap};
-use crate::ship::channel::Channels;
+use crate::ship::channel::{Channels, Lane};
 
 /// The manager's address on a channel. No database can have this name.
 pub(crate) const MANAGER: &str = "/manager";
@@ -70,7 +70,7 @@ pub(crate) async fn call_json<T: DeserializeOwned>(
     request: &impl Serialize,
     within: Duration,
 ) -> Result<T> {
-    from_json(&channels.call(url, recipient, &to_json(request), within).await?)
+    from_json(&channels.call(url, Lane::Control, recipient, &to_json(request), within).await?)
 }
 
 pub(crate) struct VoterLink {

@@ -21,6 +21,7 @@
 
 mod redirect;
 mod response;
+mod silence;
 mod thread;
 pub(crate) mod websocket;
 

@@ -10,6 +10,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 use tower_service::Service;
 
+use super::silence::ReadTimeout;
 use crate::dial::Peers;
 use crate::dial::http::{Connector, HttpSocket, Lost, TIMED_OUT};
 
@@ -24,13 +25,14 @@ pub(crate) fn config(largest_message: usize) -> WebSocketConfig {
         .max_frame_size(limit)
 }
 
-/// Connects to `path` at the node `url`, with this node's token.
+/// Connects to `path` at the node `url`, with this node's token. The connection fails once nothing has arrived
+/// for `silence`, which also limits the handshake.
 pub(crate) async fn connect(
     url: &str,
     path: &str,
     peers: &Peers,
     largest_message: usize,
-    within: Duration,
+    silence: Duration,
 ) -> Result<PeerSocket, Lost> {
     let address = format!("{url}{path}");
     let (plain, _) =
@@ -40,10 +42,11 @@ pub(crate) async fn connect(
     upgrade.headers_mut().extend(plain.headers);
     let open = async {
         let socket = Connector::new(peers.clone(), None).call(plain.uri).await?.into_inner();
+        let socket: Box<dyn HttpSocket> = Box::new(ReadTimeout::new(socket, silence));
         let opened = client_async_with_config(upgrade, socket, Some(config(largest_message))).await;
         Ok(opened.map_err(handshake_failed)?.0)
     };
-    tokio::time::timeout(within, open)
+    tokio::time::timeout(silence, open)
         .await
         .unwrap_or_else(|_| Err(Lost::Unreachable(TIMED_OUT.into())))
 }

@@ -8,7 +8,7 @@ use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde::de::DeserializeOwned;
 
-use super::channel::Channels;
+use super::channel::{Channels, Lane};
 use super::message::{LARGEST_RESPONSE, PeerRequest, decode, encode, refused, unreachable};
 use crate::dial::Peers;
 use crate::error::Result;
@@ -44,8 +44,13 @@ impl Link {
             PeerRequest::Log(..) | PeerRequest::Transfer(_) | PeerRequest::Pages(_)
         );
         if let Some(channels) = self.channels.as_ref().filter(|_| !is_bulk) {
+            let lane = if matches!(request, PeerRequest::Fetch { .. }) {
+                Lane::Data
+            } else {
+                Lane::Control
+            };
             return decode(
-                &channels.call(url, &self.database, &encode(request), silence).await?,
+                &channels.call(url, lane, &self.database, &encode(request), silence).await?,
                 LARGEST_RESPONSE,
             );
         }

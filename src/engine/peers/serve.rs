@@ -167,6 +167,10 @@ impl Database {
             if stand.chain == Some(at.chain) && !follower.lineage.0.is_empty() {
                 stand.frames = frames::write(&log.after(at.version, batch)?).into();
             }
+            // One commit can exceed the batch by far.
+            if carrier == Carrier::Channel && stand.frames.len() > 2 * batch {
+                stand.frames.clear();
+            }
             Ok(stand)
         })
     }
