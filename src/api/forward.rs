@@ -30,6 +30,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(660);
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 /// The same in a cluster, where a hand-over takes less than that.
 const CLUSTER_RETRY_EVERY: Duration = Duration::from_millis(10);
+/// While a request is outstanding, the writer is asked this often whether it is alive.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
+const WRITER_SILENCE: Duration = Duration::from_secs(10);
 const MOST_HOPS: usize = 4;
 
 /// The headers that go with a request.
@@ -116,7 +119,7 @@ impl Forwarder {
             let url = format!("{writer}{path}");
             let sent = tokio::select! {
                 sent = self.send(head.method.clone(), &url, (principal, &head.headers), body.clone(), None) => sent,
-                () = database.leader_replaced(&writer) => Err(outcome_unknown(&writer, "it was replaced")),
+                error = self.writer_lost(database, &writer) => Err(error),
             };
             if !was_not_started(&sent) || Instant::now() >= until {
                 let WriterResponse { status, headers, body, .. } = sent?;
@@ -127,6 +130,29 @@ impl Forwarder {
                 return Ok(response);
             }
             pause_for_writer(database).await;
+        }
+    }
+
+    /// Resolves once the writer at `url` was replaced, or has fallen silent. A frozen or cut-off writer never closes its
+    /// connections, and a slow statement at a live one must not be given up.
+    pub async fn writer_lost(&self, database: &Database, url: &str) -> Error {
+        tokio::select! {
+            () = database.leader_replaced(url) => outcome_unknown(url, "another node leads now"),
+            () = self.fell_silent(url) => outcome_unknown(url, "it has stopped answering"),
+        }
+    }
+
+    async fn fell_silent(&self, url: &str) {
+        let mut heard = Instant::now();
+        while heard.elapsed() < WRITER_SILENCE {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let within = Timeout::Total(WRITER_SILENCE - PROBE_EVERY);
+            if let Ok(probe) =
+                peer::request(Method::GET, &format!("{url}/health"), None, Bytes::new())
+                && Box::pin(self.client.send(probe, within)).await.is_ok()
+            {
+                heard = Instant::now();
+            }
         }
     }
 

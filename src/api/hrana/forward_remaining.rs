@@ -18,8 +18,7 @@ use super::json::Json;
 use super::request::Text;
 use super::stream::{Remote, SqlStream, StreamLocation};
 use crate::api::forward::{
-    WriterResponse, ensure_not_forwarded, find_writer, outcome_unknown, pause_for_writer,
-    was_not_started,
+    WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started,
 };
 use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
 use crate::api::http::reply::{self, Response};
@@ -120,7 +119,7 @@ impl RemainingRequests<'_> {
         tokio::select! {
             biased;
             answered = self.node.forwarder.send(Method::POST, &path, caller, body, self.timeout) => answered,
-            () = self.database.leader_replaced(url) => Err(outcome_unknown(url, "another node leads now")),
+            error = self.node.forwarder.writer_lost(self.database, url) => Err(error),
         }
     }
 
