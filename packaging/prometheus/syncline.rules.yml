@@ -25,6 +25,14 @@ groups:
           summary: "{{ $labels.database }} has no writer"
           description: "Writes fail, reads go on. Start the writer again, or make a reader the writer with `syncline promote`."
           runbook: docs/operating.md#the-writer-is-dead
+      - alert: SynclineTakesNoWrites
+        expr: syncline_health{grade="read-only"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.database }} on {{ $labels.instance }} cannot acknowledge writes"
+          description: "Reads go on. `syncline status` there names the cause and the next step."
+          runbook: docs/operating.md#health
       - alert: SynclineNeedsDecision
         expr: syncline_state{state="restored"} == 1
         for: 30s

@@ -11,13 +11,14 @@
 //! stands in its receipt. Nothing here waits: the engine asks which level a group needs, and the
 //! answer decides whether its commit is synced before a client hears of it.
 //!
-//! `confirmations` decides what followers have confirmed, `roster` which followers count, and `receipt` what became of
-//! a write.
+//! `confirmations` decides what followers have confirmed, `roster` which followers count, `decision` whether that is
+//! enough, and `receipt` what became of a write.
 //!
 //! `quorum` needs a cluster, whose manager fixes the members of each epoch.
 
 #[doc(hidden)]
 pub mod confirmations;
+pub(crate) mod decision;
 pub(crate) mod receipt;
 #[doc(hidden)]
 pub mod roster;

@@ -1,5 +1,6 @@
 //! Liveness, readiness, version, position and receipts.
 
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use hyper::http::request::Parts;
 use serde_json::{Value, json};
@@ -52,6 +53,10 @@ pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
         return Err(Error::invalid("QUERY_INVALID", "role is writer or reader"));
     }
     let max_stale = query(uri, "max_stale").map(|text| duration(&text)).transpose()?;
+    if let Some(limit) = max_stale {
+        // A leader asks its followers. The outcome shows in its status.
+        join_all(node.databases.values().map(|database| database.ensure_fresh(limit, None))).await;
+    }
     let mut reasons: Vec<String> = Vec::new();
     for status in statuses(node, &Principal::anyone()).await? {
         let found = unready(&status, role.as_deref(), max_stale);
@@ -87,8 +92,12 @@ fn unready(
     if role.is_some_and(|role| role != status.role.as_str()) {
         return Some(format!("this node is a {}", status.role.as_str()));
     }
-    if !status.is_usable {
-        return Some(format!("it is {}: {}", status.state.as_str(), status.note));
+    let is_ready = if role == Some("writer") { status.is_usable } else { status.is_ready };
+    if !is_ready {
+        return Some(match status.health.findings.first().filter(|_| status.note.is_empty()) {
+            Some(finding) if !finding.what.is_empty() => finding.what.clone(),
+            _ => format!("it is {}: {}", status.state.as_str(), status.note),
+        });
     }
     let stale = status.stale.filter(|stale| max_stale.is_some_and(|most| *stale > most))?;
     Some(format!("it may be {} ms old", stale.as_millis()))
@@ -172,6 +181,8 @@ mod tests {
             verified_at: None,
             source_version: Version(0),
             is_usable,
+            is_ready: is_usable,
+            health: Default::default(),
             stale: Some(Duration::from_secs(3)),
             acknowledge: Level::Disk,
             writer: None,

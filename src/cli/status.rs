@@ -7,11 +7,12 @@ use serde_json::Value as Json;
 
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{print, print_line};
+use super::output::{print, print_line, printable};
 use super::runtime::block_on;
 use super::shell::table;
 use super::{followers, watch};
 use crate::client::{Asked, Client, DatabaseStatus, NodeStatus};
+use crate::engine::Finding;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -142,6 +143,21 @@ fn next_step(state: &str) -> Option<&'static str> {
     })
 }
 
+/// The findings that no other part of the output describes.
+fn findings(database: &DatabaseStatus) -> String {
+    let mut out = String::new();
+    for Finding { code, what, hint, .. } in database.health.iter().flat_map(|it| &it.findings) {
+        if hint.is_empty() || ["degraded", "disputed", "prepared"].contains(&code.as_str()) {
+            continue;
+        }
+        if *what != database.note {
+            out += &format!("\n{}: {}\n", database.name, printable(what));
+        }
+        out += &format!("  hint: {}\n", printable(hint));
+    }
+    out
+}
+
 /// The details printed below the table.
 pub fn notes(database: &DatabaseStatus) -> String {
     let mut out = String::new();
@@ -151,6 +167,7 @@ pub fn notes(database: &DatabaseStatus) -> String {
     if let Some(step) = next_step(&database.state) {
         out.push_str(&format!("  hint: {step}\n"));
     }
+    out.push_str(&findings(database));
     out.push_str(&followers::describe(database));
     out.push_str(&super::queues::describe(database));
     out.push_str(&super::end::describe(database));

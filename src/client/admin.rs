@@ -8,7 +8,8 @@ use serde_json::json;
 
 use super::{Client, Result, TablePosition};
 use crate::engine::{
-    ClusterStatus, Lock, PreparedTransaction, QueueStatus, ReplicationStatus, WritersStatus,
+    ClusterStatus, Grade, Lock, PreparedTransaction, QueueStatus, ReplicationStatus, Verdict,
+    WritersStatus,
 };
 
 /// `GET /v1/status`.
@@ -43,6 +44,8 @@ pub struct DatabaseStatus {
     pub state: String,
     /// One sentence on the state; empty if all is well.
     pub note: String,
+    /// The node's verdict. Version 0.2.0 gives none.
+    pub health: Option<Verdict>,
     /// `EPOCH.VERSION.CHAIN`.
     pub position: String,
     /// The sum over the rows.
@@ -91,6 +94,9 @@ impl DatabaseStatus {
 
     /// Whether an operator must decide how the database goes on.
     pub fn needs_decision(&self) -> bool {
+        if let Some(verdict) = &self.health {
+            return verdict.needs_decision;
+        }
         matches!(self.state.as_str(), "restored" | "fenced")
             || self.replication.as_ref().is_some_and(|it| it.needs_decision)
     }
@@ -113,6 +119,9 @@ impl DatabaseStatus {
 
     /// Whether the database needs no attention from an operator.
     pub fn is_well(&self) -> bool {
+        if let Some(verdict) = &self.health {
+            return verdict.grade == Grade::Ok;
+        }
         matches!(self.state.as_str(), "ok" | "healing")
             && !self.replication.as_ref().is_some_and(|it| it.degraded || it.needs_decision)
             && self.queue.as_ref().is_none_or(|queue| queue.problem.is_none())

@@ -55,6 +55,7 @@ pub use database::queue_status::{DestinationStatus, Lag, QueueStatus};
 pub use database::replication_status::{FollowerStatus, ReplicationStatus};
 pub use database::session::{RequestOptions, Session};
 pub use database::status::{PreparedTransaction, Status};
+pub use database::verdict::{Finding, Grade, Verdict};
 pub use database::verify::VerifyMode;
 pub use database::writers_status::{WriterStatus, WritersStatus};
 pub use database::{Database, Keep};

@@ -10,6 +10,7 @@ use super::database::{Database, DatabaseInner};
 use super::options::{Role, Ship};
 use super::state::task::closing;
 use super::state::{Shared, lock};
+use crate::change::Timestamp;
 use crate::change::{Position, Version};
 use crate::dial::{complete, wait};
 use crate::error::Result;
@@ -142,8 +143,11 @@ impl LogOrigin for OwnLog {
         let database = self.database()?;
         wait(HEARTBEAT, database.watch().wait_for(|head| head.chain != after.chain));
         let shared = database.shared();
+        // A leader that may have been replaced must not make its destinations fresh.
+        let complete_at =
+            Timestamp(shared.now().0.saturating_sub(shared.stale().as_micros() as u64));
         let mut slice = database
-            .with_reader(|log| in_snapshot(log.db, || LogSlice::read(log, after, shared.now())))?;
+            .with_reader(|log| in_snapshot(log.db, || LogSlice::read(log, after, complete_at)))?;
         slice.head.leader = Some(shared.own_view().contact);
         Ok(slice)
     }

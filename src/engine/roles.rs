@@ -2,7 +2,7 @@
 //!
 //! Only this file knows which system of replication a database runs under.
 
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::database::verify::VerifyMode;
 use super::database::{Database, Keep, WriterRole};
@@ -114,7 +114,7 @@ impl Database {
         self.stop_confirming();
         let (shared, writer) = (self.shared(), lock(&self.0.writer).take());
         let leader = writer.and_then(WriterRole::close).ok_or_else(closing)?;
-        shared.source.fresh_at.store(shared.now().0, Ordering::Relaxed);
+        shared.was_fresh(Duration::ZERO);
         shared.set_role(Role::Reader);
         *lock(&shared.readers) = Registry::default();
         // What this node undid as the writer must not look like a restore to its successor.

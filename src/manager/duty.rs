@@ -6,6 +6,7 @@
 //! | members or level have changed, or a candidate gave up halfway | the leader |
 //! | the leader has restarted, or its COMMIT failed | the leader, unless its disk is full or stalls |
 //! | the leader is shutting down, or was removed | the first member in line |
+//! | the leader is short of space, and enough members are not | the first of those in line |
 //! | the leader was not confirmed for a lease | the members in line, half a lease apart |
 //!
 //! The line is ordered by a hash of database and node name, which spreads the leaders over the nodes.
@@ -65,17 +66,19 @@ impl<'a> Situation<'a> {
     /// candidate must not count on a link that works in one direction.
     pub fn connected(&self) -> impl Iterator<Item = &'a Neighbour> {
         let is_connected = |node: &&Neighbour| {
-            self.nodes[0].reached_by.contains(&node.contact.name) && self.copy_at(node).is_some()
+            self.nodes[0].reached_by.contains(&node.contact.name)
+                && self.copy_at(node).is_some_and(|copy| copy.activity != Activity::Stalled)
         };
         self.nodes[1..].iter().filter(is_connected)
     }
 
-    /// The followers that reach the leader, and are not known to be wiped or sealed for a later epoch.
+    /// The followers that reach the leader, and are not known to be wiped, stalled or sealed for a later epoch.
     pub fn confirming(&self, grant: &'a Grant) -> impl Iterator<Item = &'a Contact> {
         let leader = self.node(&grant.leader.name);
         grant.followers().filter(move |member| {
-            let is_loyal =
-                self.copy_of(member).is_some_and(|copy| copy.promised <= grant.promotion.term);
+            let is_loyal = self.copy_of(member).is_some_and(|copy| {
+                copy.promised <= grant.promotion.term && copy.activity != Activity::Stalled
+            });
             leader.is_some_and(|leader| leader.reached_by.contains(&member.name))
                 && (is_loyal || self.node(&member.name).is_none())
         })
@@ -109,7 +112,8 @@ impl<'a> Situation<'a> {
             .unwrap_or(policy.level);
         let needed = needed_of(level, members.len());
         let present = members.iter().filter(|member| {
-            me.reached_by.contains(&member.name) && self.copy_of(member).is_some()
+            me.reached_by.contains(&member.name)
+                && self.copy_of(member).is_some_and(|copy| copy.activity != Activity::Stalled)
         });
         let degrades = policy.may_degrade
             && self.record.complete.is_some()
@@ -159,12 +163,23 @@ impl<'a> Situation<'a> {
             };
             let copy = self
                 .copy_at(node)
-                .filter(|copy| node.is_voter && !node.is_leaving && is_member(copy))?;
+                .filter(|copy| node.is_voter && !node.is_leaving && is_member(copy))
+                .filter(|copy| copy.activity != Activity::Stalled)?;
             let lot =
                 xxh3_64_with_seed(node.contact.name.as_bytes(), xxh3_64(self.database.as_bytes()));
             Some((copy.first_rank.filter(|_| self.record.complete.is_none()), lot))
         };
         self.nodes.iter().filter(|node| priority(node) > priority(&self.nodes[0])).count() as u32
+    }
+
+    /// Whether the leader refuses writes for lack of space, and the other members could acknowledge them alone.
+    fn is_better_off_without_leader(&self, last: &Grant) -> bool {
+        let has_room = |member: &&Contact| {
+            self.copy_of(member)
+                .is_some_and(|copy| !copy.is_disk_low && copy.activity == Activity::Follower)
+        };
+        self.copy_of(&last.leader).is_some_and(|copy| copy.is_disk_low)
+            && last.followers().filter(has_room).count() > last.needed
     }
 
     pub fn duty(&self, policy: EpochPolicy) -> Option<Duty> {
@@ -192,8 +207,8 @@ impl<'a> Situation<'a> {
         // Reports lag behind the register by up to a beat, so a node that answers gets a lease to show what it does.
         let patience = |is_needed: bool| policy.lease * u32::from(is_needed || rival.is_some());
         // A node without space lets the whole line go first.
-        let reluctance =
-            policy.lease * if own.activity == Activity::Full { self.nodes.len() as u32 } else { 0 };
+        let is_full = own.activity == Activity::Full || own.is_disk_low;
+        let reluctance = policy.lease * if is_full { self.nodes.len() as u32 } else { 0 };
         let planned = |after| Duty::Stand(Mandate::Planned, after + reluctance);
         let Some(last) = complete else {
             let is_connected =
@@ -216,7 +231,11 @@ impl<'a> Situation<'a> {
                 Some(Duty::Stand(Mandate::Failover, patience(leader.is_some()) + turn + reluctance))
             }
             () => leader
-                .filter(|node| node.is_leaving || !node.is_voter)
+                .filter(|node| {
+                    node.is_leaving
+                        || !node.is_voter
+                        || (!is_full && self.is_better_off_without_leader(last))
+                })
                 .map(|_| planned(patience(false) + turn)),
         }
     }

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::group::Manager;
 use super::network::ManagerRequest;
+use crate::store::disk_watch::DiskWatch;
 
 /// Where a node looks for its cluster.
 #[derive(Clone)]
@@ -22,13 +23,14 @@ pub(crate) struct Seeds {
 
 impl Manager {
     /// Runs as long as the node.
-    pub async fn keep_membership(&self, seeds: &Seeds) {
+    pub async fn keep_membership(&self, seeds: &Seeds, disk: &DiskWatch) {
         let mut is_new = self.voters().is_empty();
         loop {
             // openraft has no pre-vote. A voter that is cut off would raise its term, and unseat the leader later.
-            self.raft.runtime_config().elect(self.has_majority());
+            let may_lead = self.has_majority() && !disk.is_stalled();
+            self.raft.runtime_config().elect(may_lead);
             // A leader that the others cannot call with their changes must let them elect another.
-            self.raft.runtime_config().heartbeat(self.has_majority());
+            self.raft.runtime_config().heartbeat(may_lead);
             let (voters, id) = (self.voters(), self.contact.id);
             let listed = voters.iter().find(|voter| voter.id == id);
             is_new &= listed.is_none();

@@ -126,9 +126,14 @@ impl Presence {
         std::iter::once(own).chain(state.others.values().map(seen)).collect()
     }
 
-    /// When the last beat that the node answered was sent.
-    pub fn answered(&self, name: &str) -> Option<Instant> {
-        self.state().others.get(name)?.answered
+    /// For each node, when the last beat that it answered was sent.
+    pub fn answered(&self) -> BTreeMap<String, Instant> {
+        let state = self.state();
+        state
+            .others
+            .iter()
+            .filter_map(|(name, watched)| Some((name.clone(), watched.answered?)))
+            .collect()
     }
 
     pub fn failure(&self, name: &str) -> Option<String> {

@@ -22,6 +22,8 @@ pub struct CopyReport {
     pub first_rank: Option<(Epoch, Version)>,
     /// Set by a leader whose followers are too slow, under `on_timeout = "degrade"`.
     pub wants_degrade: bool,
+    /// Its disk is full, except for the reserve.
+    pub is_disk_low: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +37,7 @@ pub enum Activity {
     Disputed,
     /// Its disk is full.
     Full,
-    /// Its disk does not finish a commit.
+    /// Its disk has stopped syncing.
     Stalled,
     /// It loads a copy, or reaches no leader.
     #[default]

@@ -16,11 +16,12 @@ use super::storage::has_gap;
 use crate::change::member::MemberId;
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
+use crate::store::disk_watch::DiskWatch;
 
 pub(super) type FileResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const SCHEMA: &str = "
-PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;
+PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 250;
 CREATE TABLE IF NOT EXISTS log (position INTEGER PRIMARY KEY, entry TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS state (name TEXT PRIMARY KEY, value TEXT NOT NULL);";
 
@@ -39,6 +40,7 @@ pub(super) struct OpenRaftFile {
     pub connection: Connection,
     /// Keeps the connection's VFS registered.
     _disk: Arc<dyn Disk>,
+    watch: DiskWatch,
     /// A disk that loses power after every transaction.
     #[cfg(test)]
     pub forgetful: Option<Arc<crate::store::vfs::MemoryDisk>>,
@@ -74,15 +76,21 @@ impl RaftFile {
         };
         let (connection, id) = open().map_err(|error| {
             Error::storage("MANAGER_FILE_FAILED", format!("{} cannot be opened: {error}", path.display()))
-                .hint("check space and permissions; without this file the node joins its cluster as a new voter")
+                .hint("check space and permissions; if the file is damaged, `syncline cluster reset` on this node alone makes it join again")
         })?;
         let open = OpenRaftFile {
             connection,
             _disk: disk,
+            watch: DiskWatch::default(),
             #[cfg(test)]
             forgetful: None,
         };
         Ok((RaftFile(Arc::new(Mutex::new(open))), id))
+    }
+
+    /// Lets the voter use the reserve of a full disk.
+    pub fn use_reserve(&self, watch: DiskWatch) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).watch = watch;
     }
 
     /// Runs `work` as one transaction, on a thread that may block.
@@ -93,6 +101,7 @@ impl RaftFile {
         let file = self.clone();
         let run = move || -> FileResult<T> {
             let mut open = file.0.lock().unwrap_or_else(PoisonError::into_inner);
+            open.watch.make_room_for_metadata();
             let transaction = open.connection.transaction()?;
             let result = work(&transaction)?;
             transaction.commit()?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::pages::BlockRequest;
@@ -50,9 +50,21 @@ pub(crate) enum PeerRequest {
     /// `NodeView`, stated after the promise is synced.
     Seal(Promise),
     /// [`Stand`]. Confirms the view's position and the beat, and asks for the commits that follow.
-    Fetch { view: NodeView, beat: Beat, wait: bool },
-    /// [`Beat`]. Only confirms: for a follower that gets its commits from another follower.
-    Confirm { view: NodeView, beat: Beat },
+    Fetch {
+        view: NodeView,
+        beat: Beat,
+        wait: bool,
+        /// Whether the follower can apply commits.
+        #[serde(deserialize_with = "if_sent")]
+        is_able: Option<bool>,
+    },
+    /// [`Beat`]. Only confirms: for a follower that gets its commits from another follower, or is busy with one.
+    Confirm {
+        view: NodeView,
+        beat: Beat,
+        #[serde(deserialize_with = "if_sent")]
+        is_able: Option<bool>,
+    },
     /// Reads the log, and fails if the node has left this epoch.
     Log(Epoch, LogRequest),
     /// `Bytes`: one call of [`transfer`](super::transfer).
@@ -92,6 +104,17 @@ pub(crate) struct Stand {
     /// The nodes from the leader to this source; empty if it is cut off. A follower that finds itself here is in a loop.
     pub route: Vec<MemberId>,
     pub stale: Duration,
+    /// How long the source held the request before it read all this.
+    #[serde(deserialize_with = "if_sent")]
+    pub held: Option<Duration>,
+    /// Whether the leader can acknowledge no writes.
+    #[serde(deserialize_with = "if_sent")]
+    pub is_read_only: Option<bool>,
+}
+
+/// Reads a field at the end of a message. Version 0.2.0 does not send it, and ignores it.
+fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(rest: D) -> Result<Option<T>, D::Error> {
+    Ok(Option::deserialize(rest).unwrap_or(None))
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
@@ -163,6 +186,32 @@ pub(crate) fn refused(url: &str, why: impl Display) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_field_at_the_end_is_optional_for_both_sides() {
+        #[derive(Serialize, Deserialize)]
+        enum Released {
+            Hello,
+            Seal,
+            Fetch { view: Box<NodeView>, beat: Beat, wait: bool },
+        }
+        let old = Released::Fetch { view: Box::default(), beat: Beat::default(), wait: true };
+        let read = decode(&encode(&old), 1000).unwrap();
+        assert!(matches!(read, PeerRequest::Fetch { wait: true, is_able: None, .. }));
+
+        let view = NodeView::default();
+        let new = encode(&PeerRequest::Fetch {
+            view,
+            beat: Beat::default(),
+            wait: true,
+            is_able: Some(false),
+        });
+        assert!(matches!(decode(&new, 1000).unwrap(), Released::Fetch { wait: true, .. }));
+        assert!(matches!(
+            decode(&new, 1000).unwrap(),
+            PeerRequest::Fetch { is_able: Some(false), .. }
+        ));
+    }
 
     #[test]
     fn a_damaged_or_oversized_message_is_refused() {

@@ -17,6 +17,7 @@ pub mod answers;
 #[cfg(test)]
 mod conformance;
 pub mod disk;
+pub(crate) mod disk_watch;
 pub(crate) mod frames;
 mod history;
 mod inverse;

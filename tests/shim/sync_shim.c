@@ -15,9 +15,11 @@
  *                           sync, so that a test can undo it after a SIGKILL, as a power loss would.
  *                           A record: offset, former file size and length (native 64 bits), then bytes
  *   SHIM_STALL_FILE=FILE    while this file exists, syncs do not return
+ *   SHIM_HANG_FILE=FILE     while this file exists, neither syncs nor writes to regular files return
  *   SHIM_FULL_FILE=FILE     while this file exists, writes fail with ENOSPC
  *   SHIM_PORT_8080=9090     connections to the first port go to the second, where a proxy can cut them
  *   SHIM_CLOCK_S=-3600      the wall clock is ahead by so many seconds
+ *   SHIM_CLOCK_FILE=FILE    it is so only while this file exists, so that it can jump
  *
  * The counts live in a shared mapping, so that they outlive a SIGKILL and so that all processes
  * with the same file count together: remove the file to begin again. Without SHIM_COUNTS each
@@ -53,7 +55,7 @@ static struct {
     const char *suffix;                   /* NULL: every file */
     int error;
     int keeps_unsynced;
-    const char *stall_file, *full_file;
+    const char *stall_file, *hang_file, *full_file;
     uint64_t *counts; /* [0] syncs, [1] writes */
 } shim;
 
@@ -107,6 +109,7 @@ __attribute__((constructor)) static void start(void) {
     shim.suffix = getenv("SHIM_FAIL_SUFFIX");
     shim.keeps_unsynced = (int)number("SHIM_UNSYNCED", 0);
     shim.stall_file = getenv("SHIM_STALL_FILE");
+    shim.hang_file = getenv("SHIM_HANG_FILE");
     shim.full_file = getenv("SHIM_FULL_FILE");
     shim.error = (int)number("SHIM_ERRNO", EIO);
     shim.counts = counts && *counts ? open_counts(counts) : own_counts;
@@ -146,9 +149,16 @@ static int counted_to_failure(int which, uint64_t fail_at) {
     return 1;
 }
 
+static int exists(const char *path) {
+    int saved = errno;
+    int found = path && access(path, F_OK) == 0;
+    errno = saved;
+    return found;
+}
+
 static int sync_fails(int counts) {
     started();
-    while (shim.stall_file && access(shim.stall_file, F_OK) == 0) usleep(10000);
+    while (exists(shim.stall_file) || exists(shim.hang_file)) usleep(10000);
     struct timespec left = {shim.delay_us / 1000000, shim.delay_us % 1000000 * 1000};
     if (shim.delay_us)
         while (nanosleep(&left, &left) == -1 && errno == EINTR) {}
@@ -159,6 +169,7 @@ static int sync_fails(int counts) {
  * delays syncs stay honest. */
 static int write_fails(int fd) {
     started();
+    while (fd > 2 && exists(shim.hang_file) && is_regular(fd)) usleep(10000);
     if (shim.full_file && fd > 2 && is_regular(fd) && path_matches(fd) && access(shim.full_file, F_OK) == 0) {
         errno = ENOSPC;
         return 1;
@@ -255,14 +266,17 @@ ssize_t pwrite64(int fd, const void *bytes, size_t length, off64_t offset) {
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 static long clock_shift;
 
+static const char *clock_file;
+
 __attribute__((constructor)) static void begin_clock(void) {
     const char *seconds = getenv("SHIM_CLOCK_S");
     clock_shift = seconds ? atol(seconds) : 0;
+    clock_file = getenv("SHIM_CLOCK_FILE");
     *(void **)&real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
 }
 
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int failed = real_clock_gettime ? real_clock_gettime(clock, now) : (int)syscall(SYS_clock_gettime, clock, now);
-    if (!failed && clock == CLOCK_REALTIME) now->tv_sec += clock_shift;
+    if (!failed && clock == CLOCK_REALTIME && (!clock_file || exists(clock_file))) now->tv_sec += clock_shift;
     return failed;
 }

@@ -7,8 +7,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use super::back_off;
 
@@ -19,6 +20,9 @@ pub struct Link {
     pub is_cut: AtomicBool,
     /// Chunks that it has carried.
     pub messages: AtomicUsize,
+    /// While set, its connections share 1 Mbit/s each way, and a round trip takes 150 ms.
+    pub is_thin: AtomicBool,
+    wires: [Mutex<()>; 2],
 }
 
 impl Link {
@@ -29,6 +33,8 @@ impl Link {
             port: listener.local_addr().unwrap().port(),
             is_cut: false.into(),
             messages: 0.into(),
+            is_thin: false.into(),
+            wires: Default::default(),
         });
         let shared = link.clone();
         thread::spawn(move || {
@@ -38,8 +44,8 @@ impl Link {
                 };
                 thread::spawn(move || {
                     thread::scope(|scope| {
-                        scope.spawn(|| link.copy(&client, &server));
-                        link.copy(&server, &client);
+                        scope.spawn(|| link.copy(&client, &server, &link.wires[0]));
+                        link.copy(&server, &client, &link.wires[1]);
                     })
                 });
             }
@@ -47,11 +53,24 @@ impl Link {
         link
     }
 
-    fn copy(&self, mut from: &TcpStream, mut to: &TcpStream) {
+    fn copy(&self, mut from: &TcpStream, mut to: &TcpStream, wire: &Mutex<()>) {
         let (mut buffer, _) = ([0; 16 << 10], to.set_nodelay(true));
         while let Ok(length @ 1..) = from.read(&mut buffer) {
             while self.is_cut.load(Ordering::SeqCst) {
                 back_off();
+            }
+            if self.is_thin.load(Ordering::SeqCst) {
+                for packet in buffer[..length].chunks(1500) {
+                    let sending = wire.lock().unwrap();
+                    thread::sleep(Duration::from_micros(8 * packet.len() as u64));
+                    drop(sending);
+                    // Lets a waiting connection go next.
+                    thread::sleep(Duration::from_micros(200));
+                }
+                // The delay overlaps with sending, except for the last bytes of a message.
+                if length < buffer.len() {
+                    thread::sleep(Duration::from_millis(75));
+                }
             }
             self.messages.fetch_add(1, Ordering::SeqCst);
             if to.write_all(&buffer[..length]).is_err() {

@@ -28,6 +28,7 @@ pub mod program;
 mod random;
 pub mod relay;
 mod shim;
+pub mod sickness;
 pub mod socket;
 pub mod terminal;
 mod tier;

@@ -12,6 +12,7 @@ use super::group::Group;
 use super::links::Link;
 use super::process::{Node, request};
 use super::program::PROGRAM;
+use super::sickness::Sickness;
 use super::{SHIM, retry};
 
 pub const QUORUM: &str = "[databases.main]\npreset = \"quorum\"\n";
@@ -99,6 +100,7 @@ impl Voters {
         let environment: Vec<_> = ports
             .iter()
             .map(|(name, port)| (name.as_str(), port.to_string()))
+            .chain(Sickness::environment(&self.group.nodes[i]))
             .chain(self.environment.clone())
             .collect();
         self.group.nodes[i].start_with(&environment);
@@ -125,6 +127,12 @@ impl Voters {
             .filter(|path| !path.ends_with("log") && !path.ends_with("syncline.toml"))
             .map(|path| (path.clone(), fs::read(path).unwrap()))
             .collect()
+    }
+
+    pub fn set_thin(&self, is_thin: bool) {
+        for link in self.links.values() {
+            link.is_thin.store(is_thin, Ordering::SeqCst);
+        }
     }
 
     /// Cuts exactly the links for which `is_cut(from, to)`.

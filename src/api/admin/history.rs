@@ -32,7 +32,7 @@ const KEPT: usize = 600;
 const KEPT_OF_ALL: usize = 100 * KEPT;
 
 /// What [`Sample::row`] gives, in order.
-const COLUMNS: [&str; 15] = [
+const COLUMNS: [&str; 16] = [
     "at",
     "state",
     "version",
@@ -48,6 +48,7 @@ const COLUMNS: [&str; 15] = [
     "diff",
     "full",
     "mismatches",
+    "grade",
 ];
 
 /// One second.
@@ -56,6 +57,7 @@ struct Sample {
     /// Its end, in milliseconds since 1970.
     at: u64,
     state: &'static str,
+    grade: &'static str,
     version: u64,
     verified: u64,
     behind: u64,
@@ -77,6 +79,7 @@ impl Sample {
         Sample {
             at: later.at.0 / 1000,
             state: later.state.as_str(),
+            grade: later.grade.as_str(),
             version: later.version.0,
             verified: later.verified.0,
             behind: later.behind,
@@ -108,6 +111,7 @@ impl Sample {
             diff,
             full,
             self.mismatches,
+            self.grade,
         ])
     }
 }
@@ -187,6 +191,7 @@ mod tests {
         MetricsSnapshot {
             at: Timestamp(second * 1_000_000),
             state: State::Ok,
+            grade: Default::default(),
             version: Version(10 * second),
             verified: Version(3),
             behind: 2,
@@ -204,7 +209,7 @@ mod tests {
         ring.take(KEPT, snapshot(1, [7, 0, 0, 0]));
         assert!(ring.samples.is_empty(), "nothing is known of the time before the first look");
         ring.take(KEPT, snapshot(2, [9, 1, 0, 0]));
-        let expected = json!([2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0]);
+        let expected = json!([2000, "ok", 20, 3, 2, 40, 0, 5, null, null, 2, 1, 0, 0, 0, "ok"]);
         assert_eq!(ring.after(0), [expected]);
         assert_eq!(ring.samples[0].row().as_array().unwrap().len(), COLUMNS.len());
     }

@@ -71,6 +71,7 @@ fn database_json(status: &Status) -> Value {
         "role": status.role.as_str(),
         "state": status.state.as_str(),
         "note": status.note,
+        "health": status.health,
         "position": status.position.to_string(),
         "digest": status.position.digest.to_string(),
         "verified": status.verified.to_string(),

@@ -160,7 +160,8 @@ export class Strip {
 
   draw(samples, now, [span]) {
     const runs = [];
-    for (const { at, state } of samples) {
+    for (const { at, grade, state: own } of samples) {
+      const state = own === "ok" || grade === "read-only" ? grade : own;
       const last = runs.at(-1);
       if (last && last.state === state && at - last.to <= GAP) last.to = at;
       else runs.push({ state, from: at - 1000, to: at });

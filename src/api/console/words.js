@@ -58,12 +58,29 @@ const STATES = {
     "See to the disk, then start the node again: that is safe."],
 };
 
+const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
+
+/** Findings of the node's verdict that have no words of their own here. */
+const TITLES = {
+  "no-quorum": "Too few followers", "no-leader": "The cluster has no leader", "disk-stalled": "The disk has stalled",
+  "disk-low": "No space left", "node-away": "A node is missing",
+};
+
 /** How serious a state is. */
-export const levelOf = (state) => (state === "ok" ? "good" : STATES[state]?.[0] ?? "bad");
+export const levelOf = (state) => (state === "ok" ? "good" : STATES[state]?.[0] ?? GRADES[state] ?? "bad");
 
 /** How a database is doing: how serious, a title, what it means, what to do. A reader's `comparison` with its writer
- *  is the last one. */
+ *  is the last one. The page never shows better news than the node's own verdict. */
 export function verdict(database, now, comparison) {
+  const worst = database.health?.findings[0];
+  const told = () => ({ level: GRADES[worst.grade], title: TITLES[worst.code] ?? "This node needs attention",
+    text: `${worst.what[0]?.toUpperCase() ?? ""}${worst.what.slice(1)}.`, todo: worst.hint.replaceAll("`", "") });
+  if (worst?.code in TITLES && !database.health.needs_decision) return told();
+  const found = inWords(database, now, comparison);
+  return worst && found.level === "good" ? told() : found;
+}
+
+function inWords(database, now, comparison) {
   if (database.prepared?.age_ms > 10_000) {
     return { level: "bad", title: "Writes wait for a transaction", text: `${database.prepared.decider} has to decide it, and gives no answer.`,
       todo: "Bring that database back, or end the transaction, below." };

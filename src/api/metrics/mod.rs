@@ -38,6 +38,7 @@ use super::http::handler::blocking;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::change::Timestamp;
+use crate::engine::Grade;
 use crate::engine::{Database, OpenTransactions, ResourceUsage, Role, State, Status};
 use crate::error::{Error, Kind};
 use crate::heal::RUNGS;
@@ -169,6 +170,10 @@ fn observe(status: &Status) {
         gauge!("syncline_state", "database" => name(), "state" => state.as_str())
             .set(yes(state == status.state));
     }
+    for grade in Grade::ALL {
+        gauge!("syncline_health", "database" => name(), "grade" => grade.as_str())
+            .set(yes(grade == status.health.grade));
+    }
     counter!("syncline_digest_mismatch_total", "database" => name()).absolute(status.mismatches);
     for (rung, times) in RUNGS.into_iter().zip(status.healed) {
         counter!("syncline_heal_total", "database" => name(), "rung" => rung).absolute(times);
@@ -266,6 +271,8 @@ mod tests {
             verified_at: Some(Timestamp(7_000_000)),
             source_version: Version(42),
             is_usable: true,
+            is_ready: true,
+            health: Default::default(),
             stale: Some(Duration::from_millis(1500)),
             acknowledge: Level::Disk,
             writer: None,

@@ -330,6 +330,9 @@ impl Leader for BackedLeader {
             Err(error) if error.code() == "FENCED" => Err(self.fenced()),
             Err(error) => Err(self.failed(error)),
             Ok(()) => {
+                if !self.shared.membership.relies_on_followers() {
+                    self.shared.was_fresh(std::time::Duration::ZERO);
+                }
                 self.clear_outage();
                 Ok(())
             }

@@ -2,7 +2,6 @@
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
 
 use crate::change::member::{rank, term_of};
 use crate::engine::database::Database;
@@ -15,9 +14,6 @@ use crate::manager::Manager;
 use crate::manager::duty::{EpochPolicy, Situation};
 use crate::manager::report::{Activity, CopyReport};
 use crate::order::grant::Mandate;
-
-/// A leader whose commit takes more leases than this is replaced. Its beats need no disk, and would go on.
-const STALL_LEASES: u32 = 10;
 
 pub(super) struct Hosted {
     pub database: Database,
@@ -50,7 +46,7 @@ impl Hosted {
         let (is_candidate, role, health) =
             (self.is_candidate.load(Ordering::Acquire), shared.role(), shared.state());
         let (state, position) = (shared.membership.state(), shared.position());
-        let has_stalled = |since: Instant| since.elapsed() > self.policy.lease * STALL_LEASES;
+
         // A promise by hand can have the very term of the cluster. Only a later epoch releases the node from it.
         let promised =
             state.file.record.promises.last().map(|promise| promise.promotion).unwrap_or_default();
@@ -59,15 +55,16 @@ impl Hosted {
                 last.promotion.term == promised.term && last.promotion != promised
             });
         let activity = match () {
-            () if state.cluster.committing_since.is_some_and(has_stalled) => Activity::Stalled,
+            // Its beats need no disk, and would go on.
+            () if shared.membership.is_stalled(&state) => Activity::Stalled,
             () if role == Role::Writer
                 && health != State::Failed
-                && !state.cluster.has_epoch_ended =>
+                && !state.leadership.has_ended() =>
             {
                 Activity::Leader
             }
             () if is_candidate => Activity::Candidate,
-            () if health == State::DiskFull || state.cluster.has_epoch_ended => Activity::Full,
+            () if health == State::DiskFull || state.leadership.has_ended() => Activity::Full,
             () if state.disputed.is_some() => Activity::Disputed,
             () if role == Role::Reader && health == State::Ok => Activity::Follower,
             () => Activity::Behind,
@@ -79,7 +76,8 @@ impl Hosted {
             promised: promised.term + u64::from(is_rival),
             activity,
             first_rank: (has_data && state.cluster.complete.is_none()).then(|| rank(position)),
-            wants_degrade: state.degraded,
+            wants_degrade: state.leadership.is_degraded(),
+            is_disk_low: shared.membership.disk.is_low(),
         }
     }
 

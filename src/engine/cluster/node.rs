@@ -18,12 +18,14 @@ use crate::engine::database::Database;
 use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::files::{io_failed, random};
 use crate::engine::state::lock;
+use crate::engine::state::membership::STALL_LEASES;
 use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
 use crate::manager::{Manager, Seeds};
 use crate::raft::RaftFile;
 use crate::ship::channel::Channels;
 use crate::store::disk::{Disk, NativeDisk};
+use crate::store::disk_watch::DiskWatch;
 
 /// A node that shuts down waits this many leases for its next hand-over.
 const HAND_OVER_LEASES: u32 = 2;
@@ -82,16 +84,17 @@ impl Cluster {
                     )
                     .hint("give each node a data directory of its own")
                 })?;
-            Ok((
-                locked,
-                RaftFile::open(
-                    Arc::new(NativeDisk),
-                    &data_dir.join("manager.raft"),
-                    MemberId(random()?),
-                )?,
-            ))
+            let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES);
+            let (file, id) = RaftFile::open(
+                Arc::new(NativeDisk),
+                &data_dir.join("manager.raft"),
+                MemberId(random()?),
+            )?;
+            file.use_reserve(disk.clone());
+            Ok((locked, disk, file, id))
         };
-        let (_directory_lock, (file, id)) = spawn_blocking(open).await.map_err(|_| closing())??;
+        let (_directory_lock, disk, file, id) =
+            spawn_blocking(open).await.map_err(|_| closing())??;
         let manager = Arc::new(
             Manager::start(Contact { id, name, url }, file, Channels::new(peers, lease), random()?)
                 .await?,
@@ -99,7 +102,7 @@ impl Cluster {
         let ((opened, to_supervise), has_news) =
             (mpsc::unbounded_channel(), Arc::new(Notify::new()));
         let (mut tasks, voter) = (JoinSet::new(), manager.clone());
-        tasks.spawn(async move { voter.keep_membership(&Seeds { members, join }).await });
+        tasks.spawn(async move { voter.keep_membership(&Seeds { members, join }, &disk).await });
         tasks.spawn(supervise(manager.clone(), to_supervise, has_news.clone()));
         let hosted = Arc::new(Mutex::new(BTreeMap::new()));
         let watched = hosted.clone();

@@ -243,6 +243,7 @@ fn database(situation: Situation<'_>, details: &DetailsByNode) -> ClusterDatabas
             Activity::Candidate => "candidate",
             Activity::Full => "full",
             Activity::Stalled => "stalled",
+            _ if copy.is_disk_low => "full",
             _ if !last.lists(copy.id) && !node.is_voter => continue,
             _ if !last.lists(copy.id) => "joining",
             Activity::Leader if copy.term >= last.promotion.term => "leader",

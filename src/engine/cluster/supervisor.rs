@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -11,8 +11,9 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::hosted::Hosted;
 use crate::change::Version;
-use crate::change::member::{Contact, MemberId};
+use crate::change::member::{Contact, MemberId, term_of};
 use crate::engine::peers::Candidacy;
+use crate::engine::state::leadership::latest_shared;
 use crate::manager::Manager;
 use crate::manager::duty::{Duty, Situation};
 use crate::manager::report::{Activity, CopyReport, Neighbour};
@@ -46,6 +47,8 @@ struct Supervisor {
     manager: Arc<Manager>,
     started: Instant,
     nodes: Vec<Neighbour>,
+    /// For each node, a moment at which its reports in `nodes` were true.
+    reported: BTreeMap<String, Instant>,
     /// The members of all complete epochs.
     members: Vec<Contact>,
     candidacies: Arc<Semaphore>,
@@ -65,6 +68,7 @@ pub(super) async fn supervise(
         manager,
         started,
         nodes: Vec::new(),
+        reported: BTreeMap::new(),
         members: Vec::new(),
         candidacies,
         has_news,
@@ -124,6 +128,10 @@ impl Supervisor {
                 presence.report(one.hosted.name(), report);
             }
         }
+        // Read before the reports. A node refreshes those at least once an interval.
+        let earlier =
+            |(name, sent): (String, Instant)| Some((name, sent.checked_sub(presence.interval())?));
+        self.reported = presence.answered().into_iter().filter_map(earlier).collect();
         let has_changed =
             std::mem::replace(&mut self.nodes, presence.nodes()) != self.nodes || has_new_records;
         let now = Instant::now();
@@ -184,9 +192,10 @@ impl Supervisor {
         state.cluster.misses_leader = one
             .unconfirmed_since
             .is_some_and(|since| last.leader.id == own.id || is_silent || now >= since + lease);
-        let leads = own.activity == Activity::Leader && state.confirmations.is_some();
-        let is_cut_off = leads && (confirmed.is_none() || last.leader.id != own.id);
-        if std::mem::replace(&mut state.cluster.is_cut_off, is_cut_off) != is_cut_off {
+        state.cluster.missing = missing(situation);
+        let is_cut_off =
+            own.activity == Activity::Leader && (confirmed.is_none() || last.leader.id != own.id);
+        if state.leadership.set_cut_off(is_cut_off) {
             drop(state);
             membership.changing_role.send_modify(|_| ());
         }
@@ -235,26 +244,58 @@ impl Supervisor {
 
     /// An idle database exchanges no messages, so the nodes' beats stand in for its own.
     fn pass_on_beats(&self, one: &Supervised, now: Instant) {
-        let (Some(confirming), Some(last)) = (&one.confirming, &one.record.complete) else {
+        let (Some(confirming), Some(last), Some(own)) =
+            (&one.confirming, &one.record.complete, one.report)
+        else {
             return;
         };
-        let (shared, presence) = (one.hosted.database.shared(), &self.manager.presence);
+        let situation =
+            Situation { database: one.hosted.name(), record: &one.record, nodes: &self.nodes };
+        let shared = one.hosted.database.shared();
+        let term = last.promotion.term;
+        let loyal_at = |member: &Contact| {
+            let copy =
+                situation.copy_of(member).filter(|copy| copy.term.max(copy.promised) <= term)?;
+            if copy.id == own.id { Some(now) } else { self.reported.get(&member.name).copied() }
+        };
+        // No later epoch had acknowledged a write by then.
+        let unchallenged_at = match last.needed {
+            0 => Some(now),
+            needed => latest_shared(last.followers().filter_map(loyal_at), needed),
+        };
+
         let mut state = shared.membership.state();
-        if state.confirmations.is_some() {
-            return state.heard.extend(confirming.iter().map(|id| (*id, now)));
+        if let Some(led) = state.leadership.epoch_mut() {
+            if term_of(led.epoch) != term {
+                return;
+            }
+            for member in last.followers().filter(|member| confirming.contains(&member.id)) {
+                let contact = led.followers.entry(member.id).or_default();
+                contact.heard = Some(now);
+                match situation.copy_of(member) {
+                    Some(copy) if copy.activity == Activity::Follower && copy.term == term => {
+                        contact.able_at = Some(now);
+                        contact.reports_ability = true;
+                    }
+                    // It calls this node, and cannot be called.
+                    None => contact.able_at = Some(now),
+                    Some(_) => {}
+                }
+            }
+            if let Some(at) = unchallenged_at {
+                shared.was_fresh(at.elapsed());
+            }
+            return;
         }
-        // The leader has answered a beat, and has left a fetch that came well before it unanswered: it has no news.
-        if let Some(since) = state.cluster.fetching_since
-            && one.report.is_some_and(|own| {
-                own.activity == Activity::Follower
-                    && own.term.max(own.promised) == last.promotion.term
-            })
-            && let Some(beat) = presence
-                .answered(&last.leader.name)
-                .filter(|beat| *beat >= since + presence.interval())
+
+        // The leader has answered a ping, and has left a fetch that came well before it unanswered: it has no news.
+        let is_in_step = own.activity == Activity::Follower && own.term.max(own.promised) == term;
+        if let Some(since) = state.cluster.fetching_since.filter(|_| is_in_step)
+            && let Some(drained) = self.manager.channels.drained_at(&last.leader.url)
+            && drained >= since + self.manager.presence.interval()
+            && let Some(at) = unchallenged_at.min(self.reported.get(&last.leader.name).copied())
         {
-            let fresh_at = shared.now().0.saturating_sub(beat.elapsed().as_micros() as u64);
-            shared.source.fresh_at.fetch_max(fresh_at, Ordering::Relaxed);
+            shared.was_fresh(at.min(drained).elapsed());
         }
     }
 
@@ -276,4 +317,19 @@ impl Supervisor {
             tokio::time::sleep(SAVE_EVERY).await;
         }));
     }
+}
+
+/// The other voters that are of no use to this database at the moment.
+fn missing(situation: Situation<'_>) -> Vec<(String, &'static str)> {
+    let why = |node: &Neighbour| match situation.copy_at(node) {
+        _ if !node.answers => Some("does not answer"),
+        Some(copy) if copy.activity == Activity::Stalled => Some("has a stalled disk"),
+        Some(copy) if copy.activity == Activity::Full || copy.is_disk_low => {
+            Some("has a full disk")
+        }
+        Some(copy) if copy.activity == Activity::Disputed => Some("has another history"),
+        _ => None,
+    };
+    let voters = situation.nodes[1..].iter().filter(|node| node.is_voter);
+    voters.filter_map(|node| Some((node.contact.name.clone(), why(node)?))).collect()
 }

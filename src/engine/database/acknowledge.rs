@@ -1,24 +1,62 @@
 //! Waits for followers. The client's task waits, never the writer, so the next group starts at once.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Database;
 use crate::acknowledge::Level;
-use crate::acknowledge::confirmations::{Confirmations, Confirmed, needed, needed_of};
-use crate::change::Position;
-use crate::change::member::{Roster, term_of};
+use crate::acknowledge::confirmations::{Confirmed, needed};
+use crate::acknowledge::decision::{self, CompleteEpoch, Decision, Evidence, Tally};
+use crate::change::member::term_of;
+use crate::change::{Position, Version};
 use crate::dial::timer;
 use crate::engine::options::OnTimeout;
+use crate::engine::state::leadership::Leadership;
 use crate::engine::state::membership::MemberState;
 use crate::engine::state::task::closing;
 use crate::error::{Error, Kind, Result};
 use crate::ship::tail::Tail;
+use crate::store::disk_watch::disk_stalled;
 
 /// How long a leader that stops waits for its last writes to be confirmed.
 const DRAIN: Duration = Duration::from_secs(1);
 
 /// A client that waits for less than this cannot degrade the database for all others.
 const DEGRADE_AFTER: Duration = Duration::from_millis(200);
+
+/// How often a client that has waited for `limits.busy_timeout` checks that the followers are still at work.
+const PROGRESS_EVERY: Duration = Duration::from_millis(250);
+
+/// What a client asks of the followers.
+#[derive(Clone, Copy)]
+pub(super) struct Demand {
+    /// None for the database's level, which alone may degrade.
+    pub level: Option<Level>,
+    /// Without one, the client waits for as long as the followers make progress.
+    pub timeout: Option<Duration>,
+}
+
+/// What the followers are to confirm.
+#[derive(Clone, Copy)]
+enum Subject {
+    Commit(Position),
+    /// An answer that wrote nothing. It rests on the commits up to here, and on this node still leading at that beat.
+    Answer(Position, u64),
+}
+
+impl Subject {
+    fn position(self) -> Position {
+        let (Subject::Commit(position) | Subject::Answer(position, _)) = self;
+        position
+    }
+}
+
+fn unconfirmed() -> Error {
+    Error::unavailable(
+        "LEADER_UNCONFIRMED",
+        "too few followers confirm that this node is still the leader",
+    )
+    .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers")
+}
 
 impl Database {
     /// The level of writes that ask for none.
@@ -46,139 +84,216 @@ impl Database {
         Err(Error::invalid("ACKNOWLEDGE_UNAVAILABLE", message).hint(hint))
     }
 
-    /// Waits until a commit that is synced here has reached the level that its client `asked` for, or else the
-    /// database's. Only the database's level degrades.
-    pub(super) async fn acknowledge(
-        &self,
-        receipt: Position,
-        asked: Option<Level>,
-        within: Duration,
-    ) -> Result<()> {
-        if self.shared().exchange.is_none() || asked.unwrap_or_else(|| self.policy()) != Level::All
+    /// Waits until a commit that is synced here has reached its level.
+    pub(super) async fn acknowledge(&self, receipt: Position, demand: Demand) -> Result<()> {
+        if let Some(demand) = self.demand_on_followers(demand)
+            && !self.wait_until_acknowledged(Subject::Commit(receipt), demand).await
         {
-            return self.wait_for_followers(receipt, asked, within).await;
+            let level = demand.level.unwrap_or_else(|| self.policy());
+            let message = format!(
+                "the write {receipt} is on this node's disk, but was not confirmed at {level}"
+            );
+            return Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message)
+                .hint("ask with this receipt, or repeat with the same Idempotency-Key; `syncline status` shows the followers"));
         }
-        if !self.shared().membership.state().file.record.roster.followers.is_empty() {
-            self.wait_for_followers(receipt, None, within).await?;
+        if self.asks_for_shared_log(demand) {
+            let within = demand.timeout.unwrap_or(self.options().limits.busy_timeout);
+            return Box::pin(self.wait_until_confirmed(receipt, within)).await;
         }
-        Box::pin(self.wait_until_confirmed(receipt, within)).await
+        Ok(())
     }
 
-    async fn wait_for_followers(
-        &self,
-        receipt: Position,
-        asked: Option<Level>,
-        within: Duration,
-    ) -> Result<()> {
-        let level = asked.unwrap_or_else(|| self.policy());
-        let may_degrade =
-            asked.is_none() && self.options().replication.on_timeout == OnTimeout::Degrade;
-        let degrades = || {
-            may_degrade
-                && within >= DEGRADE_AFTER.min(self.options().limits.busy_timeout)
-                && self.degrade(receipt)
-        };
-        let is_acknowledged = if self.shared().membership.is_managed() {
-            // In a cluster, degrading only asks for an epoch with w = 0, which the write then waits for.
-            let wait = || {
-                self.wait_for(within, |state| {
-                    self.is_acknowledged_in_cluster(state, receipt, asked)
-                })
-            };
-            wait().await || (degrades() && wait().await)
-        } else {
-            self.confirmed(receipt, 0, level, may_degrade, within).await || degrades()
-        };
-        if is_acknowledged {
-            return Ok(());
-        }
-        let message =
-            format!("the write {receipt} is on this node's disk, but was not confirmed at {level}");
-        Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", message)
-            .hint("ask with this receipt, or repeat with the same Idempotency-Key; `syncline status` shows the followers"))
-    }
-
-    /// A write is acknowledged by the followers of a complete epoch that this node leads or has just led, or by being in
-    /// the history with which a later epoch became complete. None while either may still happen.
-    fn is_acknowledged_in_cluster(
-        &self,
-        state: &MemberState,
-        receipt: Position,
-        asked: Option<Level>,
-    ) -> Option<bool> {
-        if asked.is_some_and(|level| level <= Level::Disk) {
-            return Some(true);
-        }
-        let (complete, wanted) =
-            (state.cluster.complete.as_ref()?, Confirmed { version: receipt.version, beat: 0 });
-        let is_confirmed = |(confirmations, roster): (&Confirmations, &Roster)| {
-            let is_complete =
-                roster.epoch == receipt.epoch || term_of(roster.epoch) == complete.promotion.term;
-            let needed = asked.map(|level| needed(level, roster)).or(roster.granted);
-            is_complete
-                && needed
-                    .is_some_and(|needed| confirmations.names(roster, wanted).count() >= needed)
-        };
-        let current = state
-            .confirmations
-            .as_ref()
-            .map(|confirmations| (confirmations, &state.file.record.roster));
-        let retired = state.retired.as_ref().filter(|(epoch, ..)| *epoch == receipt.epoch);
-        if current
-            .into_iter()
-            .chain(retired.map(|(_, confirmations, roster)| (confirmations, roster)))
-            .any(is_confirmed)
-        {
-            return Some(self.has(receipt));
-        }
-        let is_enough = asked
-            .is_none_or(|level| needed_of(level, complete.members.len() - 1) <= complete.needed);
-        let is_inherited = complete.promotion.term > term_of(receipt.epoch)
-            && complete.promotion.term == term_of(self.position().epoch);
-        (is_inherited && is_enough).then(|| self.has(receipt))
-    }
-
-    fn degrade(&self, receipt: Position) -> bool {
+    /// Makes an answer safe that wrote nothing, began at `before` and has just ended: a linearizable read, or a write that
+    /// found nothing to change. Followers confirm a new beat, so this node was still the leader, and they confirm all that
+    /// the client can have seen, so no promotion undoes it.
+    pub(super) async fn acknowledge_answer(&self, before: Position, demand: Demand) -> Result<()> {
         let membership = &self.shared().membership;
-        let mut state = membership.state();
-        let leads = state.confirmations.is_some() && self.has(receipt);
-        if leads && !std::mem::replace(&mut state.degraded, true) {
-            state.degraded_at = receipt.version;
-            tracing::warn!(database = %self.options().name, "too few followers confirm: acknowledging at disk until they are back");
-            membership.confirmed.send_replace(());
-        }
-        leads
-    }
-
-    /// Makes a read linearizable that began at `before` and has just ended. Followers confirm a new beat, so this node
-    /// was still the leader, and they confirm all that the read can have seen, so no promotion undoes it.
-    pub(super) async fn confirm_read(&self, before: Position, within: Duration) -> Result<()> {
-        let (membership, level) = (&self.shared().membership, self.policy());
-        if level <= Level::Disk && !membership.is_managed() {
+        let Some(demand) = self.demand_on_followers(demand) else { return Ok(()) };
+        if demand.level.unwrap_or_else(|| self.policy()) <= Level::Disk && !membership.is_managed()
+        {
             return Ok(());
         }
-        let unconfirmed = || {
-            Error::unavailable("LEADER_UNCONFIRMED", "too few followers confirm that this node is still the leader")
-                .hint("try again, or read with `Syncline-Read: writer`; `syncline status` shows the followers")
-        };
         // A read can see a commit a moment before the writer publishes its position.
-        self.confirm().map_err(|_| unconfirmed())?.get().await?;
-        let (seen, beat) = {
-            let mut state = membership.state();
-            state.beat += 1;
-            (self.position(), state.beat)
-        };
-        membership.news.send_replace(());
-        if seen.epoch == before.epoch && self.confirmed(seen, beat, level, false, within).await {
+        let flushed = self.confirm().map_err(|_| unconfirmed())?.get();
+        self.unless_stalled(flushed).await??;
+        let seen = self.position();
+        let beat = self.begin_beat();
+        if seen.epoch == before.epoch
+            && self.wait_until_acknowledged(Subject::Answer(seen, beat), demand).await
+        {
             return Ok(());
         }
         Err(unconfirmed())
     }
 
-    pub(crate) async fn last_writes_confirmed(&self) {
-        if self.shared().membership.state().can_confirm() {
-            self.confirmed(self.position(), 0, self.policy(), true, DRAIN).await;
+    /// Asks the followers whether this node still leads. If so, its copy was fresh when the call began.
+    pub(super) async fn verify_leadership(&self, within: Duration) -> bool {
+        let began = Instant::now();
+        let wanted = Confirmed { version: Version(0), beat: self.begin_beat() };
+        let is_verified = |state: &MemberState| {
+            let Leadership::Leading(led) = &state.leadership else { return Some(false) };
+            let confirmed = led.confirmations.names(&state.file.record.roster, wanted).count();
+            (confirmed >= state.needed()).then_some(true)
+        };
+        let is_verified = self.wait_for(within, is_verified).await;
+        if is_verified {
+            self.shared().was_fresh(began.elapsed());
         }
+        is_verified
+    }
+
+    fn begin_beat(&self) -> u64 {
+        let membership = &self.shared().membership;
+        let beat = membership.state().next_beat();
+        membership.news.send_replace(());
+        beat
+    }
+
+    /// Ends a wait for the disk once that has stalled.
+    pub(in crate::engine) async fn unless_stalled<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T> {
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = self.shared().membership.disk.stalled() => Err(disk_stalled()),
+        }
+    }
+
+    /// Among many writers, `all` means the shared log.
+    fn asks_for_shared_log(&self, demand: Demand) -> bool {
+        self.shared().exchange.is_some()
+            && demand.level.unwrap_or_else(|| self.policy()) == Level::All
+    }
+
+    fn demand_on_followers(&self, demand: Demand) -> Option<Demand> {
+        if !self.asks_for_shared_log(demand) {
+            return Some(demand);
+        }
+        let has_followers =
+            !self.shared().membership.state().file.record.roster.followers.is_empty();
+        has_followers.then_some(Demand { level: None, ..demand })
+    }
+
+    /// The one place where clients wait for followers. False if the outcome is still open when the wait ends.
+    async fn wait_until_acknowledged(&self, subject: Subject, demand: Demand) -> bool {
+        let options = self.options();
+        let level = demand.level.unwrap_or_else(|| self.policy());
+        let is_managed = self.shared().membership.is_managed();
+        if level <= Level::Disk && !is_managed {
+            return true;
+        }
+        let may_degrade =
+            demand.level.is_none() && options.replication.on_timeout == OnTimeout::Degrade;
+        let within = demand.timeout.unwrap_or(options.limits.busy_timeout);
+        let began = Instant::now();
+        let decide =
+            |state: &MemberState| match self.decision(state, subject, demand, level, may_degrade) {
+                Decision::Acknowledged => Some(self.has(subject.position())),
+                Decision::Never => Some(false),
+                Decision::Wait => None,
+            };
+        if self.wait_for(within, decide).await {
+            return true;
+        }
+
+        if may_degrade {
+            // In a cluster this only asks for an epoch with w = 0, which the write then waits for.
+            let is_patient = within >= DEGRADE_AFTER.min(options.limits.busy_timeout);
+            return is_patient
+                && self.degrade(subject.position())
+                && self.wait_for(within, decide).await;
+        }
+
+        // A follower repeats a schema step, and a large commit needs its time on a thin link.
+        while demand.timeout.is_none() && began.elapsed() < options.limits.schema_statement {
+            {
+                let state = self.shared().membership.state();
+                if let Some(is_acknowledged) = decide(&state) {
+                    return is_acknowledged;
+                }
+                if !are_followers_at_work(&state, level) {
+                    return false;
+                }
+            }
+            if self.wait_for(PROGRESS_EVERY, decide).await {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn decision(
+        &self,
+        state: &MemberState,
+        subject: Subject,
+        demand: Demand,
+        level: Level,
+        may_degrade: bool,
+    ) -> Decision {
+        let position = subject.position();
+        let beat = match subject {
+            Subject::Commit(_) => 0,
+            Subject::Answer(_, beat) => beat,
+        };
+        let roster = &state.file.record.roster;
+        let evidence = Evidence {
+            epoch: position.epoch,
+            wanted: Confirmed { version: position.version, beat },
+            current: state
+                .leadership
+                .epoch()
+                .map(|led| Tally { confirmations: &led.confirmations, roster }),
+            retired: state
+                .retired
+                .as_ref()
+                .map(|(confirmations, roster)| Tally { confirmations, roster }),
+        };
+        if !self.shared().membership.is_managed() {
+            return decision::by_own_followers(
+                &evidence,
+                level,
+                may_degrade && state.leadership.is_degraded(),
+            );
+        }
+        if let Subject::Answer(..) = subject {
+            return decision::by_own_followers(&evidence, level, false);
+        }
+        let complete = state.cluster.complete.as_ref().map(|grant| CompleteEpoch {
+            term: grant.promotion.term,
+            followers: grant.members.len() - 1,
+            needed: grant.needed,
+        });
+        decision::in_cluster(&evidence, demand.level, complete, term_of(self.position().epoch))
+    }
+
+    /// False if this node no longer leads, or no longer has the write.
+    fn degrade(&self, receipt: Position) -> bool {
+        let membership = &self.shared().membership;
+        let mut state = membership.state();
+        let Some(led) = state.leadership.epoch_mut().filter(|_| self.has(receipt)) else {
+            return false;
+        };
+        if led.degraded_at.is_none() {
+            led.degraded_at = Some(receipt.version);
+            tracing::warn!(database = %self.options().name, "too few followers confirm: acknowledging at disk until they are back");
+            membership.announce(&state);
+        }
+        true
+    }
+
+    pub(crate) async fn last_writes_confirmed(&self) {
+        let head = Subject::Commit(self.position());
+        let demand = Demand { level: None, timeout: Some(DRAIN) };
+        let level = self.policy();
+        let is_done = |state: &MemberState| {
+            let is_waiting = state.can_confirm()
+                && !state.leadership.is_degraded()
+                && self.decision(state, head, demand, level, false) == Decision::Wait;
+            (!is_waiting).then_some(true)
+        };
+        self.wait_for(DRAIN, is_done).await;
     }
 
     /// Before the server closes its connections: refuses new writes that would wait for followers, and lets the accepted
@@ -200,32 +315,6 @@ impl Database {
 
     pub(crate) fn set_draining(&self, is_draining: bool) {
         self.shared().membership.state().is_draining = is_draining;
-    }
-
-    /// False after `within`, or as soon as this node stops leading.
-    async fn confirmed(
-        &self,
-        position: Position,
-        beat: u64,
-        level: Level,
-        may_degrade: bool,
-        within: Duration,
-    ) -> bool {
-        if level <= Level::Disk {
-            return true;
-        }
-        let wanted = Confirmed { version: position.version, beat };
-        let decided = |state: &MemberState| {
-            let Some(confirmations) = &state.confirmations else {
-                let retired = state.retired.as_ref().filter(|(epoch, ..)| *epoch == position.epoch);
-                return Some(retired.is_some_and(|(_, confirmations, roster)| {
-                    confirmations.satisfy(level, roster, wanted)
-                }));
-            };
-            let is_reached = confirmations.satisfy(level, &state.file.record.roster, wanted);
-            (is_reached || (may_degrade && state.degraded)).then(|| self.has(position))
-        };
-        self.wait_for(within, decided).await
     }
 
     /// Asks `decide` after every confirmation until it has an answer. False after `within`.
@@ -253,9 +342,11 @@ impl Database {
     /// The followers that have confirmed a write to this leader; none if this node does not lead followers.
     pub(crate) fn confirmed_by(&self, receipt: Position) -> Option<Vec<String>> {
         let state = self.shared().membership.state();
-        let confirmations = state.confirmations.as_ref().filter(|_| state.file.anchor.is_some())?;
+        let led = state.leadership.epoch().filter(|_| state.file.anchor.is_some())?;
         let wanted = Confirmed { version: receipt.version, beat: 0 };
-        Some(confirmations.names(&state.file.record.roster, wanted).map(str::to_owned).collect())
+        Some(
+            led.confirmations.names(&state.file.record.roster, wanted).map(str::to_owned).collect(),
+        )
     }
 
     /// The level that a write has reached by now, if this node leads followers.
@@ -280,20 +371,18 @@ impl Database {
     pub(crate) fn stop_confirming(&self) {
         let membership = &self.shared().membership;
         let mut state = membership.state();
-        if let Some(confirmations) = state.confirmations.take() {
-            let roster = state.file.record.roster.clone();
-            state.retired = Some((roster.epoch, confirmations, roster));
+        if let Some(led) = state.leadership.retire() {
+            state.retired = Some((led.confirmations, state.file.record.roster.clone()));
         }
-        (state.cluster.is_cut_off, state.cluster.has_epoch_ended) = (false, false);
-        (state.degraded, state.tail) = (false, Tail::default());
-        membership.confirmed.send_replace(());
+        state.tail = Tail::default();
+        membership.announce(&state);
     }
 
     /// Records how far this copy is vouched for. A copy that is found behind that was restored.
     pub(crate) fn save_membership(&self) {
         let (shared, membership) = (self.shared(), &self.shared().membership);
         let mut state = membership.state();
-        if state.confirmations.is_some() {
+        if state.leadership.leads() {
             state.file.record.vouched = shared.durable();
         }
         drop(state);
@@ -301,4 +390,11 @@ impl Database {
             tracing::warn!(database = %shared.options.name, %error, "could not save the member file");
         }
     }
+}
+
+/// Whether enough followers for `level` have said lately that they are applying what they get.
+fn are_followers_at_work(state: &MemberState, level: Level) -> bool {
+    let Leadership::Leading(led) = &state.leadership else { return false };
+    let roster = &state.file.record.roster;
+    led.able(roster).filter(|contact| contact.reports_ability).count() >= needed(level, roster)
 }

@@ -8,6 +8,7 @@ use crate::dial::{beside, timer};
 use crate::engine::options::Role;
 use crate::engine::state::exchange::Exchange;
 use crate::error::{Error, Result};
+use crate::store::disk_watch::disk_stalled;
 
 /// A request to a node that has no copy yet waits this long for it.
 const FIRST_COPY: Duration = Duration::from_secs(2);
@@ -43,6 +44,9 @@ impl Database {
         {
             Box::pin(wait_for_stream(exchange)).await;
         }
+        if self.shared().membership.disk.is_stalled() && self.role() == Role::Writer {
+            return Err(disk_stalled());
+        }
         match self.try_admit().filter(|_| !self.leads_asleep()) {
             Some(admission) => Ok(admission),
             None => {
@@ -59,8 +63,8 @@ impl Database {
         let (admission, membership) = (self.0.admitted.clone(), &self.shared().membership);
         let is_changing = *membership.changing_role.borrow();
         let is_unconfirmed = membership.is_managed() && {
-            let cluster = &membership.state().cluster;
-            cluster.is_cut_off || cluster.has_epoch_ended
+            let leadership = &membership.state().leadership;
+            leadership.is_cut_off() || leadership.has_ended()
         };
         (!is_changing && !is_unconfirmed).then_some(admission)
     }

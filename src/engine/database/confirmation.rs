@@ -63,7 +63,7 @@ impl Database {
     }
 
     /// For a write that the stream has brought back. Blocks on storage.
-    fn verdict(&self, receipt: Position) -> Result<Confirmation> {
+    fn outcome_in_stream(&self, receipt: Position) -> Result<Confirmation> {
         let tag = lock(&self.shared().lineage).at(receipt.version).map_or(0, |epoch| epoch.tag.0);
         let id = rejected_id(TransactionId { tag, version: receipt.version.0 });
         // In this order: a discard between the two reads moves the id from the first table to the second.
@@ -75,7 +75,7 @@ impl Database {
     }
 
     pub(super) fn is_kept(&self, receipt: Position) -> bool {
-        matches!(self.verdict(receipt), Ok(Confirmation::Confirmed))
+        matches!(self.outcome_in_stream(receipt), Ok(Confirmation::Confirmed))
     }
 
     /// For a receipt of this writer; none unless the preset is `writers`. Blocks on storage.
@@ -91,7 +91,7 @@ impl Database {
         if receipt.version.0 > confirmed || !self.has(receipt) {
             return Ok(Some(Confirmation::Unconfirmed));
         }
-        self.verdict(receipt).map(Some)
+        self.outcome_in_stream(receipt).map(Some)
     }
 
     pub(super) async fn wait_until_confirmed(
@@ -112,7 +112,7 @@ impl Database {
             return Err(Error::new(Kind::Unknown, "OUTCOME_UNKNOWN", format!("the write {receipt} is on this writer's disk, but the stream has not confirmed it"))
                 .hint("ask with this receipt later; `syncline status` shows the queue"));
         }
-        let held = match self.verdict(receipt)? {
+        let held = match self.outcome_in_stream(receipt)? {
             Confirmation::Confirmed => return Ok(()),
             Confirmation::Held(id) => self.merge_state::<Rejected>(REJECTED, Some(id))?.pop(),
             Confirmation::Unconfirmed | Confirmation::Discarded => None,

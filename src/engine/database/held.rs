@@ -1,6 +1,7 @@
 //! Held commits: listing, discarding and replaying them.
 
 use super::Database;
+use super::acknowledge::Demand;
 use crate::change::{
     BodyReader, Change, Decoder, Position, SchemaStep, Timestamp, ValueRef, Version,
 };
@@ -130,7 +131,7 @@ impl Database {
 
     async fn replay_acknowledged(&self, body: Vec<u8>) -> Result<Position> {
         let position = self.write_queue()?.task(move |leader| leader.replay(&body)).get().await?;
-        self.acknowledge(position, None, self.options().limits.busy_timeout).await?;
+        self.acknowledge(position, Demand { level: None, timeout: None }).await?;
         Ok(position)
     }
 }

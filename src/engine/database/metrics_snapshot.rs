@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::Database;
+use super::verdict::Grade;
 use crate::change::{Timestamp, Version};
 use crate::engine::options::Role;
 use crate::engine::read::pool::OpenTransactions;
@@ -22,13 +23,15 @@ pub struct MetricsSnapshot {
     pub at: Timestamp,
     /// How it was doing.
     pub state: State,
+    /// The grade of its health.
+    pub grade: Grade,
     /// Where this copy stood.
     pub version: Version,
     /// The last version at which stored rows were recounted and agreed.
     pub verified: Version,
     /// Commits that this copy lacked of its source; at a writer: that its slowest reader lacked.
     pub behind: u64,
-    /// How old this copy might have been; zero at a writer.
+    /// How old this copy might have been.
     pub stale: Duration,
     /// Groups that were made durable by then, since start.
     pub groups: u64,
@@ -84,9 +87,11 @@ impl Database {
         let shared = self.shared();
         let version = self.position().version;
         let (groups, times) = shared.counters.commits.read();
+        let verdict = self.verdict();
         MetricsSnapshot {
             at: shared.now(),
-            state: shared.reported_health().state,
+            state: verdict.state(shared.reported_health()).state,
+            grade: verdict.grade,
             version,
             verified: self.verified(),
             behind: match self.role() {

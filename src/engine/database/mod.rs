@@ -6,6 +6,7 @@
 //! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | what an operator inspects and mends |
+//! | `verdict` | the one judgement of a database's health |
 //! | `status`, `replication_status`, `queue_status`, `metrics_snapshot` | what a node reports |
 //! | `confirmation`, `conflicts`, `rejected`, `writers_status` | one of many writers |
 //! | `locks`, `system_write` | locks, and what they share with spanning transactions |
@@ -26,6 +27,7 @@ pub(super) mod replication_status;
 pub(super) mod session;
 pub(super) mod status;
 pub(super) mod system_write;
+pub(super) mod verdict;
 pub(super) mod verify;
 pub(super) mod writers_status;
 
@@ -35,7 +37,7 @@ use std::time::Duration;
 
 use crate::background::{Background, StopSignal};
 use crate::change::member::MemberId;
-use crate::change::{Position, Timestamp, Version};
+use crate::change::{Position, Version};
 use crate::engine::follow::follower::{Follower, no_copy};
 use crate::engine::follow::thread::FollowerThread;
 use crate::engine::options::{DatabaseOptions, Role};
@@ -48,13 +50,16 @@ use crate::engine::state::task::{TaskResult, closing, no_thread};
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
 use crate::engine::write::write_queue::{WriteQueue, WriterThread};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::ship::Report;
 use crate::ship::channel::Channels;
 use crate::store::sqlite::ReadConnection;
 
 /// By then the server around a database that has just opened answers.
 const FIRST_TURN: Duration = Duration::from_millis(100);
+
+/// How long a read with `max-stale` waits for a leader's followers.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which side of a restore to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,13 +224,29 @@ impl Database {
         Version(self.0.shared.counters.verified.load(Ordering::Relaxed))
     }
 
-    /// How old this copy may be; zero at a writer. Cheap: it is asked with every answer.
+    /// How old this copy may be. At a leader that waits for followers, it is the time since they last confirmed that it
+    /// leads; at any other writer, zero while its fence holds. Cheap: it is asked with every answer.
     pub fn stale(&self) -> Duration {
-        let shared = &self.0.shared;
-        if shared.role() == Role::Writer {
-            return Duration::ZERO;
+        self.0.shared.stale()
+    }
+
+    /// Fails with `STALE` if this copy may be older than `limit`. A leader first asks its followers.
+    pub(crate) async fn ensure_fresh(
+        &self,
+        limit: Duration,
+        timeout: Option<Duration>,
+    ) -> Result<()> {
+        if self.stale() <= limit {
+            return Ok(());
         }
-        shared.now().since(Timestamp(shared.source.fresh_at.load(Ordering::Relaxed)))
+        let within = timeout.unwrap_or(VERIFY_TIMEOUT);
+        let can_ask = self.role() == Role::Writer && self.shared().membership.relies_on_followers();
+        if can_ask && Box::pin(self.verify_leadership(within)).await {
+            return Ok(());
+        }
+        let message = format!("this copy may be {} ms old", self.stale().as_millis());
+        Err(Error::new(Kind::Behind, "STALE", message)
+            .hint("ask for more staleness, another node, or Syncline-Read: writer"))
     }
 
     /// Where writes go, if not here.

@@ -60,12 +60,10 @@ impl Database {
         let state = shared.membership.state();
         state.file.anchor?;
         let follower = |ListedFollower { contact, counts }: &ListedFollower| {
-            let confirmed = state
-                .confirmations
-                .as_ref()
-                .and_then(|all| all.of(contact.id))
-                .map(|has| has.version.0);
-            let heard = state.heard.get(&contact.id).filter(|_| state.confirmations.is_some());
+            let led = state.leadership.epoch();
+            let confirmed =
+                led.and_then(|led| led.confirmations.of(contact.id)).map(|has| has.version.0);
+            let heard = led.and_then(|led| led.followers.get(&contact.id)?.heard);
             FollowerStatus {
                 node: contact.name.clone(),
                 member: contact.id.to_string(),
@@ -92,7 +90,7 @@ impl Database {
             leader,
             source: state.source.as_ref().map(|(url, _)| url.clone()),
             ship: ship.into(),
-            degraded: state.degraded,
+            degraded: state.leadership.is_degraded(),
             needed: state.file.record.roster.granted,
             needs_decision: state.disputed.is_some(),
             note: Some(state.note.clone())

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::Database;
+use super::acknowledge::Demand;
 use super::admission::Admission;
 use crate::acknowledge::Level;
 use crate::change::{Position, RequestId, quoted};
@@ -200,9 +201,7 @@ impl Session {
 
     /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK succeeds.
     fn refuse_lost(&mut self, program: &ClassifiedProgram, why: fn() -> Error) -> Result<Outcome> {
-        let ends =
-            program.has_control(|control| matches!(control, Control::Commit | Control::Rollback));
-        self.open = (!ends).then_some(SessionTransaction::Lost(why));
+        self.open = (!ends_transaction(program)).then_some(SessionTransaction::Lost(why));
         match program.kinds[..] {
             [StatementKind::Control(Control::Rollback)] => Ok(Outcome {
                 steps: vec![StepOutcome::Done(Default::default())],
@@ -243,9 +242,11 @@ impl Session {
             Some((outcome, stream)) => {
                 self.stream = stream;
                 if let Some(before) = unconfirmed {
-                    let within =
-                        options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-                    let confirmed = Box::pin(self.database.confirm_read(before, within)).await;
+                    // Naming the level keeps a degraded leader from waiving it.
+                    let demand =
+                        Demand { level: Some(self.database.policy()), timeout: options.timeout };
+                    let confirmed =
+                        Box::pin(self.database.acknowledge_answer(before, demand)).await;
                     confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
                 }
                 Ok(outcome)
@@ -287,15 +288,13 @@ impl Session {
             self.database.reached(receipt, within).await?;
         }
         if let Some(limit) = asked.max_stale {
-            let stale = self.database.stale();
-            if stale > limit {
-                let message = format!("this copy may be {} ms old", stale.as_millis());
-                return Err(Error::new(Kind::Behind, "STALE", message)
-                    .hint("ask for more staleness, another node, or Syncline-Read: writer"));
-            }
+            self.database.ensure_fresh(limit, options.timeout).await?;
         }
-        if asked.linearizable && self.database.policy() <= Level::Disk {
-            self.database.confirm()?.get().await?;
+        if asked.linearizable {
+            Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
+            if self.database.policy() <= Level::Disk {
+                self.database.unless_stalled(self.database.confirm()?.get()).await??;
+            }
         }
         Ok(())
     }
@@ -346,10 +345,17 @@ impl Session {
         let asked = by_header.or(self.stream.acknowledge);
         let level = asked.unwrap_or_else(|| self.database.policy());
         self.database.check_level(level)?;
-        // In a cluster, even "nothing had to change" must not rest on commits that a failover undoes.
-        let is_strict = level > Level::Disk && self.database.shared().membership.is_managed();
-        let linearizable = (is_strict || self.read_options(options).linearizable)
-            .then(|| self.database.position());
+        // Even "nothing had to change" must not rest on commits that a failover undoes.
+        let is_linearizable = self.read_options(options).linearizable;
+        let is_strict = is_linearizable || level > Level::Disk || self.system.is_some();
+        let before = is_strict.then(|| self.database.position());
+        let answer_demand = Demand {
+            level: if is_linearizable { Some(level.max(self.database.policy())) } else { asked },
+            timeout: options.timeout,
+        };
+        let has_end =
+            program.has_control(|control| matches!(control, Control::Commit | Control::Rollback));
+        let may_stay_open = (self.open.is_some() || program.may_write_later()) && !has_end;
         // The writer only syncs: followers are waited for below.
         let level = level.min(Level::Disk);
         if transaction.is_none() {
@@ -366,14 +372,19 @@ impl Session {
         let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
         let ran = match sent {
             Err(refused) => Err(refused),
-            Ok(()) => match answer.await {
-                Ok(JobReply { ran: Err(error), program })
+            Ok(()) => match self.database.unless_stalled(answer).await {
+                Ok(Ok(JobReply { ran: Err(error), program }))
                     if error.code() == "TRANSACTION_TIMEOUT" =>
                 {
                     return self.refuse_lost(&program, transaction_gone);
                 }
-                Ok(reply) => reply.ran,
-                Err(_) => Err(closing()),
+                Ok(Ok(reply)) => reply.ran,
+                Ok(Err(_)) => Err(closing()),
+                Err(_) => {
+                    self.open =
+                        may_stay_open.then_some(SessionTransaction::Lost(transaction_aborted));
+                    return Err(stalled_in_write());
+                }
             },
         };
         let JobResult { mut outcome, stream, transaction } =
@@ -386,9 +397,9 @@ impl Session {
             TransactionAfter::Aborted => Some(SessionTransaction::Lost(transaction_aborted)),
         };
         if let Some(receipt) = outcome.receipt {
-            self.acknowledge(receipt, by_header, deadline).await?;
-        } else if let (Some(before), None) = (linearizable, &self.open) {
-            let confirmed = Box::pin(self.database.confirm_read(before, deadline)).await;
+            self.acknowledge(receipt, by_header, answer_demand.timeout).await?;
+        } else if let (Some(before), None) = (before, &self.open) {
+            let confirmed = Box::pin(self.database.acknowledge_answer(before, answer_demand)).await;
             confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         }
         Ok(outcome)
@@ -398,19 +409,20 @@ impl Session {
         &mut self,
         receipt: Position,
         by_header: Option<Level>,
-        within: Duration,
+        timeout: Option<Duration>,
     ) -> Result<()> {
         // A transaction keeps the level that it began with, unless its end asks for more.
         let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
         if receipt.version > self.database.shared().durable()
             && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
         {
-            let flushed = async { self.database.confirm()?.get().await };
+            let flushed =
+                async { self.database.unless_stalled(self.database.confirm()?.get()).await? };
             flushed.await.map_err(|error| outcome_unknown(&error))?;
         }
         // The next epoch may be what acknowledges this write.
         self.release_admission();
-        self.database.acknowledge(receipt, asked, within).await
+        self.database.acknowledge(receipt, Demand { level: asked, timeout }).await
     }
 
     /// A transaction that has read so far goes on at the writer: the same savepoints, and only if
@@ -507,6 +519,29 @@ impl Session {
     pub fn receipt(&self) -> Option<Position> {
         self.stream.receipt
     }
+}
+
+/// Whether the program reaches a COMMIT or ROLLBACK if all its other steps fail.
+fn ends_transaction(program: &ClassifiedProgram) -> bool {
+    let mut outcomes = Vec::new();
+    for (step, kind) in program.iter() {
+        let is_end = matches!(kind, StatementKind::Control(Control::Commit | Control::Rollback));
+        if is_end && step.runs(&outcomes, false) {
+            return true;
+        }
+        // Conditions take a skipped step for a failed one.
+        outcomes.push(StepOutcome::Skipped);
+    }
+    false
+}
+
+fn stalled_in_write() -> Error {
+    Error::new(
+        Kind::Unknown,
+        "OUTCOME_UNKNOWN",
+        "this node's disk stalled while the write was under way",
+    )
+    .hint("repeat with the same Idempotency-Key, at another node")
 }
 
 fn writer_demoted() -> Error {

@@ -7,6 +7,7 @@ use super::Database;
 use super::locks::Lock;
 use super::queue_status::QueueStatus;
 use super::replication_status::ReplicationStatus;
+use super::verdict::{Grade, STUCK_AFTER, Verdict};
 use super::writers_status::WritersStatus;
 use crate::acknowledge::Level;
 use crate::change::layout::is_system_table;
@@ -45,8 +46,11 @@ pub struct Status {
     pub source_version: Version,
     /// Whether it does what its role is for: a writer writes, a reader has a copy to read from.
     pub is_usable: bool,
-    /// How old this copy may be: time since it last was known to have everything; zero at a writer, none while
-    /// there is no copy.
+    /// Whether clients may be sent here at all. A writer over a backing database also has to be able to write.
+    pub is_ready: bool,
+    /// Its health, with all that is wrong.
+    pub health: Verdict,
+    /// How old this copy may be: time since it last was known to have everything; none while there is no copy.
     pub stale: Option<Duration>,
     /// When "done" is said.
     pub acknowledge: Level,
@@ -90,7 +94,7 @@ pub struct PreparedTransaction {
 impl PreparedTransaction {
     /// Whether it is older than a failover explains.
     pub fn is_stuck(&self) -> bool {
-        self.age_ms > 10_000
+        u128::from(self.age_ms) > STUCK_AFTER.as_millis()
     }
 }
 
@@ -98,14 +102,30 @@ impl Database {
     /// Everything `status` shows. Blocks on storage.
     pub fn status(&self) -> Status {
         let shared = self.shared();
-        let (counters, health) = (&shared.counters, shared.reported_health());
+        let counters = &shared.counters;
         let position = self.position();
         let mut tables = self.tables().unwrap_or_default();
         let [conflicts, rejected, locks, prepared] = [CONFLICTS, REJECTED, LOCKS, PREPARED]
             .map(|wanted| tables.iter().find(|(name, ..)| name == wanted).map_or(0, |it| it.1));
         tables.retain(|(name, ..)| !is_system_table(name));
         let source = shared.source.version.load(Ordering::Relaxed);
-        let (role, has_copy) = (shared.role(), shared.serving.file().is_ok());
+        let role = shared.role();
+        let has_copy = shared.serving.file().is_ok();
+        let prepared = (prepared > 0).then(|| self.prepared().ok()?).flatten().map(|row| {
+            PreparedTransaction {
+                id: row.id.version,
+                decider: row.decider,
+                age_ms: shared.now().since(row.at).as_millis() as u64,
+            }
+        });
+        let mut verdict = self.verdict();
+        // Only a leader knows of its prepared part without reading it.
+        if prepared.as_ref().is_some_and(PreparedTransaction::is_stuck) {
+            verdict.add_stuck_transaction();
+        }
+        let health = verdict.state(shared.reported_health());
+        let unusable_from = if role == Role::Writer { Grade::ReadOnly } else { Grade::Unavailable };
+        let is_ready = shared.membership.has_own_disk() || shared.state().is_usable(role);
         Status {
             name: shared.options.name.clone(),
             role,
@@ -115,7 +135,9 @@ impl Database {
             verified: self.verified(),
             verified_at: moment(&counters.verified_when),
             source_version: if role == Role::Writer { position.version } else { Version(source) },
-            is_usable: has_copy && shared.state().is_usable(role),
+            is_usable: verdict.grade < unusable_from,
+            is_ready: is_ready && verdict.grade < Grade::Unavailable,
+            health: verdict,
             stale: has_copy.then(|| self.stale()),
             acknowledge: shared.membership.level(&shared.options),
             writer: self.writer_url(),
@@ -131,13 +153,7 @@ impl Database {
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
-            prepared: (prepared > 0).then(|| self.prepared().ok()?).flatten().map(|row| {
-                PreparedTransaction {
-                    id: row.id.version,
-                    decider: row.decider,
-                    age_ms: shared.now().since(row.at).as_millis() as u64,
-                }
-            }),
+            prepared,
         }
     }
 

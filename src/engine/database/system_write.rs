@@ -1,16 +1,20 @@
 //! Writes and reads the tables behind locks and spanning transactions.
 
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use super::Database;
 use super::session::{RequestOptions, Session};
 use crate::acknowledge::Level;
 use crate::change::{Position, Value};
+use crate::dial::timer;
 use crate::engine::sql::program::StepOutcome;
 use crate::engine::state::lock;
 use crate::engine::write::job::{Schedule, SystemWrite};
 use crate::engine::write::run::Runner;
 use crate::error::{Error, Result};
+
+const PREPARED_POLL: Duration = Duration::from_millis(1);
 
 pub(crate) struct SystemCall {
     pub session: Session,
@@ -43,8 +47,7 @@ impl Database {
         }
         options.acknowledge =
             options.acknowledge.max(Some(Level::Disk)).filter(|level| *level > self.policy());
-        // Even an answer that wrote nothing must not rest on commits that a failover undoes.
-        options.read.linearizable = true;
+
         let result = Arc::new(Mutex::new(None));
         let slot = result.clone();
         let work = Box::new(move |runner: &mut Runner<'_>| {
@@ -62,6 +65,28 @@ impl Database {
                 outcome.receipt.unwrap_or_else(|| self.position()),
             )),
         }
+    }
+
+    /// Waits until the part that is prepared now has been applied or dropped. Its client may have heard "done" already.
+    pub(super) async fn wait_for_prepared_part(&self, timeout: Option<Duration>) -> Result<()> {
+        let prepared_since = || *lock(&self.shared().coordination.prepared_since);
+        let Some(part) = prepared_since() else { return Ok(()) };
+        let deadline = Instant::now() + timeout.unwrap_or(self.options().limits.busy_timeout);
+        let undecided = || {
+            Error::unavailable(
+                "TRANSACTION_UNDECIDED",
+                "a transaction over several databases has yet to be finished here",
+            )
+            .hint("try again; `syncline status` shows which database has to decide it")
+        };
+        while prepared_since() == Some(part) {
+            if Instant::now() >= deadline {
+                return Err(undecided());
+            }
+            timer(PREPARED_POLL).await;
+        }
+        // A writer that stops forgets its part too.
+        self.write_queue().map(drop).map_err(|_| undecided())
     }
 
     /// The first `columns` of each row; none if the table was never needed. Blocks on storage.

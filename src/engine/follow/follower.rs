@@ -125,15 +125,16 @@ impl Follower {
             .and_then(|()| self.upstream.caught_up().map_err(HealError::writing));
         let unreachable = matches!(&polled, Err(HealError::Source(error)) if !is_damage(error));
         shared.source.unreachable.store(unreachable, Ordering::Relaxed);
+        shared
+            .source
+            .cannot_apply
+            .store(matches!(&polled, Err(HealError::Copy(_))), Ordering::Relaxed);
         match polled {
             Ok(_) if self.damaged.is_some() => {}
             // The poll was interrupted.
             Err(HealError::Source(error)) if error.code() == "CLOSING" => self.is_due = true,
             Ok(age) => {
-                shared.source.fresh_at.store(
-                    shared.now().0.saturating_sub(age.as_micros() as u64),
-                    Ordering::Relaxed,
-                );
+                shared.was_fresh(age);
                 shared.set_health(State::Ok, "");
                 self.trim();
             }
@@ -146,6 +147,13 @@ impl Follower {
             }
             Err(HealError::Copy(error)) if error.code() == "DISK_FULL" => {
                 shared.set_health(State::DiskFull, error.to_string());
+                if let Some(replica) =
+                    self.replica.as_mut().filter(|_| shared.membership.disk.is_low())
+                {
+                    // The failed commit has left its pages in the write-ahead log.
+                    let _ = replica.store.checkpoint_rest(true);
+                    self.trim();
+                }
                 return Err(error);
             }
             Err(HealError::Copy(error)) if error.kind() == Kind::Storage => {

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 
 use super::leader::OwnDiskLeader;
 use super::promote::{SEAL_TIMEOUT, take_replica};
 use super::transitions::{
-    HELLO_TIMEOUT, ask, follow, seal, start_writer, stop_leading, while_clients_wait,
+    HELLO_TIMEOUT, ask, ask_one, follow, seal, start_writer, stop_leading, while_clients_wait,
 };
 use crate::acknowledge::confirmations::Confirmed;
 use crate::change::Tag;
@@ -67,8 +69,22 @@ impl Candidacy {
             SEAL_TIMEOUT
         };
         while_clients_wait(shared, || {
-            let sealed = seal_members(database, &ballots, &granted, within)?;
-            let furthest = grant::furthest(&proposed, &sealed, self.mandate).map_err(refusal)?;
+            let is_enough = |sealed: &[NodeView]| {
+                let followers =
+                    sealed[1..].iter().filter(|node| granted.lists(node.contact.id)).count();
+                self.mandate != Mandate::AcceptLoss
+                    && followers >= granted.needed
+                    && grant::furthest(&proposed, sealed, self.mandate).is_ok()
+            };
+            let timeouts = SealTimeouts { within, grace: manager.channels.lease };
+            let sealed = seal_members(database, &ballots, &granted, timeouts, is_enough)?;
+            let furthest = grant::furthest(&proposed, &sealed, self.mandate).map_err(
+                |obstacle| match obstacle {
+                    // Enough members answered in step 1, so no write is lost.
+                    Obstacle::Missing(names) => not_sealed(&names),
+                    other => refusal(other),
+                },
+            )?;
             let replica = take_replica(database, granted.promotion, furthest)?;
             let stop = |error: &Error| shared.storage_failed(error);
             let leader = OwnDiskLeader::new(replica, Some((granted.promotion, granted.roster())))
@@ -108,16 +124,22 @@ impl Candidacy {
 
     /// Step 1. This node's ballot comes first.
     fn canvass(&self, database: &Database) -> Vec<Ballot> {
-        let ask_one = async |url: &String| {
+        let canvass_one = async |url: &String| {
             let link = &database.shared().membership.link;
             let mut ballot: Ballot =
                 link.call(url, &PeerRequest::Canvass, HELLO_TIMEOUT).await.ok()?;
             ballot.view.contact.url.clone_from(url);
             Some(ballot)
         };
-        let others = complete(join_all(self.urls.iter().map(ask_one)));
+        let others = complete(join_all(self.urls.iter().map(canvass_one)));
         std::iter::once(database.ballot()).chain(others.into_iter().flatten()).collect()
     }
+}
+
+struct SealTimeouts {
+    within: Duration,
+    /// How long the other followers get once enough are sealed. The disk of one may just have hung.
+    grace: Duration,
 }
 
 /// Step 3. A leader is sealed first, so that the followers can still confirm its last writes.
@@ -125,15 +147,40 @@ fn seal_members(
     database: &Database,
     ballots: &[Ballot],
     granted: &Grant,
-    within: Duration,
+    SealTimeouts { within, grace }: SealTimeouts,
+    is_enough: impl Fn(&[NodeView]) -> bool,
 ) -> Result<Vec<NodeView>> {
-    let seal_those = |leads: bool| {
+    let shared = database.shared();
+    let request = PeerRequest::Seal(granted.promise());
+    let urls_of = |leads: bool| {
         let chosen = ballots[1..].iter().filter(|ballot| ballot.view.record.leads == leads);
-        let urls: Vec<_> = chosen.map(|ballot| ballot.view.contact.url.clone()).collect();
-        ask(database.shared(), &urls, &PeerRequest::Seal(granted.promise()), within)
+        chosen.map(|ballot| ballot.view.contact.url.clone()).collect::<Vec<_>>()
     };
-    let leaders = seal_those(true);
-    Ok([vec![seal(database, &granted.promise())?], leaders, seal_those(false)].concat())
+    let leaders = ask(shared, &urls_of(true), &request, within);
+    let mut sealed = vec![seal(database, &granted.promise())?];
+    sealed.extend(leaders);
+
+    let followers = urls_of(false);
+    let mut answers: FuturesUnordered<_> =
+        followers.iter().map(|url| ask_one(shared, url, &request, within)).collect();
+    complete(async {
+        loop {
+            let patience = if is_enough(&sealed) { grace } else { within };
+            match tokio::time::timeout(patience, answers.next()).await {
+                Ok(Some(answer)) => sealed.extend(answer),
+                Ok(None) | Err(_) => return,
+            }
+        }
+    });
+    Ok(sealed)
+}
+
+fn not_sealed(names: &[String]) -> Error {
+    Error::unavailable(
+        "TOO_FEW_MEMBERS",
+        format!("these members did not record the new epoch in time: {}", names.join(", ")),
+    )
+    .hint("check their disks and links; no write is lost")
 }
 
 /// Step 6. A follower may have to load a whole copy first, which another attempt would interrupt. So this waits for as
@@ -148,7 +195,8 @@ fn wait_for_opening(
         (Confirmed { version: database.position().version, beat: 0 }, granted.needed);
     let (name, lease) = (&database.options().name, manager.channels.lease);
     let is_confirmed = |state: &MemberState| {
-        (state.confirmations.as_ref()?.names(&state.file.record.roster, opening).count() >= needed)
+        (state.leadership.epoch()?.confirmations.names(&state.file.record.roster, opening).count()
+            >= needed)
             .then_some(true)
     };
     while !complete(database.wait_for(lease, is_confirmed)) {
@@ -158,9 +206,9 @@ fn wait_for_opening(
             nodes: &manager.presence.nodes(),
         };
         let is_able = |member: &&Contact| {
-            situation
-                .copy_of(member)
-                .is_some_and(|copy| !matches!(copy.activity, Activity::Disputed | Activity::Full))
+            situation.copy_of(member).is_some_and(|copy| {
+                !matches!(copy.activity, Activity::Disputed | Activity::Full | Activity::Stalled)
+            })
         };
         let urls: Vec<_> = situation
             .confirming(granted)

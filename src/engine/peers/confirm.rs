@@ -1,6 +1,6 @@
 //! What a leader does with a follower's view: counts it, keeps the roster, and notices that it was deposed.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::transitions::{depose, ensure_by_hand, try_lock_role};
 use crate::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
@@ -19,9 +19,19 @@ use crate::store::Source;
 /// A degraded leader waits for followers again when they are no further behind than this.
 const CAUGHT_UP: u64 = 1_000;
 
+/// A leader by hand begins a beat when a follower calls and the last one is this old. The echoes keep it fresh.
+const BEAT_EVERY: Duration = Duration::from_millis(250);
+
 const LONGEST_CONTACT: usize = 1_000;
 
-pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -> Result<()> {
+/// What a follower says beside its view.
+#[derive(Clone, Copy)]
+pub(super) struct Echo {
+    pub beat: Beat,
+    pub is_able: Option<bool>,
+}
+
+pub(super) async fn hear(database: &Database, follower: &NodeView, echo: Echo) -> Result<()> {
     let (shared, version, level) = (
         database.shared(),
         follower.position.version,
@@ -29,7 +39,7 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -
     );
     let (me, mut chain) = {
         let state = shared.membership.state();
-        if state.confirmations.is_none() {
+        if !state.leadership.leads() {
             return Ok(());
         }
         (shared.view(&state), state.tail.chain_at(version))
@@ -48,14 +58,14 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, beat: Beat) -
             .blocking(move |database| database.with_reader(|log| log.chain_at(version)))
             .await?;
     }
-    let revision = count(shared, &mut shared.membership.state(), (follower, beat, chain), level);
+    let revision = count(shared, &mut shared.membership.state(), (follower, echo, chain), level);
     shared.membership.confirmed.send_replace(());
     if revision.is_some() {
         let follower = follower.clone();
         let revise = move |database: &Database| {
             let shared = database.shared();
             shared.membership.change(&shared.options, |state| {
-                let revision = count(shared, state, (&follower, beat, chain), level);
+                let revision = count(shared, state, (&follower, echo, chain), level);
                 revision.into_iter().for_each(|roster| install(shared, state, roster));
                 Ok(())
             })
@@ -84,28 +94,50 @@ pub(super) fn register(shared: &Shared, follower: &NodeView) -> Result<()> {
 fn count(
     shared: &Shared,
     state: &mut MemberState,
-    (follower, beat, chain): (&NodeView, Beat, Option<Chain>),
+    (follower, echo, chain): (&NodeView, Echo, Option<Chain>),
     level: Level,
 ) -> Option<Roster> {
-    let (me, durable) = (shared.view(state), shared.durable());
+    let me = shared.view(state);
+    let durable = shared.durable();
     let current = &me.record.roster;
-    let confirmations =
-        state.confirmations.as_mut().filter(|_| is_confirmation(&me, follower, chain))?;
-    confirmations.record(current, follower, if beat.0 == me.position.epoch { beat.1 } else { 0 });
-    let recent = Confirmed {
-        version: Version(durable.0.saturating_sub(CAUGHT_UP)).max(state.degraded_at),
-        beat: 0,
-    };
-    if state.degraded && confirmations.satisfy(level, current, recent) {
-        state.degraded = false;
-        tracing::info!(database = %shared.options.name, %level, "the followers are back: waiting for them again");
+    let led = state.leadership.epoch_mut().filter(|_| is_confirmation(&me, follower, chain))?;
+    let beat = if echo.beat.0 == me.position.epoch { echo.beat.1 } else { 0 };
+    led.confirmations.record(current, follower, beat);
+
+    // The message may have been on its way for long, so it proves loyalty only as of the beat that it echoes.
+    let now = Instant::now();
+    let loyal_at = led.beat_began(beat);
+    let contact = led.followers.entry(follower.contact.id).or_default();
+    let is_more_loyal = loyal_at > contact.loyal_at;
+    contact.loyal_at = contact.loyal_at.max(loyal_at);
+    contact.heard = Some(now);
+    contact.able_at = echo.is_able.unwrap_or(true).then_some(now);
+    contact.reports_ability |= echo.is_able.is_some();
+    led.followers.retain(|id, _| current.lists(*id));
+    if is_more_loyal
+        && let Some(at) =
+            led.unchallenged_at(current, current.granted.unwrap_or(needed(level, current)))
+    {
+        shared.was_fresh(at.elapsed());
     }
-    state.heard.insert(follower.contact.id, Instant::now());
-    state.heard.retain(|id, _| current.lists(*id));
+    let is_beat_due = led.last_beat().is_none_or(|last| now >= last + BEAT_EVERY);
+
+    if let Some(degraded_at) = led.degraded_at {
+        let version = Version(durable.0.saturating_sub(CAUGHT_UP)).max(degraded_at);
+        if led.confirmations.satisfy(level, current, Confirmed { version, beat: 0 }) {
+            led.degraded_at = None;
+            shared.membership.announce(state);
+            tracing::info!(database = %shared.options.name, %level, "the followers are back: waiting for them again");
+        }
+    }
     if current.granted.is_some() {
         return None;
     }
-    let is_synchronous = needed(level, current) > 0 && !state.degraded;
+    if is_beat_due && shared.membership.relies_on_followers() {
+        state.next_beat();
+        shared.membership.news.send_replace(());
+    }
+    let is_synchronous = needed(level, current) > 0 && !state.leadership.is_degraded();
     let revised = roster::after_confirmation(current, follower, durable);
     let changed = || {
         (is_synchronous != current.is_synchronous)
@@ -133,7 +165,7 @@ impl Database {
         let shared = self.shared();
         ensure_by_hand(shared)?;
         shared.membership.change(&shared.options, |state| {
-            if state.confirmations.is_none() {
+            if !state.leadership.leads() {
                 return Err(Error::invalid("NOT_WRITER", "only the leader changes the list of followers").hint("give the leader's admin address"));
             }
             let current = &state.file.record.roster;

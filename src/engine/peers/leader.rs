@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use crate::acknowledge::confirmations::{Confirmations, needed};
+use crate::acknowledge::confirmations::needed;
 use crate::acknowledge::{Level, roster};
 use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
 use crate::change::{Captured, Epoch, Position, Tag, Version};
@@ -30,6 +30,7 @@ pub(super) struct OwnDiskLeader {
     /// The main file and the write-ahead log that are open.
     files: [Option<FileId>; 2],
     needs_epoch: bool,
+    was_disk_low: bool,
     /// The version and the time of the last trim that left nothing to do.
     trimmed: Option<(Version, Instant)>,
 }
@@ -48,17 +49,21 @@ pub(crate) fn open_roster(shared: &Shared, inherited: Option<Roster>) -> Result<
             me.position.epoch,
             shared.durable(),
         );
+        let mut degraded_at = None;
         if shared.membership.is_managed() {
             let Roster { granted, acknowledge, .. } = &record.roster;
-            state.degraded = *granted == Some(0)
-                && acknowledge.parse().is_ok_and(|level: Level| level > Level::Disk);
-            state.degraded_at = shared.durable();
+            if *granted == Some(0)
+                && acknowledge.parse().is_ok_and(|level: Level| level > Level::Disk)
+            {
+                degraded_at = Some(shared.durable());
+            }
         } else {
             record.roster.acknowledge = level.to_string();
             record.roster.is_synchronous = needed(level, &record.roster) > 0;
         }
-        (record.leads, record.vouched) = (true, shared.durable());
-        state.confirmations = Some(Confirmations::default());
+        record.leads = true;
+        record.vouched = shared.durable();
+        state.leadership.begin(me.position.epoch, degraded_at);
         (state.source, state.disputed, state.note) = (None, None, String::new());
         Ok(())
     })
@@ -73,6 +78,7 @@ impl OwnDiskLeader {
             sync: Sync::Full,
             needs_epoch: true,
             trimmed: None,
+            was_disk_low: false,
         };
         leader.begin_epoch(promotion)?;
         leader.replica.store.serve_clients()?;
@@ -88,10 +94,12 @@ impl OwnDiskLeader {
             sync: Sync::Full,
             needs_epoch: false,
             trimmed: None,
+            was_disk_low: false,
         })
     }
 
     fn begin_epoch(&mut self, promotion: Option<(Promotion, Roster)>) -> Result<()> {
+        self.shared().membership.disk.make_room_for_metadata();
         self.set_sync(Sync::Full)?;
         let store = &mut self.replica.store;
         let last = store.position().epoch;
@@ -166,13 +174,23 @@ impl OwnDiskLeader {
         let committed = store.commit();
         let mut state = shared.membership.state();
         state.cluster.committing_since = None;
-        let position = committed.inspect_err(|_| {
-            (state.tail, state.cluster.has_epoch_ended) =
-                (Tail::default(), shared.membership.is_managed())
-        })?;
+        if committed.is_err() {
+            state.tail = Tail::default();
+            if shared.membership.is_managed() {
+                state.leadership.end();
+            }
+        }
+        let position = committed?;
         drop(state);
         self.needs_epoch = false;
         self.ensure_same_files().map(|()| position)
+    }
+
+    /// Emptying the write-ahead log returns what a commit that found no space has left in it.
+    fn free_space(&mut self) -> Result<()> {
+        self.ensure_same_files()?;
+        self.replica.store.checkpoint_rest(true)?;
+        self.trim()
     }
 
     fn trim(&mut self) -> Result<()> {
@@ -227,6 +245,15 @@ impl Leader for OwnDiskLeader {
 
     fn renew(&mut self) -> Result<()> {
         self.ensure_leader()?;
+        let is_disk_low = self.shared().membership.disk.is_low();
+        let was_disk_low = std::mem::replace(&mut self.was_disk_low, is_disk_low);
+        if is_disk_low {
+            return self.free_space().map_err(|error| self.failed(error));
+        }
+        // A load balancer sends no write that could show the recovery.
+        if was_disk_low && self.shared().state() == State::DiskFull {
+            self.shared().set_health(State::Ok, "");
+        }
         // Without new commits, only their age can make more of the log due.
         let (head, pause) =
             (self.replica.store.position().version, self.shared().options.log_keep_for / 100);

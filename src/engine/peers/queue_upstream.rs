@@ -11,10 +11,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::upstream::PeerUpstream;
+use crate::change::Position;
 use crate::change::member::rank;
-use crate::change::{Position, Timestamp};
 use crate::dial::{complete, wait};
 use crate::engine::follow::follower::Upstream;
+use crate::engine::state::freshness::age_of;
 use crate::engine::state::task::closing;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
@@ -135,8 +136,7 @@ impl Upstream for QueueUpstream {
         if self.detour.is_none() {
             lock(&shared.queue).bookmark = self.consumer.bookmark;
             shared.source.version.fetch_max(self.consumer.source_version.0, Ordering::Relaxed);
-            let known = Timestamp(shared.source.fresh_at.load(Ordering::Relaxed));
-            return Ok(shared.now().since(known.max(self.consumer.delivery.complete_at)));
+            return Ok(age_of(self.consumer.delivery.complete_at, shared.now()));
         }
         let age = self.nodes.caught_up()?;
         if let Some(detour) = self.detour.take_if(|detour| rank(position) >= rank(detour.target)) {

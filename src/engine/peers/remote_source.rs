@@ -57,7 +57,8 @@ pub(super) struct RemoteSource {
     shared: Arc<Shared>,
     pub url: String,
     pub stand: Stand,
-    pub received: Instant,
+    /// The source stood like this at that moment or later.
+    pub read_at: Instant,
     /// The follower's version when it asked.
     asked: Version,
     /// The chains of the commits that were read last.
@@ -66,9 +67,24 @@ pub(super) struct RemoteSource {
 }
 
 impl RemoteSource {
-    pub fn new(shared: &Arc<Shared>, url: &str, stand: Stand, asked: Version) -> RemoteSource {
-        let (shared, url, received) = (shared.clone(), url.to_owned(), Instant::now());
-        RemoteSource { shared, url, stand, received, asked, chains: Vec::new(), download: None }
+    pub fn new(
+        shared: &Arc<Shared>,
+        url: &str,
+        stand: Stand,
+        asked: Version,
+        sent: Instant,
+    ) -> RemoteSource {
+        // The response may have been on its way for long.
+        let read_at = sent + stand.held.unwrap_or(Duration::MAX).min(sent.elapsed());
+        RemoteSource {
+            shared: shared.clone(),
+            url: url.to_owned(),
+            stand,
+            read_at,
+            asked,
+            chains: Vec::new(),
+            download: None,
+        }
     }
 
     fn log<T: DeserializeOwned>(&self, request: LogRequest) -> Result<T> {

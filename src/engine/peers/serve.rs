@@ -1,8 +1,10 @@
 //! Answers the requests of other nodes, in any role.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 
-use super::confirm::{hear, register};
+use super::confirm::{Echo, hear, register};
 use super::transitions::{ensure_by_hand, seal, try_lock_role};
 use crate::acknowledge::roster;
 use crate::change::Epoch;
@@ -20,6 +22,7 @@ use crate::ship::message::{
     encode, encode_uncompressed,
 };
 use crate::ship::pages::BlockRequest;
+use crate::store::disk_watch::disk_stalled;
 use crate::store::sqlite::{ReadConnection, in_snapshot};
 use crate::store::{Source, frames};
 
@@ -33,11 +36,18 @@ impl Database {
         let shared = self.shared();
         shared.ensure_not_failed()?;
         let request = decode(message, LARGEST_REQUEST)?;
-        if let PeerRequest::Fetch { view, beat, .. } | PeerRequest::Confirm { view, beat } =
-            &request
+        let received = Instant::now();
+        if let PeerRequest::Fetch { view, beat, is_able, .. }
+        | PeerRequest::Confirm { view, beat, is_able } = &request
         {
             register(shared, view)?;
-            hear(self, view, *beat).await?;
+            hear(self, view, Echo { beat: *beat, is_able: *is_able }).await?;
+        }
+        // A promotion must not count on a node that cannot record a promise.
+        let is_for_promotion =
+            matches!(request, PeerRequest::Hello | PeerRequest::Canvass | PeerRequest::Seal(_));
+        if is_for_promotion && shared.membership.disk.is_stalled() {
+            return Err(disk_stalled());
         }
         if matches!(request, PeerRequest::Seal(_)) && carrier == Carrier::Link {
             ensure_by_hand(shared)?;
@@ -45,25 +55,30 @@ impl Database {
         match request {
             PeerRequest::Canvass => Ok(encode(&self.ballot())),
             PeerRequest::Hello => Ok(encode(&shared.own_view())),
-            PeerRequest::Seal(promise) => self
-                .blocking(move |node| try_lock_role(node).and_then(|_role| seal(node, &promise)))
-                .await
-                .map(|view| encode(&view)),
-            PeerRequest::Fetch { view, beat, wait } => {
+            PeerRequest::Seal(promise) => {
+                let sealed = self.blocking(move |node| {
+                    try_lock_role(node).and_then(|_role| seal(node, &promise))
+                });
+                Ok(encode(&self.unless_stalled(sealed).await??))
+            }
+            PeerRequest::Fetch { view, beat, wait, .. } => {
                 if wait {
                     self.wait_for_news(&view, beat, carrier).await;
                 }
+                let held = Some(received.elapsed());
                 let fits =
                     |stand: &Stand| carrier == Carrier::Link || stand.frames.len() <= CHANNEL_BATCH;
-                match self.stand_from_memory(&view).filter(fits) {
-                    Some(stand) => Ok(encode(&stand)),
-                    None => {
-                        self.blocking(move |node| Ok(encode(&node.stand_from_log(&view, carrier)?)))
-                            .await
-                    }
+                if let Some(stand) = self.stand_from_memory(&view).filter(fits) {
+                    return Ok(encode(&Stand { held, ..stand }));
                 }
+                self.blocking(move |node| {
+                    Ok(encode(&Stand { held, ..node.stand_from_log(&view, carrier)? }))
+                })
+                .await
             }
-            PeerRequest::Confirm { .. } => Ok(encode(&self.stand(&shared.membership.state()).beat)),
+            PeerRequest::Confirm { view, .. } => {
+                Ok(encode(&self.stand(&shared.membership.state(), &view).beat))
+            }
             PeerRequest::Log(epoch, request) => {
                 self.blocking(move |node| node.read_log(epoch, &request)).await
             }
@@ -85,7 +100,7 @@ impl Database {
     async fn wait_for_news(&self, follower: &NodeView, beat: Beat, carrier: Carrier) {
         let shared = self.shared();
         let (mut news, mut positions) = (shared.membership.news.subscribe(), self.watch());
-        let led = shared.membership.state().confirmations.is_some();
+        let led = shared.membership.state().leadership.leads();
         let has_news = || {
             let state = shared.membership.state();
             let me = shared.view(&state);
@@ -93,7 +108,7 @@ impl Database {
                 || (me.position.epoch, state.beat) != beat
                 || roster::is_due(follower, &me.record.roster);
             (differs && judge(follower, &me) == Succession::Follow)
-                || (led && state.confirmations.is_none())
+                || (led && !state.leadership.leads())
         };
         let wait = async {
             while !has_news() {
@@ -107,9 +122,9 @@ impl Database {
         let _ = tokio::time::timeout(if is_idle { IDLE_FETCH } else { HEARTBEAT }, wait).await;
     }
 
-    fn stand(&self, state: &MemberState) -> Stand {
+    fn stand(&self, state: &MemberState, follower: &NodeView) -> Stand {
         let (shared, view) = (self.shared(), self.shared().view(state));
-        let is_leader = self.role() == Role::Writer || state.confirmations.is_some();
+        let is_leader = self.role() == Role::Writer || state.leadership.leads();
         let is_root =
             is_leader || (!shared.membership.has_own_disk() && shared.state() == State::Ok);
         let upstream = if is_root {
@@ -126,12 +141,18 @@ impl Database {
         let leader =
             if is_leader { Some(view.contact.clone()) } else { self.writer_url().map(named) };
         let beat = (view.position.epoch, state.beat);
+        // Where one follower confirms a write, a later epoch has to seal this leader or the follower that asks.
+        let is_witness = state.leadership.leads()
+            && state.needed() == 1
+            && view.record.roster.counts(follower.contact.id);
+        let stale = if is_witness { Duration::ZERO } else { self.stale() };
         Stand {
             view,
             beat,
             leader,
             route,
-            stale: self.stale(),
+            stale,
+            is_read_only: Some(self.is_leader_read_only(state)),
             verified: self.verified(),
             ..Stand::default()
         }
@@ -140,7 +161,7 @@ impl Database {
     /// The answer to a follower that is in step or on the tail. It needs no storage.
     fn stand_from_memory(&self, follower: &NodeView) -> Option<Stand> {
         let (state, at) = (self.shared().membership.state(), follower.position);
-        let stand = self.stand(&state);
+        let stand = self.stand(&state, follower);
         let frames =
             if stand.view.position == at { Vec::new() } else { state.tail.frames_after(at)? };
         Some(Stand {
@@ -153,7 +174,7 @@ impl Database {
 
     fn stand_from_log(&self, follower: &NodeView, carrier: Carrier) -> Result<Stand> {
         let batch = if carrier == Carrier::Channel { CHANNEL_BATCH } else { BATCH };
-        let mut stand = self.stand(&self.shared().membership.state());
+        let mut stand = self.stand(&self.shared().membership.state(), follower);
         self.in_snapshot(|log| {
             let (stored, at) = (log.standing()?, follower.position);
             if stored.position.epoch != stand.view.position.epoch {

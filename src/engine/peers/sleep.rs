@@ -3,9 +3,8 @@
 //! A sleeping leader answers fetches from memory, and wakes for the next write. A sleeping follower leaves one fetch open
 //! in a task, and wakes when that brings news or fails. Reads have connections of their own, and wake neither.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -35,7 +34,7 @@ pub(crate) fn fall_asleep(database: &Database) -> Result<()> {
         let is_idle = lock(&database.0.writer).as_ref().is_some_and(|writer| writer.is_unused())
             && lock(&shared.counters.writing_since).is_none()
             && (shared.position(), shared.durable()) == (position, position.version)
-            && !shared.membership.state().cluster.has_epoch_ended;
+            && !shared.membership.state().leadership.has_ended();
         if is_idle {
             lock(&database.0.writer).take();
             shared.membership.state().tail = Default::default();
@@ -83,7 +82,13 @@ async fn confirm_until_news(shared: &Shared) -> Option<()> {
                     .clone(),
             )
         };
-        let request = PeerRequest::Fetch { view: me.clone(), beat, wait: true };
+        let sent = Instant::now();
+        let request = PeerRequest::Fetch {
+            view: me.clone(),
+            beat,
+            wait: true,
+            is_able: Some(shared.is_able()),
+        };
         let stand: Stand = shared
             .membership
             .link
@@ -96,7 +101,8 @@ async fn confirm_until_news(shared: &Shared) -> Option<()> {
         {
             return Some(());
         }
-        shared.source.fresh_at.fetch_max(shared.now().0, Ordering::Relaxed);
+        let in_transit = sent.elapsed().saturating_sub(stand.held.unwrap_or(Duration::MAX));
+        shared.was_fresh(stand.stale.saturating_add(in_transit));
         beat = stand.beat;
     }
 }

@@ -21,11 +21,14 @@ const SAVE_EVERY: Duration = Duration::from_secs(1);
 /// How often a follower in a chain asks the leader for its beat.
 const BEAT_EVERY: Duration = Duration::from_millis(100);
 
+/// A follower that has not fetched for this long is receiving or applying something large.
+const BUSY_AFTER: Duration = Duration::from_millis(750);
+
 const PUSH_SILENCE: Duration = Duration::from_secs(60);
 
 pub(crate) fn start_threads(database: &Database) -> Result<()> {
     let membership = &database.shared().membership;
-    let has_peers = membership.has_own_disk() || membership.state().confirmations.is_some();
+    let has_peers = membership.has_own_disk() || membership.state().leadership.leads();
     if has_peers && !membership.is_managed() {
         let mut liaison = Liaison { saved: Instant::now(), confirmed: None, beat: Beat::default() };
         database.repeat("syncline-liaison", move |database| liaison.turn(database))?;
@@ -78,14 +81,12 @@ struct Liaison {
 
 impl Liaison {
     fn turn(&mut self, database: &Database) -> Duration {
-        let (is_member, leads, hops) = {
-            let state = database.shared().membership.state();
-            (
-                state.file.anchor.is_some(),
-                state.confirmations.is_some(),
-                state.source.as_ref().map_or(0, |(_, route)| route.len()),
-            )
-        };
+        let state = database.shared().membership.state();
+        let is_member = state.file.anchor.is_some();
+        let leads = state.leadership.leads();
+        let hops = state.source.as_ref().map_or(0, |(_, route)| route.len());
+        let is_busy = state.fetched.is_some_and(|sent| sent.elapsed() > BUSY_AFTER);
+        drop(state);
         if is_member && self.saved.elapsed() >= SAVE_EVERY {
             self.saved = Instant::now();
             database.save_membership();
@@ -95,6 +96,8 @@ impl Liaison {
             look_for_successor(database);
         } else if (hops > 1 || (hops == 1 && is_pulling)) && self.confirm(database, is_pulling) {
             return Duration::ZERO;
+        } else if hops == 1 && is_busy && !is_pulling {
+            report_progress(database);
         }
         HEARTBEAT
     }
@@ -105,7 +108,9 @@ impl Liaison {
         let Some(url) = lock(&shared.source.writer_url).clone() else { return false };
         let view = shared.own_view();
         if !only_news || self.confirmed.as_ref() != Some(&view) {
-            let request = PeerRequest::Confirm { view: view.clone(), beat: self.beat };
+            // Progress also depends on the nodes in between, so this follower promises none.
+            let is_able = (!shared.is_able()).then_some(false);
+            let request = PeerRequest::Confirm { view: view.clone(), beat: self.beat, is_able };
             let Ok(beat) = complete(shared.membership.link.call(&url, &request, HELLO_TIMEOUT))
             else {
                 return false;
@@ -118,6 +123,18 @@ impl Liaison {
         wait(BEAT_EVERY, positions.changed());
         true
     }
+}
+
+/// Keeps the leader's clients waiting while this follower is busy.
+fn report_progress(database: &Database) {
+    let shared = database.shared();
+    let Some(url) = lock(&shared.source.writer_url).clone() else { return };
+    let request = PeerRequest::Confirm {
+        view: shared.own_view(),
+        beat: Beat::default(),
+        is_able: Some(shared.is_able()),
+    };
+    let _ = complete(shared.membership.link.call::<Beat>(&url, &request, HELLO_TIMEOUT));
 }
 
 /// A promoted follower no longer calls its old leader, so the leader asks.

@@ -68,15 +68,22 @@ pub(super) fn ask(
     request: &PeerRequest,
     within: Duration,
 ) -> Vec<NodeView> {
-    let ask_one = async |url: &String| {
-        let answer = shared.membership.link.call::<NodeView>(url, request, within).await;
-        let mut view =
-            answer.inspect_err(|error| tracing::debug!(%error, "a node did not answer")).ok()?;
-        // This address is known to work from here.
-        view.contact.url.clone_from(url);
-        Some(view)
-    };
-    complete(join_all(urls.iter().map(ask_one))).into_iter().flatten().collect()
+    let answers = join_all(urls.iter().map(|url| ask_one(shared, url, request, within)));
+    complete(answers).into_iter().flatten().collect()
+}
+
+pub(super) async fn ask_one(
+    shared: &Shared,
+    url: &str,
+    request: &PeerRequest,
+    within: Duration,
+) -> Option<NodeView> {
+    let answer = shared.membership.link.call::<NodeView>(url, request, within).await;
+    let mut view =
+        answer.inspect_err(|error| tracing::debug!(%error, "a node did not answer")).ok()?;
+    // This address is known to work from here.
+    url.clone_into(&mut view.contact.url);
+    Some(view)
 }
 
 pub(super) fn lead(
@@ -217,6 +224,8 @@ pub(crate) fn step_down(database: &Database) -> Result<()> {
 pub(super) fn stop_leading(database: &Database) -> Result<()> {
     let shared = database.shared();
     let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
+    // A writer that needs no follower has recorded no evidence so far.
+    shared.was_fresh(shared.stale());
     if was_backed {
         make_current(options, 0)?;
     }

@@ -6,13 +6,13 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::{Duration, Instant};
 
 use super::first_copy;
 use super::remote_source::{RemoteSource, call};
 use crate::acknowledge::roster;
-use crate::change::Timestamp;
+
 use crate::change::member::{MemberId, NodeRecord, NodeView, rank};
 use crate::engine::database::Database;
 use crate::engine::follow::follower::Upstream;
@@ -60,9 +60,16 @@ impl PeerUpstream {
         me.is_durable &= self.shared.options.replication.ship != Ship::Queue;
         let last = self.source.as_ref().filter(|last| last.url == url);
         let beat = last.map(|last| last.stand.beat).unwrap_or_default();
-        let stand: Stand =
-            call(&self.shared, url, &PeerRequest::Fetch { view: me.clone(), beat, wait })?;
-        let source = RemoteSource::new(&self.shared, url, stand, me.position.version);
+        let sent = Instant::now();
+        self.shared.membership.state().fetched = Some(sent);
+        let request = PeerRequest::Fetch {
+            view: me.clone(),
+            beat,
+            wait,
+            is_able: Some(self.shared.is_able()),
+        };
+        let stand: Stand = call(&self.shared, url, &request)?;
+        let source = RemoteSource::new(&self.shared, url, stand, me.position.version, sent);
         // Read again, for this node may have been sealed meanwhile.
         Ok((self.shared.own_view(), source))
     }
@@ -274,7 +281,7 @@ impl Upstream for PeerUpstream {
     }
 
     fn caught_up(&mut self) -> Result<Duration> {
-        let Some(RemoteSource { stand, received, .. }) = &self.source else {
+        let Some(RemoteSource { stand, read_at, .. }) = &self.source else {
             return Ok(Duration::MAX);
         };
         let (shared, me, theirs) = (&self.shared, self.shared.own_view(), &stand.view.record);
@@ -289,10 +296,8 @@ impl Upstream for PeerUpstream {
             }
         }
         if rank(me.position) < rank(stand.view.position) {
-            return Ok(shared
-                .now()
-                .since(Timestamp(shared.source.fresh_at.load(Ordering::Relaxed))));
+            return Ok(Duration::MAX);
         }
-        Ok(stand.stale.saturating_add(received.elapsed()))
+        Ok(stand.stale.saturating_add(read_at.elapsed()))
     }
 }

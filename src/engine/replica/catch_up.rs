@@ -108,6 +108,7 @@ impl Replica {
                 "the source began with rows that no commit has".into(),
             ));
         }
+        self.shared.membership.disk.make_room_for_commit().map_err(HealError::Copy)?;
         let applied = self.store.apply(&lineage, &commits, &mut |c, i| source.part(c.version(), i));
         match applied {
             Ok(after) => assert_eq!(after.version.0, before.0 + commits.len() as u64, "a gap"),

@@ -15,10 +15,12 @@ mod log_view;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::change::{Timestamp, Version};
 use crate::engine::options::WorkingCopy;
 use crate::engine::sql::stream::Settings;
+use crate::engine::state::freshness::age_of;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
@@ -29,6 +31,9 @@ use files::{copy_path, current_copy, current_number};
 
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
+
+/// Deleted rows stay in the log, so on a full disk it keeps only what a failover is likely to need.
+const KEEP_ON_FULL_DISK: Duration = Duration::from_secs(10);
 
 /// Where a replica's file lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +93,7 @@ impl Replica {
         let mut replica = Replica::open(shared, Some(number), Encoding::Utf8)?;
         replica.serve()?;
         // The copy was complete at the time of its last commit.
-        shared.source.fresh_at.store(replica.store.standing()?.at.0, Ordering::Relaxed);
+        shared.was_fresh(age_of(replica.store.standing()?.at, shared.now()));
         Ok(replica)
     }
 
@@ -199,5 +204,9 @@ impl Replica {
 
 /// A log may drop the commits made before this moment.
 pub(crate) fn retention_cutoff(shared: &Shared) -> Timestamp {
-    Timestamp(shared.now().0.saturating_sub(shared.options.log_keep_for.as_micros() as u64))
+    let mut keep_for = shared.options.log_keep_for;
+    if shared.membership.disk.is_low() {
+        keep_for = keep_for.min(KEEP_ON_FULL_DISK);
+    }
+    Timestamp(shared.now().0.saturating_sub(keep_for.as_micros() as u64))
 }

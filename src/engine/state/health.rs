@@ -11,7 +11,8 @@ pub enum State {
     Loading,
     /// A reader that is replaying, rewinding or rebuilding while it serves on.
     Healing,
-    /// The backing database is away: a reader serves what it has, a writer refuses writes.
+    /// The backing database, the leader or too many followers are away, or the disk has stalled: a reader serves what it
+    /// has, a writer acknowledges no writes.
     Stale,
     /// A writer that found its backing database restored; reads go on, writes wait for `resolve`.
     Restored,

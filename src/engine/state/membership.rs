@@ -3,20 +3,20 @@
 //! The record is `DATA_DIR/NAME.member`, so it outlives a rebuilt copy. Its member id holds only together with the
 //! empty file `NAME.anchor`, by inode and birth time: a copied or restored directory has another one.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
+use super::leadership::Leadership;
 use crate::acknowledge::Level;
-use crate::acknowledge::confirmations::Confirmations;
+use crate::acknowledge::confirmations::{Confirmations, needed};
 use crate::background::StopGuard;
+use crate::change::Position;
 use crate::change::member::{MemberId, NodeRecord, NodeView, Roster};
-use crate::change::{Epoch, Position, Version};
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
 use crate::order::grant::Grant;
@@ -26,6 +26,12 @@ use crate::ship::pages::PageServer;
 use crate::ship::tail::Tail;
 use crate::ship::transfer::TransferServer;
 use crate::ship::tunnel::Tunnel;
+use crate::store::disk::{Disk, NativeDisk};
+use crate::store::disk_watch::DiskWatch;
+
+/// A disk that takes more leases than this for a small sync has stalled.
+pub(crate) const STALL_LEASES: u32 = 10;
+const LEASE_BY_HAND: Duration = Duration::from_secs(1);
 
 /// The content of the member file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -61,17 +67,14 @@ impl PinnedSource {
 #[derive(Default)]
 pub(crate) struct MemberState {
     pub file: MemberFile,
-    /// Set while this node leads an epoch.
-    pub confirmations: Option<Confirmations>,
+    pub leadership: Leadership,
     /// The last epoch that it led, for clients that had not looked at its last confirmations when it stepped down.
-    pub retired: Option<(Epoch, Confirmations, Roster)>,
-    /// When each listed follower last confirmed.
-    pub heard: BTreeMap<MemberId, Instant>,
+    pub retired: Option<(Confirmations, Roster)>,
     pub beat: u64,
-    /// Writes at the database's level do not wait for followers.
-    pub degraded: bool,
-    /// The write that timed out then.
-    pub degraded_at: Version,
+    /// When this follower last sent a fetch.
+    pub fetched: Option<Instant>,
+    /// What that source has said about the leader.
+    pub is_leader_read_only: bool,
     /// The server is shutting down, so followers are about to lose their connections.
     pub is_draining: bool,
     pub tail: Tail,
@@ -91,7 +94,23 @@ pub(crate) struct MemberState {
 impl MemberState {
     /// Whether this node leads, and waiting for its followers has a point.
     pub fn can_confirm(&self) -> bool {
-        self.confirmations.is_some() && !self.cluster.is_cut_off
+        self.leadership.leads() && !self.leadership.is_cut_off()
+    }
+
+    /// Begins a beat, which followers echo to show that they still follow this leader.
+    pub fn next_beat(&mut self) -> u64 {
+        self.beat += 1;
+        if let Some(led) = self.leadership.epoch_mut() {
+            led.note_beat(self.beat, Instant::now());
+        }
+        self.beat
+    }
+
+    /// How many followers confirm a write at the database's level, unless the leader has degraded.
+    pub fn needed(&self) -> usize {
+        let roster = &self.file.record.roster;
+        let by_level = || roster.acknowledge.parse().map_or(0, |level| needed(level, roster));
+        roster.granted.unwrap_or_else(by_level)
     }
 }
 
@@ -102,10 +121,8 @@ pub(crate) struct ClusterView {
     pub complete: Option<Grant>,
     /// What this node answers to a candidate.
     pub misses_leader: bool,
-    /// This node leads, but too few members have confirmed it for a lease.
-    pub is_cut_off: bool,
-    /// A shipped COMMIT failed, so this leader needs another epoch.
-    pub has_epoch_ended: bool,
+    /// The other nodes that are down or cannot confirm, each with a word on why.
+    pub missing: Vec<(String, &'static str)>,
     /// Since when this leader is syncing a group of ordinary size.
     pub committing_since: Option<Instant>,
     /// Since when this follower's fetch is open.
@@ -117,6 +134,10 @@ pub(crate) struct Membership {
     /// What the member file has. Locked before `state`.
     saved: Mutex<MemberFile>,
     own_disk: AtomicBool,
+    /// A copy of what `state` says, for reads, which must not wait for that lock.
+    relies_on_followers: AtomicBool,
+    pub disk: DiskWatch,
+    stall_after: Duration,
     /// Wakes writes and reads that wait for followers.
     pub confirmed: watch::Sender<()>,
     /// Wakes followers' requests that wait for news.
@@ -136,7 +157,7 @@ pub(crate) struct Membership {
 
 fn failed(error: impl std::fmt::Display) -> Error {
     Error::storage("MEMBER_FILE_FAILED", format!("the member file cannot be kept: {error}"))
-        .hint("check space and permissions in the data directory; a follower can start anew with an empty one")
+        .hint("check space and permissions in the data directory")
 }
 
 fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTime>)>> {
@@ -159,8 +180,17 @@ impl Membership {
         if file.anchor.is_none() || file.anchor != anchor(options).map_err(failed)? {
             file.id = new_id;
         }
+        let own_disk = file.own_disk || options.replication.own_disk;
+        let stall_after = channels.as_ref().map_or(LEASE_BY_HAND, |it| it.lease) * STALL_LEASES;
+        let disk = match own_disk && options.disk.vfs() == NativeDisk.vfs() {
+            true => DiskWatch::of(&options.data_dir, stall_after),
+            false => DiskWatch::default(),
+        };
         Ok(Membership {
-            own_disk: AtomicBool::new(file.own_disk || options.replication.own_disk),
+            own_disk: AtomicBool::new(own_disk),
+            relies_on_followers: AtomicBool::default(),
+            disk,
+            stall_after,
             state: Mutex::new(MemberState { file, ..MemberState::default() }),
             saved: Mutex::new(saved),
             confirmed: watch::Sender::default(),
@@ -198,6 +228,26 @@ impl Membership {
         self.link.channels.is_some()
     }
 
+    /// Whether this node leads, and only its followers can tell that it still does.
+    pub fn relies_on_followers(&self) -> bool {
+        self.relies_on_followers.load(Ordering::Relaxed)
+    }
+
+    /// Call it after a change of the leadership or the roster. It wakes the clients that wait for followers.
+    pub fn announce(&self, state: &MemberState) {
+        let roster = &state.file.record.roster;
+        let is_in_force = state.leadership.leads()
+            && (roster.granted.is_some() || !state.leadership.is_degraded());
+        let relies = is_in_force && state.needed() > 0 && !roster.followers.is_empty();
+        self.relies_on_followers.store(relies, Ordering::Relaxed);
+        self.confirmed.send_replace(());
+    }
+
+    pub fn is_stalled(&self, state: &MemberState) -> bool {
+        let has_hung = |since: Instant| since.elapsed() > self.stall_after;
+        self.disk.is_stalled() || state.cluster.committing_since.is_some_and(has_hung)
+    }
+
     /// Changes the state, and syncs the member file before another thread can see the change. Blocks on storage.
     pub fn change<T>(
         &self,
@@ -205,6 +255,8 @@ impl Membership {
         change: impl FnOnce(&mut MemberState) -> Result<T>,
     ) -> Result<T> {
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        self.disk.wait_until_responsive();
+        self.disk.make_room_for_metadata();
         let mut state = self.state();
         let before = state.file.clone();
         let changed = change(&mut state)
@@ -213,9 +265,9 @@ impl Membership {
             state.file = before;
         }
         self.own_disk.fetch_or(state.file.own_disk, Ordering::Relaxed);
+        self.announce(&state);
         drop(state);
         self.news.send_replace(());
-        self.confirmed.send_replace(());
         changed
     }
 
@@ -223,6 +275,9 @@ impl Membership {
     pub fn save(&self, options: &DatabaseOptions) -> Result<()> {
         let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
         let mut file = self.state().file.clone();
+        if file != *saved {
+            self.disk.make_room_for_metadata();
+        }
         write(options, &mut file, &mut saved)
     }
 

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | `health` | the states of a database |
 //! | `serving` | which file serves reads |
-//! | `membership` | this node among nodes with disks of their own |
+//! | `membership`, `leadership` | this node among nodes with disks of their own; its epoch while it leads |
+//! | `freshness` | how old the copy may be |
 //! | `queue_view`, `exchange` | this node and its queue; one of many writers |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
@@ -12,7 +13,9 @@
 pub(super) mod commit_times;
 pub(super) mod coordination;
 pub(super) mod exchange;
+pub(super) mod freshness;
 pub(super) mod health;
+pub(super) mod leadership;
 pub(super) mod membership;
 mod meters;
 pub(super) mod queue_view;
@@ -21,7 +24,7 @@ pub(super) mod task;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
@@ -34,6 +37,7 @@ use crate::ship::{Report, report_signature};
 use crate::store::Standing;
 use commit_times::CommitTimes;
 use exchange::Exchange;
+use freshness::Freshness;
 use health::{Health, State};
 use membership::{MemberState, Membership};
 use meters::Meters;
@@ -79,8 +83,9 @@ pub(crate) struct Shared {
 #[derive(Default)]
 pub(crate) struct SourceView {
     pub version: AtomicU64,
-    /// When this copy last had everything; 0 if never.
-    pub fresh_at: AtomicU64,
+    freshness: Freshness,
+    /// The last poll failed in this copy.
+    pub cannot_apply: AtomicBool,
     pub unreachable: AtomicBool,
     /// The last rebuild transferred only the ranges that differed.
     pub sent_diff: AtomicBool,
@@ -158,6 +163,28 @@ impl Shared {
         *self.position.borrow()
     }
 
+    /// Records that this copy had every acknowledged write so long ago.
+    pub fn was_fresh(&self, ago: Duration) {
+        self.source.freshness.observe(ago, self.now());
+    }
+
+    /// How old this copy may be. A writer that needs no follower is fresh for as long as its fence holds.
+    pub fn stale(&self) -> Duration {
+        let holds_fence =
+            self.role() == Role::Writer && !matches!(self.state(), State::Stale | State::Fenced);
+        if holds_fence && !self.membership.relies_on_followers() {
+            return Duration::ZERO;
+        }
+        self.source.freshness.age(self.now())
+    }
+
+    /// Whether this follower can be expected to confirm the next commit.
+    pub fn is_able(&self) -> bool {
+        matches!(self.state(), State::Ok | State::Stale)
+            && !self.source.cannot_apply.load(Ordering::Relaxed)
+            && !self.membership.disk.is_stalled()
+    }
+
     pub fn durable(&self) -> Version {
         Version(self.durable.load(Ordering::Acquire))
     }
@@ -184,10 +211,10 @@ impl Shared {
             url: options.advertise.clone(),
         };
         let (mut record, own_disk) = (state.file.record.clone(), self.membership.has_own_disk());
-        if state.confirmations.is_some() || !own_disk {
+        if state.leadership.leads() || !own_disk {
             record.vouched = self.durable();
         }
-        let is_durable = self.is_on_disk() && (own_disk || state.confirmations.is_some());
+        let is_durable = self.is_on_disk() && (own_disk || state.leadership.leads());
         let position = state.tail.head().unwrap_or_else(|| self.position());
         NodeView { contact, position, lineage: lineage.clone(), record, is_durable }
     }

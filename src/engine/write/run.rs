@@ -25,11 +25,14 @@ use crate::engine::sql::program::{
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::error::{Error, Kind, Result};
-use crate::store::sqlite::text::{Begin, Control, StatementKind};
+use crate::store::sqlite::text::{Begin, Control, StatementKind, begins_with};
 use crate::store::sqlite::{
     Budget, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
     check_name,
 };
+
+/// On a full disk, a file with so many free pages takes writes.
+const SPARE_PAGES: i64 = 64;
 
 /// Why a program could not go on in its group.
 #[derive(Debug)]
@@ -213,6 +216,7 @@ impl<'a> Runner<'a> {
         self.leader.replica().deferred_keys |=
             matches!(kind, StatementKind::Pragma { name, .. } if name == "defer_foreign_keys");
         let is_schema = self.authorize(statement)?;
+        self.check_space(statement, kind)?;
         let ran = match self.transaction {
             Some(_) => self.in_transaction(statement, kind),
             None => self.autocommit(statement, kind),
@@ -251,6 +255,27 @@ impl<'a> Runner<'a> {
         let allowed = self.stream.rights.allow(prepared);
         self.stream.audit.denied |= allowed.is_err();
         allowed.map(|()| prepared.changes_schema())
+    }
+
+    /// On a full disk, the reserve is for statements that free pages. Others run only if the file has free pages for them.
+    fn check_space(&mut self, statement: &Statement, kind: &StatementKind) -> Result<()> {
+        let Replica { shared, store, .. } = self.leader.replica();
+        let disk = &shared.membership.disk;
+        if !disk.is_low()
+            || !matches!(kind, StatementKind::Schema | StatementKind::Other | StatementKind::Query)
+        {
+            return Ok(());
+        }
+        if store.client.prepared(&statement.sql)?.readonly {
+            return Ok(());
+        }
+        let free_pages = store.db().query_i64("PRAGMA freelist_count", &[])?.unwrap_or(0);
+        if begins_with(&statement.sql, &["DELETE", "DROP"]) || free_pages >= SPARE_PAGES {
+            return disk.make_room_for_commit();
+        }
+        Err(Error::unavailable("DISK_FULL", "the disk is full, except for its reserve").hint(
+            "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
+        ))
     }
 
     /// Runs a statement in the open unit, within its limits.

@@ -80,7 +80,8 @@ impl NodeOrigin {
     /// Registers a destination with the node, which then keeps its log for it.
     pub fn pass_on(&self, report: &DestinationReport) -> Result<()> {
         let view = view_of(&report.node, report.position);
-        self.call::<Beat>(&PeerRequest::Confirm { view, beat: Beat::default() }).map(drop)
+        self.call::<Beat>(&PeerRequest::Confirm { view, beat: Beat::default(), is_able: None })
+            .map(drop)
     }
 }
 
@@ -97,7 +98,8 @@ impl LogOrigin for NodeOrigin {
         let (theirs, beat) = self.last.take().unwrap_or_default();
         let mut view = view_of(&self.name, Position { epoch: theirs.position.epoch, ..after });
         (view.lineage, view.record.roster) = (theirs.lineage, theirs.record.roster);
-        let stand: Stand = self.call(&PeerRequest::Fetch { view, beat, wait: true })?;
+        let stand: Stand =
+            self.call(&PeerRequest::Fetch { view, beat, wait: true, is_able: None })?;
         let commits =
             (stand.chain == Some(after.chain)).then(|| frames::read(&stand.frames)).transpose()?;
         let at = Timestamp(SystemClock.now().0.saturating_sub(stand.stale.as_micros() as u64));

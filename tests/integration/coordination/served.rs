@@ -108,6 +108,32 @@ fn an_operator_ends_a_transaction_whose_decider_is_gone() {
 }
 
 #[test]
+fn a_degraded_leader_gives_up_a_part_without_its_follower() {
+    let site = Site::new();
+    let both = |role: &str| {
+        let settings = format!("preset = 'leader'\non_timeout = 'degrade'\n{role}");
+        format!("{settings}\n[databases.north]\n{settings}")
+    };
+    let a = site.start("a", &both(""));
+    let mut b = site.start("b", &both(&format!("role = 'follower'\nfollow = ['{}']", a.url())));
+    for database in ["main", "north"] {
+        numbers(&b, database, TABLE);
+    }
+    // The decider's part waits behind this transaction, while its coordinator dies.
+    let begin = json!({"requests": [{"type": "execute", "stmt": {"sql": "BEGIN IMMEDIATE"}}]});
+    assert_eq!(http(a.listen, "POST /north/v2/pipeline", "", &begin).0, 200);
+    let insert = json!([{"sql": "INSERT INTO t VALUES (1, 0)"}]);
+    let body = json!({"databases": {"main": insert, "north": insert}});
+    let coordinator = b.listen;
+    let client = std::thread::spawn(move || http(coordinator, "POST /v1/transactions", "", &body));
+    wait_until("it is prepared", || status(&a, "main")["prepared"].is_object());
+    b.kill();
+    client.join().unwrap();
+    wait_until("it is finished", || status(&a, "main")["prepared"].is_null());
+    assert_eq!(a.write(2, "syncline-timeout: 1s").code, "");
+}
+
+#[test]
 fn a_part_that_no_follower_has_does_not_overwrite_the_previous_decision() {
     let mut trio = Trio::start("leader", "").with(&[TABLE]);
     trio.nodes[1..].iter_mut().for_each(|node| node.kill());

@@ -217,6 +217,13 @@ fn a_transaction_that_stops_after_any_step_is_finished_after_a_restart() {
                     run_with(&mut shop.databases[0].session(), &[INSERT], &soon),
                     ["SQLITE_BUSY"]
                 );
+                let mut linearizable = soon.clone();
+                linearizable.read.linearizable = true;
+                assert_eq!(
+                    run_with(&mut shop.databases[0].session(), &["SELECT * FROM t"], &linearizable),
+                    ["TRANSACTION_UNDECIDED"],
+                    "its client may have heard that it is done"
+                );
                 if steps == 4 {
                     let id = shop.databases[0].status().prepared.unwrap().id;
                     assert!(

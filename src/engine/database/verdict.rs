@@ -1,0 +1,285 @@
+//! Judges a database's health. `status`, `/ready`, exit codes, metrics and the console all show this verdict.
+//!
+//! Each part that the database has adds its findings, and the worst one gives the grade. A leader is well only if enough
+//! followers have said lately that they can confirm a write. Nothing here waits for storage.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Database;
+use crate::engine::options::{OnTimeout, Role};
+use crate::engine::state::health::{Health, State};
+use crate::engine::state::leadership::{FOLLOWER_SILENCE, LedEpoch};
+use crate::engine::state::lock;
+use crate::engine::state::membership::MemberState;
+
+/// A prepared transaction that is older than this is not explained by a failover.
+pub(super) const STUCK_AFTER: Duration = Duration::from_secs(10);
+
+/// How well a database is at this node; later ones are worse.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Grade {
+    /// It does its job, and nothing needs attention.
+    #[default]
+    Ok,
+    /// It does its job, but with less safety, or with old rows.
+    Degraded,
+    /// It serves reads, and cannot acknowledge a write.
+    ReadOnly,
+    /// It must not be used.
+    #[serde(other)]
+    Unavailable,
+}
+
+impl Grade {
+    /// All of them.
+    pub const ALL: [Grade; 4] = [Grade::Ok, Grade::Degraded, Grade::ReadOnly, Grade::Unavailable];
+
+    /// A stable word for status and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Grade::Ok => "ok",
+            Grade::Degraded => "degraded",
+            Grade::ReadOnly => "read-only",
+            Grade::Unavailable => "unavailable",
+        }
+    }
+}
+
+/// One thing that is wrong.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Finding {
+    /// A stable word, such as `no-quorum`. For a state other than `ok`, that state.
+    pub code: String,
+    /// What it does to the database.
+    pub grade: Grade,
+    /// What was observed.
+    pub what: String,
+    /// The least destructive next step; empty if `what` has it.
+    pub hint: String,
+}
+
+/// A database's health at this node.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Verdict {
+    /// The worst grade of the findings.
+    pub grade: Grade,
+    /// Whether an operator must decide how the database goes on.
+    pub needs_decision: bool,
+    /// The worst comes first.
+    pub findings: Vec<Finding>,
+}
+
+impl Verdict {
+    pub(super) fn add(&mut self, code: &str, grade: Grade, what: impl Into<String>, hint: &str) {
+        assert!(grade > Grade::Ok, "a finding is bad news");
+        self.grade = self.grade.max(grade);
+        let place = self.findings.partition_point(|known| known.grade >= grade);
+        self.findings.insert(
+            place,
+            Finding { code: code.into(), grade, what: what.into(), hint: hint.into() },
+        );
+    }
+
+    pub(super) fn add_stuck_transaction(&mut self) {
+        if self.findings.iter().all(|known| known.code != "prepared") {
+            self.add(
+                "prepared",
+                Grade::ReadOnly,
+                "writes wait for the decision of a transaction over several databases",
+                "bring the deciding database back, or use `syncline end transaction`",
+            );
+        }
+    }
+
+    /// The state to report. A copy that is `ok` by itself is not, if it can take no writes.
+    pub(super) fn state(&self, own: Health) -> Health {
+        let state_of = |finding: &Finding| match finding.code.as_str() {
+            "no-quorum" | "no-leader" | "disk-stalled" => Some(State::Stale),
+            "disk-low" if finding.grade == Grade::ReadOnly => Some(State::DiskFull),
+            _ => None,
+        };
+        let found = self.findings.iter().find_map(|finding| Some((state_of(finding)?, finding)));
+        match found {
+            Some((state, finding)) if own.state == State::Ok => {
+                Health { state, note: finding.what.clone() }
+            }
+            _ => own,
+        }
+    }
+}
+
+impl Database {
+    /// Judges this database's health. Never waits for storage.
+    pub fn verdict(&self) -> Verdict {
+        let mut verdict = Verdict::default();
+        self.judge_copy(&mut verdict);
+        {
+            let state = self.shared().membership.state();
+            self.judge_disk(&state, &mut verdict);
+            if let Some(led) = state.leadership.epoch() {
+                self.judge_followers(&state, led, &mut verdict);
+            }
+            judge_peers(&state, &mut verdict);
+        }
+        self.judge_queue(&mut verdict);
+        let prepared_since = *lock(&self.shared().coordination.prepared_since);
+        if prepared_since.is_some_and(|since| since.elapsed() > STUCK_AFTER) {
+            verdict.add_stuck_transaction();
+        }
+        verdict
+    }
+
+    /// What this node tells its followers.
+    pub(in crate::engine) fn is_leader_read_only(&self, state: &MemberState) -> bool {
+        let Some(led) = state.leadership.epoch() else {
+            return state.is_leader_read_only || state.cluster.misses_leader;
+        };
+        let mut verdict = Verdict::default();
+        self.judge_disk(state, &mut verdict);
+        self.judge_followers(state, led, &mut verdict);
+        verdict.grade >= Grade::ReadOnly
+    }
+
+    fn judge_copy(&self, verdict: &mut Verdict) {
+        let shared = self.shared();
+        let Health { state, note } = shared.reported_health();
+        let has_copy = shared.serving.file().is_ok();
+        let grade = match state {
+            _ if !has_copy => Grade::Unavailable,
+            State::Ok | State::Healing => return,
+            State::Loading | State::Fenced | State::Failed => Grade::Unavailable,
+            // A writer goes on with rows that only a recount has found fault with.
+            _ if shared.state().is_usable(self.role()) => Grade::Degraded,
+            _ => Grade::ReadOnly,
+        };
+        verdict.needs_decision |= matches!(state, State::Restored | State::Fenced);
+        verdict.add(state.as_str(), grade, note, "");
+    }
+
+    fn judge_disk(&self, state: &MemberState, verdict: &mut Verdict) {
+        let membership = &self.shared().membership;
+        let grade = if self.role() == Role::Writer { Grade::ReadOnly } else { Grade::Degraded };
+        if membership.is_stalled(state) {
+            verdict.add(
+                "disk-stalled",
+                grade,
+                "this node's disk has stopped syncing",
+                "check that disk; the node goes on by itself afterwards",
+            );
+        }
+        if membership.disk.is_low() {
+            verdict.add(
+                "disk-low",
+                grade,
+                "this node's disk is full, except for its reserve",
+                "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
+            );
+        }
+    }
+
+    fn judge_followers(&self, state: &MemberState, led: &LedEpoch, verdict: &mut Verdict) {
+        let roster = &state.file.record.roster;
+        let needed = state.needed();
+        let able = led.able(roster).count();
+        let may_degrade = self.options().replication.on_timeout == OnTimeout::Degrade;
+        let start_them = "start the followers, and check their disks and their links to this node";
+        if state.leadership.has_ended() {
+            verdict.add(
+                "no-quorum",
+                Grade::ReadOnly,
+                "a failed commit has ended this leader's epoch",
+                "check this node's disk; the cluster chooses a leader by itself",
+            );
+        } else if state.leadership.is_cut_off() {
+            verdict.add(
+                "no-quorum",
+                Grade::ReadOnly,
+                "too few members confirm this leader, and it may have been replaced",
+                start_them,
+            );
+        } else if led.degraded_at.is_some() {
+            verdict.add(
+                "degraded",
+                Grade::Degraded,
+                "writes are on the leader's disk alone",
+                start_them,
+            );
+        } else if able < needed {
+            let what = format!(
+                "a write at {} needs {needed} of the followers, and {able} can confirm it",
+                roster.acknowledge
+            );
+            match may_degrade {
+                true => verdict.add("will-degrade", Grade::Degraded, what, start_them),
+                false => verdict.add("no-quorum", Grade::ReadOnly, what, start_them),
+            }
+        } else if needed > 0 && roster.granted.is_none() && led.began.elapsed() > FOLLOWER_SILENCE {
+            for listed in roster.followers.iter().filter(|listed| listed.counts) {
+                if !led.followers.get(&listed.contact.id).is_some_and(|contact| contact.is_able()) {
+                    let what = format!("the follower {} does not confirm", listed.contact.name);
+                    verdict.add(
+                        "follower-away",
+                        Grade::Degraded,
+                        what,
+                        "start it, and check its disk and its link to this node",
+                    );
+                }
+            }
+        }
+    }
+
+    fn judge_queue(&self, verdict: &mut Verdict) {
+        let shared = self.shared();
+        if let Some(problem) = lock(&shared.queue).problem.clone() {
+            verdict.add("queue", Grade::Degraded, problem, "");
+        }
+        if let Some(exchange) = &shared.exchange
+            && let Some(problem) = self.writers_status(0).and_then(|status| status.problem)
+        {
+            let may_write = exchange.ensure_may_write(shared.now()).is_ok();
+            verdict.add(
+                "writers",
+                if may_write { Grade::Degraded } else { Grade::ReadOnly },
+                problem,
+                "",
+            );
+        }
+    }
+}
+
+fn judge_peers(state: &MemberState, verdict: &mut Verdict) {
+    let see_cluster = "`syncline cluster status` says more";
+    if let Some(peer) = &state.disputed {
+        verdict.needs_decision = true;
+        verdict.add(
+            "disputed",
+            Grade::Degraded,
+            format!("{} has another history", peer.url),
+            "`syncline resolve` decides which one counts",
+        );
+    }
+    if state.cluster.misses_leader && !state.leadership.leads() {
+        verdict.add(
+            "no-leader",
+            Grade::ReadOnly,
+            "the cluster has no confirmed leader",
+            see_cluster,
+        );
+    }
+    if state.is_leader_read_only && state.source.is_some() {
+        verdict.add(
+            "leader-read-only",
+            Grade::ReadOnly,
+            "the leader can acknowledge no writes",
+            "`syncline status` at the leader says why",
+        );
+    }
+    for (node, why) in &state.cluster.missing {
+        verdict.add("node-away", Grade::Degraded, format!("{node} {why}"), see_cluster);
+    }
+}

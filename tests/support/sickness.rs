@@ -1,0 +1,78 @@
+//! Faults of a node that stays alive, and what the node says about itself meanwhile.
+
+use std::fs;
+
+use serde_json::{Value as Json, json};
+
+use super::process::{Node, request};
+use super::trio::http;
+use super::{SHIM, retry};
+
+/// Each lasts while a file exists that the node's shim looks for.
+#[derive(Debug, Clone, Copy)]
+pub enum Sickness {
+    SyncsHang,
+    SyncsAndWritesHang,
+    ClockSetBack,
+}
+
+impl Sickness {
+    fn file(self, node: &Node) -> String {
+        format!("{}.{self:?}", node.folder().display())
+    }
+
+    /// It has no effect without the shim.
+    pub fn environment(node: &Node) -> Vec<(&'static str, String)> {
+        vec![
+            ("SHIM_STALL_FILE", Sickness::SyncsHang.file(node)),
+            ("SHIM_HANG_FILE", Sickness::SyncsAndWritesHang.file(node)),
+            ("SHIM_CLOCK_FILE", Sickness::ClockSetBack.file(node)),
+            ("SHIM_CLOCK_S", "-3600".into()),
+        ]
+    }
+
+    pub fn begin(self, node: &Node) {
+        fs::write(self.file(node), "").unwrap();
+    }
+
+    pub fn end(self, node: &Node) {
+        fs::remove_file(self.file(node)).unwrap();
+    }
+}
+
+pub fn start_with_shim(node: &mut Node) {
+    let mut environment = Sickness::environment(node);
+    environment.push(("LD_PRELOAD", SHIM.clone()));
+    node.start_with(&environment);
+    node.wait_ready();
+}
+
+/// The verdict on the first database.
+pub fn health(node: &Node) -> Json {
+    http(node.admin, "GET /v1/status", "", &Json::Null).1["databases"][0]["health"].take()
+}
+
+#[track_caller]
+pub fn wait_finding(node: &Node, code: &str) {
+    retry(code, || {
+        let health = health(node);
+        let mut findings = health["findings"].as_array().into_iter().flatten();
+        if findings.any(|finding| finding["code"] == code) {
+            Ok(())
+        } else {
+            Err(health.to_string())
+        }
+    });
+}
+
+pub fn is_ready(node: &Node, query: &str) -> bool {
+    request(node.listen, "GET", &format!("/ready{query}"), "").unwrap().0 == 200
+}
+
+/// Runs one statement once. The error is its code.
+pub fn attempt(node: &Node, sql: &str, headers: &str) -> Result<Json, String> {
+    match http(node.listen, "POST /v1/execute", headers, &json!({"stmt": {"sql": sql}})) {
+        (200, mut answer) => Ok(answer["result"]["rows"].take()),
+        (_, refusal) => Err(refusal["code"].as_str().unwrap_or("no answer").into()),
+    }
+}
