@@ -36,6 +36,24 @@ pub fn seal(node: &NodeView, promise: &Promise) -> Option<NodeRecord> {
     Some(record)
 }
 
+/// The record of a node that has promised a term to one promotion, and finds in `other` that a rival has won that term.
+///
+/// Two promotions to one term need a node in common, which promises only one. So the other has failed for good, unless
+/// an operator has accepted loss.
+pub fn concede(node: &NodeView, other: &NodeView) -> Option<NodeRecord> {
+    let promised = node.promised()?;
+    let won = other.promotion().filter(|won| won.term == promised.term && *won != promised)?;
+    let roster = &other.record.roster;
+    let is_same_database = node.lineage.0.first() == other.lineage.0.first();
+    let knows_winner = term_of(roster.epoch) == won.term && roster.granted.is_none();
+    if !is_same_database || !knows_winner || node.promotion_of(won.term).is_some() {
+        return None;
+    }
+    let mut record = node.record.clone();
+    record.promises.push(Promise { promotion: won, candidate: roster.leader.clone() });
+    Some(record)
+}
+
 /// The lineage of a copy that is catching up, and the roster of a restored one, can be ahead of its position.
 pub(super) fn highest_term(node: &NodeView) -> u64 {
     let known = node.lineage.last().map_or(0, |entry| term_of(entry.epoch));

@@ -3,15 +3,16 @@
 use std::time::{Duration, Instant};
 
 use super::transitions::{depose, ensure_by_hand, try_lock_role};
+use super::upstream::dispute;
 use crate::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
 use crate::acknowledge::{Level, roster};
 use crate::change::member::{ListedFollower, NodeView, Roster};
 use crate::change::{Chain, Version};
 use crate::engine::database::Database;
-use crate::engine::state::membership::MemberState;
+use crate::engine::state::membership::{MemberState, PinnedSource};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::order::succession::deposed_by;
+use crate::order::succession::{Succession, deposed_by, judge};
 use crate::ship::Report;
 use crate::ship::message::Beat;
 use crate::store::Source;
@@ -51,6 +52,17 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, echo: Echo) -
                 try_lock_role(database).and_then(|_role| depose(database, &witness))
             })
             .await;
+    }
+    if follower.record.leads
+        && me.record.roster.followers.is_empty()
+        && let verdict @ Succession::Unrelated = judge(&me, follower)
+        && let Some(error) = dispute(verdict, &follower.contact.url)
+    {
+        // This node has taken writes on a new disk, while its successor leads the database that it once had.
+        let mut state = shared.membership.state();
+        state.note = error.to_string();
+        state.disputed = Some(PinnedSource::of(&follower.contact.url, follower));
+        return Ok(());
     }
     chain = chain.or((version == me.position.version).then_some(me.position.chain));
     if chain.is_none() {

@@ -144,12 +144,24 @@ fn seal_everyone(
     let is_missing = |asked: &NodeView| {
         asked.record.leads && !leaders.iter().any(|sealed| sealed.contact.id == asked.contact.id)
     };
-    if !accept_loss && let Some(leader) = others.iter().find(|asked| is_missing(asked)) {
-        // Sealing the followers now would stop a leader that may go on leading.
-        let message = format!("the leader {} answered, but did not hand over", leader.contact.name);
-        return Err(
-            Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first")
-        );
+    // A leader whose disk turns out to have stalled stops answering, and then counts as dead.
+    let still_answers = |leader: &NodeView| {
+        let url = std::slice::from_ref(&leader.contact.url);
+        !ask(database.shared(), url, &PeerRequest::Hello, HELLO_TIMEOUT).is_empty()
+    };
+    let lost_leader = others.iter().find(|asked| is_missing(asked)).filter(|_| !accept_loss);
+    if let Some(leader) = lost_leader {
+        let followers = others.iter().filter(|node| !node.record.leads).cloned();
+        let remaining: Vec<_> =
+            [database.shared().own_view()].into_iter().chain(followers).collect();
+        if still_answers(leader) || plan(&remaining).doubt.is_some() {
+            // Sealing the followers now would stop a leader that may go on leading.
+            let message =
+                format!("the leader {} answered, but did not hand over", leader.contact.name);
+            return Err(
+                Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first")
+            );
+        }
     }
     Ok([vec![seal(database, promise)?], leaders, seal_those(false)].concat())
 }
@@ -191,7 +203,7 @@ fn loss_possible(doubt: &Doubt) -> Error {
         Doubt::Split(node) => format!("{} has the history of a separate promotion, whose writes would be undone and held", node.name),
     };
     Error::diverged("LOSS_POSSIBLE", format!("acknowledged writes may be lost: {why}"))
-        .hint("start the missing nodes and repeat, or repeat with --accept-loss: a node that comes back holds the writes that only it has")
+        .hint("start the missing nodes, check this node's token and its links to them, and repeat. If they are gone, --accept-loss goes on without the writes that only they have")
 }
 
 /// Decides between this node's history and one that it has refused. The losing side is held.

@@ -147,6 +147,15 @@ fn look_for_successor(database: &Database) {
             let _ = try_lock_role(database).and_then(|_role| depose(database, &other));
             return;
         }
+        if judge(&me, &other) == Succession::Unrelated
+            && other.record.leads
+            && shared.exchange.is_none()
+        {
+            // A former leader on a new disk knows of no other node. This view makes it follow, or ask an operator.
+            let request = PeerRequest::Confirm { view: me, beat: Beat::default(), is_able: None };
+            let _ = complete(shared.membership.link.call::<Beat>(url, &request, HELLO_TIMEOUT));
+            continue;
+        }
         let mut state = shared.membership.state();
         match judge(&me, &other) {
             Succession::Split if other.record.leads => {

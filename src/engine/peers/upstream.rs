@@ -22,7 +22,7 @@ use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::order::grant::{self, Grant};
-use crate::order::promotion::contacts;
+use crate::order::promotion::{concede, contacts};
 use crate::order::succession::{Succession, judge};
 use crate::ship::message::{PeerRequest, Stand};
 use crate::ship::tunnel::PUSHING_SOURCE;
@@ -76,8 +76,17 @@ impl PeerUpstream {
 
     /// Fetches from `url`, if its history may be followed and it has a route to the leader or something new.
     fn try_source(&self, url: &str, wait: bool) -> Result<RemoteSource> {
-        let (me, source) = self.fetch(url, wait)?;
+        let (mut me, source) = self.fetch(url, wait)?;
         let Stand { view, route, .. } = &source.stand;
+        if !self.shared.membership.is_managed() && concede(&me, view).is_some() {
+            self.shared.membership.change(&self.shared.options, |state| {
+                if let Some(record) = concede(&self.shared.view(state), view) {
+                    state.file.record = record;
+                }
+                Ok(())
+            })?;
+            me = self.shared.own_view();
+        }
         let mut state = self.shared.membership.state();
         let verdict = judge(&me, view);
         if let Some(error) = dispute(verdict, url) {
@@ -101,6 +110,9 @@ impl PeerUpstream {
             }));
         }
         state.source = has_route.then(|| (url.to_owned(), route.clone()));
+        // A member's fetch stays open for long, so it goes by the beats.
+        state.is_leader_read_only =
+            source.stand.is_read_only == Some(true) && !self.shared.membership.is_managed();
         if has_route {
             (state.disputed, state.note) = (None, String::new());
         }
