@@ -97,6 +97,9 @@ _syncline() {
             syncline__subcmd__cluster,remove)
                 cmd="syncline__subcmd__cluster__subcmd__remove"
                 ;;
+            syncline__subcmd__cluster,reset)
+                cmd="syncline__subcmd__cluster__subcmd__reset"
+                ;;
             syncline__subcmd__cluster,set)
                 cmd="syncline__subcmd__cluster__subcmd__set"
                 ;;
@@ -111,6 +114,9 @@ _syncline() {
                 ;;
             syncline__subcmd__cluster__subcmd__help,remove)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__remove"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,reset)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__reset"
                 ;;
             syncline__subcmd__cluster__subcmd__help,set)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__set"
@@ -286,6 +292,9 @@ _syncline() {
             syncline__subcmd__help__subcmd__cluster,remove)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__remove"
                 ;;
+            syncline__subcmd__help__subcmd__cluster,reset)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__reset"
+                ;;
             syncline__subcmd__help__subcmd__cluster,set)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__set"
                 ;;
@@ -397,7 +406,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster)
-            opts="-h --help status add remove set help"
+            opts="-h --help status add remove set reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -425,7 +434,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__help)
-            opts="status add remove set help"
+            opts="status add remove set reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -480,6 +489,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__reset)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__cluster__subcmd__help__subcmd__set)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
@@ -516,6 +539,28 @@ _syncline() {
             fi
             case "${prev}" in
                 --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__reset)
+            opts="-c -h --config --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --config)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                -c)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1295,7 +1340,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster)
-            opts="status add remove set"
+            opts="status add remove set reset"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1323,6 +1368,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster__subcmd__remove)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__reset)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )

@@ -135,12 +135,13 @@ complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer or leader. Outside a cluster it must be the one asked' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set reset help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
@@ -151,10 +152,13 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_se
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l acknowledge -d '`disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s c -l config -d 'The node\'s configuration' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "status" -d 'Shows nodes, leaders, and what is wrong. Outside a cluster: a leader\'s followers'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
@@ -296,6 +300,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "set" -d 'Changes a database\'s acknowledge level while it runs, behind a new epoch'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "create" -d 'Creates a token and prints it once'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Revokes a token'

@@ -23,7 +23,7 @@ use super::http::connection::ServerStage;
 use super::http::handler::ApiRequest;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
-use crate::engine::Cluster;
+use crate::engine::{Cluster, ClusterProblem, Role};
 use crate::error::{Error, Result};
 use crate::ship::channel;
 
@@ -91,7 +91,34 @@ pub(super) fn open_channel(node: &Arc<Node>, call: ApiRequest) -> ApiResult {
 }
 
 pub(super) async fn status(node: &Node) -> ApiResult {
-    Ok(reply::json(StatusCode::OK, &json!(cluster_of(node)?.status().await)))
+    let mut status = cluster_of(node)?.status().await;
+    let mut private = Vec::new();
+    for (name, database) in &node.databases {
+        let membership = &database.shared().membership;
+        if membership.is_managed() {
+            continue;
+        }
+        status.unmanaged.push(name.clone());
+        // Most likely `[cluster]` was added to a file that was written for a single node.
+        let has_own_file =
+            database.role() == Role::Writer && database.options().backing.file().is_some();
+        if has_own_file && !membership.has_own_disk() {
+            private.push(name.clone());
+        }
+    }
+    status.unmanaged.sort();
+    private.sort();
+    if !private.is_empty() {
+        status.problems.push(ClusterProblem {
+            databases: private,
+            what: format!(
+                "{} has it under the preset readers, so the cluster does not replicate it",
+                status.node
+            ),
+            hint: "set preset = \"quorum\" and leave role out, on every node".into(),
+        });
+    }
+    Ok(reply::json(StatusCode::OK, &json!(status)))
 }
 
 pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {

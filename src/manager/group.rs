@@ -144,6 +144,10 @@ impl Manager {
         2 * connected.count() > voters.count()
     }
 
+    pub fn ensure_majority(&self) -> Result<()> {
+        if self.has_majority() { Ok(()) } else { Err(unavailable("too few voters answer")) }
+    }
+
     pub fn revision(&self, database: &str) -> u64 {
         self.register.borrow().get(database).map_or(0, |(revision, _)| revision)
     }
@@ -227,9 +231,7 @@ impl Manager {
         let mut why = String::from("the group has no leader");
         while Instant::now() < deadline {
             // Entries that cannot commit would pile up in the log, and take effect when no node wants them any more.
-            if !self.has_majority() {
-                return Err(unavailable("too few voters answer"));
-            }
+            self.ensure_majority()?;
             if let Some(leader) = self.leader() {
                 match timeout_at(deadline, self.change_at(&leader, change.clone())).await {
                     Ok(Ok(result)) => return Ok(result),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::group::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::{CopyReport, CopyReports, Neighbour};
 use crate::change::member::{Contact, MemberId};
@@ -179,6 +180,31 @@ impl Presence {
         }
     }
 
+    /// Another directory under a voter's name is about to join, unless it has voters of its own.
+    async fn ensure_same_cluster(&self, name: &str, url: &str, id: MemberId) -> Result<()> {
+        let ours: Vec<_> = {
+            let state = self.state();
+            let listed = state.others.get(name).map(|watched| &watched.node);
+            if listed.is_none_or(|node| !node.is_voter || node.contact.id == id) {
+                return Ok(());
+            }
+            state
+                .others
+                .values()
+                .map(|watched| &watched.node)
+                .chain([&state.own])
+                .map(|node| node.contact.id)
+                .collect()
+        };
+        let request = ManagerRequest::Introduce;
+        let Introduction { voters, .. } =
+            call_json(&self.channels, (url, MANAGER), &request, self.channels.lease).await?;
+        if voters.is_empty() || voters.iter().any(|voter| ours.contains(&voter.id)) {
+            return Ok(());
+        }
+        Err(refused(url, "the node there belongs to another cluster"))
+    }
+
     async fn beat(&self, name: &str, url: &str) -> Result<()> {
         let (sent, request) = {
             let state = self.state();
@@ -199,6 +225,7 @@ impl Presence {
         if answer.name != name {
             return Err(refused(url, format_args!("the node there is called {}", answer.name)));
         }
+        self.ensure_same_cluster(name, url, answer.id).await?;
         if let Some(Watched { node, revision, answered, .. }) = self.state().others.get_mut(name) {
             (*revision, *answered) = (answer.revision, Some(sent));
             (node.is_leaving, node.reached_by) = (answer.is_leaving, answer.reached_by);

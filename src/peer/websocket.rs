@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use tokio_tungstenite::tungstenite::Error as WireError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
@@ -57,4 +57,12 @@ fn handshake_failed(error: WireError) -> Lost {
         serde_json::from_slice::<serde_json::Value>(response.body().as_deref().unwrap_or_default());
     let message = body.ok().and_then(|body| Some(format!(": {}", body["message"].as_str()?)));
     Lost::Unreachable(format!("it answers {}{}", response.status(), message.unwrap_or_default()))
+}
+
+/// Whether this message of a failed [`connect`] says that the other node has refused this node's token.
+pub(crate) fn is_token_refused(message: &str) -> bool {
+    // After several wrong tokens, a node answers 429.
+    [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS]
+        .iter()
+        .any(|status| message.contains(&format!("it answers {status}")))
 }

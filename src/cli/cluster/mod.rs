@@ -3,6 +3,7 @@
 mod by_hand;
 pub mod view;
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -15,6 +16,7 @@ use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
 use crate::acknowledge::Level;
 use crate::client::Client;
+use crate::engine::Cluster;
 use crate::engine::ClusterStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,6 +64,12 @@ pub enum ClusterAction {
         #[arg(long, value_name = "LEVEL")]
         acknowledge: String,
     },
+    /// Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew.
+    Reset {
+        /// The node's configuration.
+        #[arg(short, long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
 }
 
 fn named_url(text: &str) -> Result<(String, String), &'static str> {
@@ -78,6 +86,7 @@ pub fn run(arguments: &ClusterArgs) -> Outcome {
             block_on(remove(target, name, *accept_loss))
         }
         ClusterAction::Set { target, acknowledge } => block_on(set(target, acknowledge)),
+        ClusterAction::Reset { config } => reset(config.as_deref()),
     }
 }
 
@@ -181,6 +190,22 @@ async fn set(target: &DatabaseArgs, level: &str) -> Outcome {
             "  hint: at this level there is no automatic failover, because only the leader has every write",
         );
     }
+    Ok(Exit::Yes)
+}
+
+fn reset(config: Option<&Path>) -> Outcome {
+    let node = super::configure::load(config, Vec::new())?.node;
+    match Cluster::reset(&node.data_dir)? {
+        Some(kept) => print_line(format_args!(
+            "{} has forgotten its cluster; what it knew is kept in {}",
+            node.name,
+            kept.display()
+        ))?,
+        None => print_line(format_args!("{} belongs to no cluster", node.name))?,
+    }
+    note(
+        "  hint: to form the cluster anew, reset every node and then start them all; the furthest copy of each database leads",
+    );
     Ok(Exit::Yes)
 }
 

@@ -26,6 +26,14 @@ pub fn render(cluster: &ClusterStatus) -> String {
             databases.len() - rows.len()
         );
     }
+    if !cluster.unmanaged.is_empty() {
+        let names = cluster.unmanaged.join(", ");
+        out += &format!(
+            "outside the cluster, at {}: {}\n",
+            printable(&cluster.node),
+            printable(&names)
+        );
+    }
     out += if cluster.problems.is_empty() { "\nall is well\n" } else { "\n" };
     out.extend(cluster.problems.iter().map(problem));
     out

@@ -101,7 +101,8 @@ impl Hosted {
     /// Blocks on storage and on other nodes.
     pub fn stand(&self, manager: &Manager, candidacy: Candidacy) -> Result<()> {
         let (_role, shared) = (try_lock_role(&self.database)?, self.database.shared());
-        let mut result = shared.ensure_not_failed();
+        // A node that is cut off misses most members, and must not take their writes for lost.
+        let mut result = shared.ensure_not_failed().and_then(|()| manager.ensure_majority());
         if result.is_ok() {
             self.is_candidate.store(true, Ordering::Release);
             shared.stop_on_panic("candidate", || result = candidacy.run(&self.database, manager));

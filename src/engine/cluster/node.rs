@@ -1,7 +1,7 @@
 //! This node in its cluster, from start to stop.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::change::member::{Contact, MemberId};
 use crate::dial::Peers;
 use crate::engine::database::Database;
 use crate::engine::options::{DatabaseOptions, Role};
-use crate::engine::replica::files::{io_failed, random};
+use crate::engine::replica::files::{beside, io_failed, random};
 use crate::engine::state::lock;
 use crate::engine::state::membership::STALL_LEASES;
 use crate::engine::state::task::{closing, no_thread};
@@ -72,18 +72,10 @@ impl Cluster {
     pub async fn start(options: ClusterOptions) -> Result<Cluster> {
         let ClusterOptions { node: name, url, data_dir, members, join, lease, peers } = options;
         let open = move || -> Result<_> {
-            let failed = io_failed("the data directory cannot be locked");
-            NativeDisk.create_dir_all(&data_dir).map_err(&failed)?;
-            let locked = NativeDisk
-                .lock(&data_dir.join("manager.raft.lock"))
-                .map_err(&failed)?
-                .ok_or_else(|| {
-                    Error::invalid(
-                        "DATA_DIR_IN_USE",
-                        format!("another process uses {}", data_dir.display()),
-                    )
-                    .hint("give each node a data directory of its own")
-                })?;
+            NativeDisk
+                .create_dir_all(&data_dir)
+                .map_err(io_failed("the data directory cannot be made"))?;
+            let locked = lock_voter(&data_dir)?;
             let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES);
             let (file, id) = RaftFile::open(
                 Arc::new(NativeDisk),
@@ -132,6 +124,27 @@ impl Cluster {
         lock(&self.0.hosted).insert(hosted.name().into(), hosted.clone());
         self.0.opened.send(hosted).map_err(|_| closing())?;
         Ok(database)
+    }
+
+    /// Makes the stopped node in `data_dir` forget its cluster, and keeps its databases. Returns the new name of the
+    /// voter's file; none if the node had none. Blocks on storage.
+    ///
+    /// At its next start the node joins the listed members. If all of them were reset, they form a cluster anew.
+    pub fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
+        let _locked = lock_voter(data_dir)?;
+        let file = data_dir.join("manager.raft");
+        if !file.exists() {
+            return Ok(None);
+        }
+        let kept = beside(&file, &format!(".reset-{:08x}", random()? as u32));
+        // The main file goes first: SQLite ignores a log without it.
+        for suffix in ["", "-wal", "-shm"] {
+            if beside(&file, suffix).exists() {
+                let renamed = NativeDisk.rename(&beside(&file, suffix), &beside(&kept, suffix));
+                renamed.map_err(io_failed("the voter's file cannot be renamed"))?;
+            }
+        }
+        Ok(Some(kept))
     }
 
     pub(crate) fn lease(&self) -> Duration {
@@ -199,4 +212,12 @@ impl Cluster {
         tasks.shutdown().await;
         self.0.manager.stop().await;
     }
+}
+
+fn lock_voter(data_dir: &Path) -> Result<Box<dyn Send + Sync>> {
+    let locked = NativeDisk.lock(&data_dir.join("manager.raft.lock"));
+    locked.map_err(io_failed("the data directory cannot be locked"))?.ok_or_else(|| {
+        Error::invalid("DATA_DIR_IN_USE", format!("another process uses {}", data_dir.display()))
+            .hint("stop that node first, or give each node a data directory of its own")
+    })
 }

@@ -11,6 +11,7 @@ use crate::acknowledge::Level;
 use crate::change::member::{Contact, EPOCHS_PER_TERM};
 use crate::manager::duty::Situation;
 use crate::manager::report::{Activity, Neighbour};
+use crate::peer::websocket::is_token_refused;
 
 /// What `GET /v1/cluster` answers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -24,6 +25,8 @@ pub struct ClusterStatus {
     pub nodes: Vec<ClusterNode>,
     /// By name.
     pub databases: Vec<ClusterDatabase>,
+    /// The databases of the node that was asked which the cluster does not manage.
+    pub unmanaged: Vec<String>,
     /// Empty if all is well.
     pub problems: Vec<ClusterProblem>,
 }
@@ -171,27 +174,43 @@ impl Cluster {
             };
         }
         if status.manager.is_none() {
+            let voters = manager.voters();
+            let replaced = nodes.iter().filter(|node| node.is_replaced).count();
+            let has_moved =
+                voters.iter().any(|voter| voter.id == me.contact.id && voter.url != me.contact.url);
+            let hint = if 2 * replaced >= voters.len() {
+                "most voters have new data directories. Put their old disks back; if those are gone, stop all nodes and run `syncline cluster reset` on each, which loses the writes that only those disks had"
+            } else if has_moved {
+                "this node has a new address. Change addresses one node at a time; if most have changed, stop all nodes and run `syncline cluster reset` on each"
+            } else {
+                "more than half of the voters must reach each other, and sync well within cluster.lease"
+            };
             status.note(
                 None,
                 "the manager is away: leaders go on, but none can be replaced or restarted",
-                "more than half of the voters must reach each other, and sync well within cluster.lease. If most have lost their disks or changed their addresses: stop all, delete manager.raft* on each, and start them",
+                hint,
             );
         }
         for node in nodes[1..].iter().filter(|node| node.is_voter) {
             let name = &node.contact.name;
             if !node.answers {
-                let why = manager
-                    .presence
-                    .failure(name)
-                    .map(|why| format!(": {why}"))
-                    .unwrap_or_default();
-                status.note(
-                    None,
-                    &format!("{name} is down{why}"),
-                    &format!(
+                let failure = manager.presence.failure(name);
+                let why = failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+                if failure.is_some_and(|why| is_token_refused(&why)) {
+                    let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";
+                    status.note(None, &format!("{name} refuses this node{why}"), hint);
+                } else if status.manager.is_some() {
+                    let hint = format!(
                         "start it; if it is gone for good: `syncline cluster remove URL {name}`"
-                    ),
-                );
+                    );
+                    status.note(None, &format!("{name} is down{why}"), &hint);
+                } else {
+                    status.note(
+                        None,
+                        &format!("{name} is down{why}"),
+                        "start it, or check the link from this node",
+                    );
+                }
             } else if node.is_replaced {
                 status.note(
                     None,
@@ -200,7 +219,7 @@ impl Cluster {
                 );
             } else if !me.reached_by.contains(name) {
                 let hint = format!(
-                    "check that it can connect to {}, and that this node was not removed",
+                    "check that it can connect to {}, that its auth.node_token is right, and that this node was not removed",
                     me.contact.url
                 );
                 status.note(None, &format!("{name} answers, but does not call this node"), &hint);
@@ -275,6 +294,14 @@ fn note_database_problems(
     details: &DetailsByNode,
     status: &mut ClusterStatus,
 ) {
+    // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
+    let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
+    let may_advise_loss = status.manager.is_some() && database.members.iter().any(is_gone);
+    let safe = |hint: &'_ str| match hint.contains("--accept-loss") && !may_advise_loss {
+        true => "start the members that are down, and check the disks and links of the others"
+            .to_owned(),
+        false => hint.to_owned(),
+    };
     let mut note = |what: &str, hint: &str| status.note(Some(&database.name), what, hint);
     let obstacle = details
         .iter()
@@ -282,17 +309,27 @@ fn note_database_problems(
     let is_member =
         |member: &ClusterMember| !matches!(member.state.as_str(), "down" | "joining" | "disputed");
     match (&database.leader, obstacle) {
-        (None, Some((_, error))) => note(&format!("no writes: {}", error.message), &error.hint),
+        (None, Some((_, error))) => {
+            note(&format!("no writes: {}", error.message), &safe(&error.hint))
+        }
         (None, None) if database.epoch == 0 => {
             note("no writes before the first epoch", "it begins when every voter answers")
         }
         (None, None) if !database.members.iter().any(is_member) => note(
             "no writes: every member is down or has lost its disk",
-            "start one; if their disks are gone, `syncline promote --accept-loss` goes on with the furthest copy",
+            &safe(
+                "start one; if their disks are gone, `syncline promote --accept-loss` goes on with the furthest copy, without the writes that it lacks",
+            ),
         ),
         (None, None) => note(
             "no writes: no leader is confirmed",
             "a failover takes a few leases; if this lasts, start the members that are down",
+        ),
+        (Some(leader), Some((node, error))) if error.hint.contains("--accept-loss") => note(
+            &format!("{node} misses members that others reach"),
+            &format!(
+                "{leader} leads and no write is lost; check the token and the links of {node}"
+            ),
         ),
         (Some(_), Some((node, error))) => {
             note(&format!("{node} cannot begin an epoch: {}", error.message), &error.hint)

@@ -180,12 +180,16 @@ fn without_most_of_its_voters_a_cluster_is_formed_anew_around_the_last_copy() {
     (0..2).for_each(|i| drop(voters.take_files(i)));
     (0..2).for_each(|i| voters.start(i));
     voters.wait(2, "it says what to do", |status| {
-        status.problems.iter().any(|it| it.hint.contains("delete manager.raft"))
+        status.problems.iter().any(|it| it.hint.contains("`syncline cluster reset`"))
     });
-    for (path, _) in voters.all().flat_map(|i| voters.copy_files(i)).collect::<Vec<_>>() {
-        if path.to_str().unwrap().contains("manager.raft") {
-            fs::remove_file(path).unwrap();
-        }
+    for i in voters.all() {
+        let reset = format!(
+            "cluster reset -c {}",
+            voters.group.nodes[i].folder().join("syncline.toml").display()
+        );
+        voters.assert_refused(i, &reset, "DATA_DIR_IN_USE");
+        voters.kill(i);
+        voters.operate(i, &reset);
     }
     let voters = voters.started();
     voters.insert(0, 2);
