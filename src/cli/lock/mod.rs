@@ -74,7 +74,11 @@ fn is_passing(failure: &client::Failure) -> bool {
 
 impl LockHolder<'_> {
     /// Tries each node once, until one answers. `wait` is how long the request may wait there.
-    async fn at_any_node<T>(&self, wait: Duration, request: impl AsyncFn(&Client) -> client::Result<T>) -> client::Result<T> {
+    async fn at_any_node<T>(
+        &self,
+        wait: Duration,
+        request: impl AsyncFn(&Client) -> client::Result<T>,
+    ) -> client::Result<T> {
         let patience = wait + (self.arguments.ttl / 6).min(RESPONSE_TIMEOUT);
         for _ in 1..self.clients.len() {
             match timeout(patience, request(&self.clients[self.current.get()])).await {
@@ -89,7 +93,10 @@ impl LockHolder<'_> {
 
     async fn ask(&self, wait: Duration) -> client::Result<Fence> {
         let LockArgs { name, ttl, .. } = self.arguments;
-        self.at_any_node(wait, async |client| client.acquire_lock(name, &self.owner, *ttl, wait).await).await
+        self.at_any_node(wait, async |client| {
+            client.acquire_lock(name, &self.owner, *ttl, wait).await
+        })
+        .await
     }
 
     async fn release(&self, fence: &Fence) -> client::Result<()> {
@@ -177,4 +184,3 @@ impl LockHolder<'_> {
         Ok(code)
     }
 }
-

@@ -1,3 +1,4 @@
 //! Clusters of processes that lose their leader.
 
 mod failover;
+mod sickness;

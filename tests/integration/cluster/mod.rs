@@ -1,4 +1,6 @@
 //! Clusters of processes, as an operator changes them.
 
+mod advice;
+mod health;
 mod members;
 mod operating;

@@ -2,6 +2,7 @@
 
 mod commands;
 mod first_copy;
+mod health;
 mod proxy;
 mod replays;
 mod scenarios;

@@ -1,0 +1,186 @@
+//! A cluster with nodes that are slow, full or cut off, but alive.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::Value as Json;
+
+use crate::support::process::request;
+use crate::support::sickness::{Sickness, attempt, health, is_ready, wait_finding};
+use crate::support::trio::http;
+use crate::support::voters::{QUORUM, Voters};
+use crate::support::{retry, wait_until};
+
+fn three(settings: &str) -> Voters {
+    Voters::configured(&[settings; 3]).with_faults().started().with_table()
+}
+
+/// A stall is noticed after ten leases.
+fn three_with_short_lease() -> Voters {
+    three(&format!("lease = '1s'\n{QUORUM}"))
+}
+
+#[test]
+fn a_replaced_leader_is_neither_fresh_nor_ready_to_write() {
+    let voters = three(QUORUM);
+    let old = voters.healthy();
+    let other = (old + 1) % 3;
+    let node = &voters.group.nodes[old];
+    let read = |limit: &str| {
+        attempt(node, "SELECT n FROM t", &format!("syncline-read: max-stale={limit}"))
+    };
+    retry("a leader asks its followers", || read("1ms"));
+    wait_until("it is ready", || {
+        is_ready(node, "?role=writer") && voters.cli(old, "status URL").0 == 0
+    });
+
+    voters.cut(|from, to| from == old || to == old);
+    voters.insert(other, 1);
+    assert_eq!(read("1s"), Err("STALE".into()));
+    assert!(is_ready(node, "") && !is_ready(node, "?role=writer"));
+    assert_eq!(health(node)["grade"], "read-only");
+    assert_eq!(voters.cli(old, "status URL").0, 1);
+    let metrics = request(node.admin, "GET", "/metrics", "").unwrap().1;
+    assert!(metrics.contains(r#"syncline_health{database="main",grade="read-only"} 1"#));
+    wait_finding(&voters.group.nodes[other], "node-away");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_between_writes_says_so_and_is_replaced() {
+    let voters = three_with_short_lease();
+    let old = voters.healthy();
+    let node = &voters.group.nodes[old];
+    Sickness::SyncsHang.begin(node);
+    voters.wait_problem((old + 1) % 3, &format!("the disk of n{old} is stalled"));
+    wait_finding(node, "disk-stalled");
+    voters.insert((old + 1) % 3, 1);
+    assert_eq!(attempt(node, "INSERT INTO t VALUES (2)", ""), Err("DISK_STALLED".into()));
+    assert!(attempt(node, "SELECT n FROM t", "").is_ok());
+
+    Sickness::SyncsHang.end(node);
+    voters.healthy();
+    voters.wait_rows(old, &[1]);
+}
+
+#[test]
+fn the_others_do_not_wait_for_a_candidate_whose_disk_hangs() {
+    let mut voters = three_with_short_lease();
+    // The first leader is also the first in line.
+    let sick = voters.healthy();
+    let [leader, other] = [(sick + 1) % 3, (sick + 2) % 3];
+    voters.operate(leader, "promote URL");
+    voters.healthy();
+    Sickness::SyncsHang.begin(&voters.group.nodes[sick]);
+    voters.insert(leader, 1);
+    voters.kill(leader);
+    voters.start(leader);
+    voters.insert(other, 2);
+    voters.wait_rows(leader, &[1, 2]);
+}
+
+#[test]
+fn a_write_that_needs_several_leases_on_its_link_is_acknowledged() {
+    let voters = three(QUORUM);
+    let leader = voters.healthy();
+    let epoch = || voters.wait(leader, "it answers", |_| true).databases[0].epoch;
+    let before = epoch();
+    voters.set_thin(true);
+    // Six seconds at 1 Mbit/s, which is also more than `limits.busy_timeout`.
+    attempt(&voters.group.nodes[leader], "INSERT INTO t VALUES (randomblob(750000))", "").unwrap();
+    assert_eq!(epoch(), before);
+}
+
+#[test]
+fn the_feed_waits_for_a_commit_that_is_on_its_way() {
+    let voters = three(&format!("{QUORUM}[limits]\nbusy_timeout = '300ms'\n"));
+    let leader = voters.healthy();
+    let behind = (leader + 1) % 3;
+    voters.wait_rows(behind, &[]);
+    voters.cut(|from, to| from == behind || to == behind);
+    voters.insert(leader, 1);
+    let at = voters.group.nodes[leader].position().unwrap();
+    let [epoch, version, chain] =
+        ["epoch", "version", "chain"].map(|part| at[part].as_str().unwrap());
+    let path = format!("/v1/databases/main/changes?after={epoch}.{version}.{chain}");
+    let node = voters.group.nodes[behind].listen;
+    let refusal = http(node, &format!("GET {path}"), "", &Json::Null).1;
+    assert_eq!([&refusal["error"]["code"], &refusal["error"]["retry"]], ["BEHIND", "yes"]);
+    voters.cut(|_, _| false);
+    wait_until("it takes the position", || request(node, "GET", &path, "").unwrap().0 == 200);
+}
+
+/// A small file system over a node's folder. Only root can have one.
+struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    fn mount(folder: &Path) -> Option<SmallDisk> {
+        let configuration = fs::read(folder.join("syncline.toml")).unwrap();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=24m,mode=700", "tmpfs"])
+            .arg(folder)
+            .output();
+        let disk =
+            mounted.ok().filter(|it| it.status.success()).map(|_| SmallDisk(folder.into()))?;
+        fs::write(folder.join("syncline.toml"), configuration).unwrap();
+        Some(disk)
+    }
+
+    fn fill(&self) {
+        wait_until("it has its reserve", || {
+            fs::metadata(self.0.join("disk.reserve")).is_ok_and(|it| it.len() > 0)
+        });
+        fs::write(self.0.join("filler"), vec![1; 24 << 20]).unwrap_err();
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn nodes_with_full_disks_restart_and_take_deletes() {
+    let voters = Voters::configured(&[&*format!("lease = '1s'\n{QUORUM}"); 3]);
+    let disks: Option<Vec<_>> =
+        voters.group.nodes.iter().map(|node| SmallDisk::mount(node.folder())).collect();
+    let Some(disks) = disks else { return eprintln!("skipped: no file system can be mounted") };
+    let mut voters = voters.started().with_table();
+    for n in [1, 2, 3] {
+        voters.insert(0, n);
+    }
+
+    // The others take over from a leader that alone is full.
+    let first = voters.healthy();
+    disks[first].fill();
+    wait_finding(&voters.group.nodes[first], "disk-low");
+    voters.insert(first, 4);
+    voters.group.wait_equal();
+
+    for i in voters.all() {
+        disks[i].fill();
+        wait_finding(&voters.group.nodes[i], "disk-low");
+    }
+    for i in voters.all() {
+        voters.kill(i);
+    }
+    for i in voters.all() {
+        voters.start(i);
+        voters.wait_rows(i, &[1, 2, 3, 4]);
+    }
+    voters.group.write(0, "DELETE FROM t WHERE n > 1");
+    assert_eq!(
+        attempt(&voters.group.nodes[0], "INSERT INTO t VALUES (5)", ""),
+        Err("DISK_FULL".into())
+    );
+
+    for disk in &disks {
+        fs::remove_file(disk.0.join("filler")).unwrap();
+    }
+    voters.insert(0, 6);
+    voters.healthy();
+    for i in voters.all() {
+        voters.wait_rows(i, &[1, 6]);
+    }
+}
