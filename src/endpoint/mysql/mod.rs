@@ -29,6 +29,7 @@ mod read;
 mod reinsert;
 mod session;
 mod state;
+mod swaps;
 mod value;
 #[cfg(test)]
 mod world;
@@ -38,6 +39,7 @@ use std::collections::HashSet;
 
 use self::declared::Dialect;
 use self::session::MysqlSession;
+use self::swaps::TablesAtStart;
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
 use super::sqlite::Access;
@@ -52,6 +54,8 @@ pub struct MysqlEndpoint {
     leaves: Leaves,
     /// Tables whose keys the server does not give in canonical order.
     unordered: HashSet<String>,
+    /// Set while a snapshot is open.
+    at_start: Option<TablesAtStart>,
 }
 
 impl MysqlEndpoint {
@@ -61,7 +65,11 @@ impl MysqlEndpoint {
         let address = format!("mysql://{place}");
         let session = MysqlSession::open(place, access)?;
         let (leaves, unordered) = Default::default();
-        Ok(MysqlEndpoint { address, session, leaves, unordered })
+        Ok(MysqlEndpoint { address, session, leaves, unordered, at_start: None })
+    }
+
+    fn pin(&mut self, plan: &Plan) -> Result<()> {
+        self.at_start.as_mut().map_or(Ok(()), |tables| tables.pin(&mut self.session, &plan.table))
     }
 
     fn dialect(&self) -> Dialect {
@@ -88,17 +96,20 @@ impl Endpoint for MysqlEndpoint {
     }
 
     fn begin(&mut self) -> Result<Horizon> {
-        self.leaves.forget();
+        self.end()?;
+        self.at_start = Some(TablesAtStart::read(&mut self.session)?);
         self.session.begin()?;
         Ok(Horizon::Untold)
     }
 
     fn end(&mut self) -> Result<()> {
         self.leaves.forget();
+        self.at_start = None;
         self.session.end()
     }
 
     fn read(&mut self, plan: &Plan, ranges: &[Range], sink: &mut Sink<'_>) -> Result<()> {
+        self.pin(plan)?;
         read::ranges(&mut self.session, &mut self.unordered, plan, ranges, sink)
     }
 
@@ -106,20 +117,24 @@ impl Endpoint for MysqlEndpoint {
         if plan.filter.is_some() {
             return Ok(None);
         }
+        self.pin(plan)?;
         let sql = format!("SELECT count(*) FROM {}", declared::quoted(&plan.table));
         let lines = self.session.texts(&sql, &[])?;
         Ok(lines.first().and_then(|line| line[0].as_ref()?.parse().ok()))
     }
 
     fn nth_key(&mut self, plan: &Plan, after: Option<&Key>, n: usize) -> Result<Option<Key>> {
+        self.pin(plan)?;
         read::nth_key(&mut self.session, &mut self.unordered, plan, after, n)
     }
 
     fn rows(&mut self, plan: &Plan, keys: &[Key], sink: &mut Sink<'_>) -> Result<()> {
+        self.pin(plan)?;
         read::keys(&mut self.session, plan, keys, sink)
     }
 
     fn digest(&mut self, plan: &Plan, ranges: &[Range], bits: u32) -> Result<Vec<Vec<Chunk>>> {
+        self.pin(plan)?;
         let (session, unordered) = (&mut self.session, &mut self.unordered);
         self.leaves.digest(plan, ranges, bits, |ranges, sink| {
             read::ranges(session, unordered, plan, ranges, sink)
@@ -133,10 +148,12 @@ impl Endpoint for MysqlEndpoint {
         strict: bool,
         sink: &mut Sink<'_>,
     ) -> Result<()> {
+        self.pin(plan)?;
         read::since(&mut self.session, plan, version, strict, sink)
     }
 
     fn newest(&mut self, plan: &Plan) -> Result<Option<Key>> {
+        self.pin(plan)?;
         read::newest(&mut self.session, plan)
     }
 

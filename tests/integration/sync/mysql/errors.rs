@@ -209,3 +209,21 @@ fn triggers_and_engines_without_transactions_are_told() {
     refused(put(&mut b, &plan, &[row(&plan, &[Value::Integer(1), Value::Integer(5)])]));
     assert_eq!(all(&mut b, &plan), []);
 }
+
+#[test]
+fn a_table_that_was_reloaded_under_the_snapshot_is_not_read_as_empty() {
+    for reload in [
+        "TRUNCATE t; INSERT INTO t VALUES (1)",
+        "INSERT INTO u VALUES (1); RENAME TABLE t TO old, u TO t",
+    ] {
+        let tables = "CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1); DO sleep(1.1); CREATE TABLE u LIKE t";
+        let Some((server, url, mut endpoint)) = made(tables) else { return };
+        let plan = plan(&mut endpoint, "t");
+        endpoint.begin().unwrap();
+        server.sql(name_in(&url), reload);
+        let error = endpoint.digest(&plan, &[Range::ALL], 64).unwrap_err();
+        assert_eq!(error.kind(), Kind::Retry, "{reload}: {error}");
+        endpoint.begin().unwrap();
+        assert_eq!(all(&mut endpoint, &plan).len(), 1);
+    }
+}
