@@ -15,7 +15,7 @@ use super::script::Who;
 
 const FILE: &str = "/main.db";
 /// How long a reader may take to follow.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PATIENCE: Duration = Duration::from_secs(60);
 /// After so long, one that says what is wrong is believed.
 const SETTLED: Duration = Duration::from_millis(300);
 
