@@ -116,6 +116,7 @@ impl Database {
         let leader = writer.and_then(WriterRole::close).ok_or_else(closing)?;
         shared.was_fresh(Duration::ZERO);
         shared.set_role(Role::Reader);
+        shared.membership.stop_relying_on_followers();
         *lock(&shared.readers) = Registry::default();
         // What this node undid as the writer must not look like a restore to its successor.
         lock(&shared.undone).take();

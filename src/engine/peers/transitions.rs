@@ -224,8 +224,7 @@ pub(crate) fn step_down(database: &Database) -> Result<()> {
 pub(super) fn stop_leading(database: &Database) -> Result<()> {
     let shared = database.shared();
     let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
-    // A writer that needs no follower has recorded no evidence so far.
-    shared.was_fresh(shared.stale());
+
     if was_backed {
         make_current(options, 0)?;
     }

@@ -236,11 +236,18 @@ impl Membership {
     /// Call it after a change of the leadership or the roster. It wakes the clients that wait for followers.
     pub fn announce(&self, state: &MemberState) {
         let roster = &state.file.record.roster;
-        let is_in_force = state.leadership.leads()
-            && (roster.granted.is_some() || !state.leadership.is_degraded());
-        let relies = is_in_force && state.needed() > 0 && !roster.followers.is_empty();
-        self.relies_on_followers.store(relies, Ordering::Relaxed);
+        // A deposed leader is the writer for a moment longer, and must not count as fresh by its own fence then.
+        if state.leadership.leads() {
+            let is_in_force = roster.granted.is_some() || !state.leadership.is_degraded();
+            let relies = is_in_force && state.needed() > 0 && !roster.followers.is_empty();
+            self.relies_on_followers.store(relies, Ordering::Relaxed);
+        }
         self.confirmed.send_replace(());
+    }
+
+    /// For a writer over a backing database that has become a reader. It may be promoted without followers.
+    pub fn stop_relying_on_followers(&self) {
+        self.relies_on_followers.store(false, Ordering::Relaxed);
     }
 
     pub fn is_stalled(&self, state: &MemberState) -> bool {
