@@ -64,6 +64,10 @@ impl Database {
         self.shared().membership.policy(self.options())
     }
 
+    fn level_of(&self, demand: Demand) -> Level {
+        demand.level.unwrap_or_else(|| self.policy())
+    }
+
     /// Refuses a level that this database can never reach, before anything is written.
     pub(super) fn check_level(&self, level: Level) -> Result<()> {
         let membership = &self.shared().membership;
@@ -89,7 +93,7 @@ impl Database {
         if let Some(demand) = self.demand_on_followers(demand)
             && !self.wait_until_acknowledged(Subject::Commit(receipt), demand).await
         {
-            let level = demand.level.unwrap_or_else(|| self.policy());
+            let level = self.level_of(demand);
             let message = format!(
                 "the write {receipt} is on this node's disk, but was not confirmed at {level}"
             );
@@ -109,8 +113,7 @@ impl Database {
     pub(super) async fn acknowledge_answer(&self, before: Position, demand: Demand) -> Result<()> {
         let membership = &self.shared().membership;
         let Some(demand) = self.demand_on_followers(demand) else { return Ok(()) };
-        if demand.level.unwrap_or_else(|| self.policy()) <= Level::Disk && !membership.is_managed()
-        {
+        if self.level_of(demand) <= Level::Disk && !membership.is_managed() {
             return Ok(());
         }
         // A read can see a commit a moment before the writer publishes its position.
@@ -163,8 +166,7 @@ impl Database {
 
     /// Among many writers, `all` means the shared log.
     fn asks_for_shared_log(&self, demand: Demand) -> bool {
-        self.shared().exchange.is_some()
-            && demand.level.unwrap_or_else(|| self.policy()) == Level::All
+        self.shared().exchange.is_some() && self.level_of(demand) == Level::All
     }
 
     fn demand_on_followers(&self, demand: Demand) -> Option<Demand> {
@@ -176,10 +178,11 @@ impl Database {
         has_followers.then_some(Demand { level: None, ..demand })
     }
 
-    /// The one place where clients wait for followers. False if the outcome is still open when the wait ends.
+    /// Waits until a write or an answer has reached its level, under every preset.
+    /// False if the outcome is still open when the wait ends.
     async fn wait_until_acknowledged(&self, subject: Subject, demand: Demand) -> bool {
         let options = self.options();
-        let level = demand.level.unwrap_or_else(|| self.policy());
+        let level = self.level_of(demand);
         let is_managed = self.shared().membership.is_managed();
         if level <= Level::Disk && !is_managed {
             return true;

@@ -223,8 +223,8 @@ pub(crate) fn step_down(database: &Database) -> Result<()> {
 
 pub(super) fn stop_leading(database: &Database) -> Result<()> {
     let shared = database.shared();
-    let (options, was_backed) = (&shared.options, !shared.membership.has_own_disk());
-
+    let options = &shared.options;
+    let was_backed = !shared.membership.has_own_disk();
     if was_backed {
         make_current(options, 0)?;
     }

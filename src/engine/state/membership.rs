@@ -109,8 +109,12 @@ impl MemberState {
     /// How many followers confirm a write at the database's level, unless the leader has degraded.
     pub fn needed(&self) -> usize {
         let roster = &self.file.record.roster;
-        let by_level = || roster.acknowledge.parse().map_or(0, |level| needed(level, roster));
+        let by_level = || self.recorded_level().map_or(0, |level| needed(level, roster));
         roster.granted.unwrap_or_else(by_level)
+    }
+
+    fn recorded_level(&self) -> Option<Level> {
+        self.file.record.roster.acknowledge.parse().ok()
     }
 }
 
@@ -290,15 +294,21 @@ impl Membership {
 
     /// The database's acknowledge level.
     pub fn level(&self, options: &DatabaseOptions) -> Level {
-        let is_recorded = self.is_managed() || options.replication.inherit_acknowledge;
-        let recorded = || self.state().file.record.roster.acknowledge.parse().ok();
-        is_recorded.then(recorded).flatten().unwrap_or(options.acknowledge)
+        if !self.is_managed() && !options.replication.inherit_acknowledge {
+            return options.acknowledge;
+        }
+        self.state().recorded_level().unwrap_or(options.acknowledge)
     }
 
     /// The level of writes that ask for none. It is lower in an epoch that was granted as a degraded one.
     pub fn policy(&self, options: &DatabaseOptions) -> Level {
-        let is_alone = self.is_managed() && self.state().file.record.roster.granted == Some(0);
-        if is_alone { self.level(options).min(Level::Disk) } else { self.level(options) }
+        if !self.is_managed() {
+            return self.level(options);
+        }
+        let state = self.state();
+        let level = state.recorded_level().unwrap_or(options.acknowledge);
+        let is_alone = state.file.record.roster.granted == Some(0);
+        if is_alone { level.min(Level::Disk) } else { level }
     }
 }
 
