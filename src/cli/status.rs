@@ -147,7 +147,8 @@ fn next_step(state: &str) -> Option<&'static str> {
 fn findings(database: &DatabaseStatus) -> String {
     let mut out = String::new();
     for Finding { code, what, hint, .. } in database.health.iter().flat_map(|it| &it.findings) {
-        if hint.is_empty() || ["degraded", "disputed", "prepared"].contains(&code.as_str()) {
+        let described_elsewhere = [Finding::DEGRADED, Finding::DISPUTED, Finding::PREPARED];
+        if hint.is_empty() || described_elsewhere.contains(&code.as_str()) {
             continue;
         }
         if *what != database.note {

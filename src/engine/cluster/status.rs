@@ -289,6 +289,11 @@ fn database(situation: Situation<'_>, details: &DetailsByNode) -> ClusterDatabas
     }
 }
 
+/// Hints arrive as text from other nodes, which may run another version, so the text decides.
+fn advises_loss(hint: &str) -> bool {
+    hint.contains("--accept-loss")
+}
+
 fn note_database_problems(
     database: &ClusterDatabase,
     details: &DetailsByNode,
@@ -297,7 +302,7 @@ fn note_database_problems(
     // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
     let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
     let may_advise_loss = status.manager.is_some() && database.members.iter().any(is_gone);
-    let safe = |hint: &'_ str| match hint.contains("--accept-loss") && !may_advise_loss {
+    let safe = |hint: &'_ str| match advises_loss(hint) && !may_advise_loss {
         true => "start the members that are down, and check the disks and links of the others"
             .to_owned(),
         false => hint.to_owned(),
@@ -325,7 +330,7 @@ fn note_database_problems(
             "no writes: no leader is confirmed",
             "a failover takes a few leases; if this lasts, start the members that are down",
         ),
-        (Some(leader), Some((node, error))) if error.hint.contains("--accept-loss") => note(
+        (Some(leader), Some((node, error))) if advises_loss(&error.hint) => note(
             &format!("{node} misses members that others reach"),
             &format!(
                 "{leader} leads and no write is lost; check the token and the links of {node}"

@@ -62,6 +62,17 @@ pub struct Finding {
     pub hint: String,
 }
 
+/// The codes that other code looks for.
+impl Finding {
+    pub(crate) const DEGRADED: &str = "degraded";
+    pub(crate) const DISK_LOW: &str = "disk-low";
+    pub(crate) const DISK_STALLED: &str = "disk-stalled";
+    pub(crate) const DISPUTED: &str = "disputed";
+    pub(crate) const NO_LEADER: &str = "no-leader";
+    pub(crate) const NO_QUORUM: &str = "no-quorum";
+    pub(crate) const PREPARED: &str = "prepared";
+}
+
 /// A database's health at this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -86,9 +97,9 @@ impl Verdict {
     }
 
     pub(super) fn add_stuck_transaction(&mut self) {
-        if self.findings.iter().all(|known| known.code != "prepared") {
+        if self.findings.iter().all(|known| known.code != Finding::PREPARED) {
             self.add(
-                "prepared",
+                Finding::PREPARED,
                 Grade::ReadOnly,
                 "writes wait for the decision of a transaction over several databases",
                 "bring the deciding database back, or use `syncline end transaction`",
@@ -99,8 +110,8 @@ impl Verdict {
     /// The state to report. A copy that is `ok` by itself is not, if it can take no writes.
     pub(super) fn state(&self, own: Health) -> Health {
         let state_of = |finding: &Finding| match finding.code.as_str() {
-            "no-quorum" | "no-leader" | "disk-stalled" => Some(State::Stale),
-            "disk-low" if finding.grade == Grade::ReadOnly => Some(State::DiskFull),
+            Finding::NO_QUORUM | Finding::NO_LEADER | Finding::DISK_STALLED => Some(State::Stale),
+            Finding::DISK_LOW if finding.grade == Grade::ReadOnly => Some(State::DiskFull),
             _ => None,
         };
         let found = self.findings.iter().find_map(|finding| Some((state_of(finding)?, finding)));
@@ -166,7 +177,7 @@ impl Database {
         let grade = if self.role() == Role::Writer { Grade::ReadOnly } else { Grade::Degraded };
         if membership.is_stalled(state) {
             verdict.add(
-                "disk-stalled",
+                Finding::DISK_STALLED,
                 grade,
                 "this node's disk has stopped syncing",
                 "check that disk; the node goes on by itself afterwards",
@@ -174,7 +185,7 @@ impl Database {
         }
         if membership.disk.is_low() {
             verdict.add(
-                "disk-low",
+                Finding::DISK_LOW,
                 grade,
                 "this node's disk is full, except for its reserve",
                 "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
@@ -190,21 +201,21 @@ impl Database {
         let start_them = "start the followers, and check their disks and their links to this node";
         if state.leadership.has_ended() {
             verdict.add(
-                "no-quorum",
+                Finding::NO_QUORUM,
                 Grade::ReadOnly,
                 "a failed commit has ended this leader's epoch",
                 "check this node's disk; the cluster chooses a leader by itself",
             );
         } else if state.leadership.is_cut_off() {
             verdict.add(
-                "no-quorum",
+                Finding::NO_QUORUM,
                 Grade::ReadOnly,
                 "too few members confirm this leader, and it may have been replaced",
                 start_them,
             );
         } else if led.degraded_at.is_some() {
             verdict.add(
-                "degraded",
+                Finding::DEGRADED,
                 Grade::Degraded,
                 "writes are on the leader's disk alone",
                 start_them,
@@ -216,7 +227,7 @@ impl Database {
             );
             match may_degrade {
                 true => verdict.add("will-degrade", Grade::Degraded, what, start_them),
-                false => verdict.add("no-quorum", Grade::ReadOnly, what, start_them),
+                false => verdict.add(Finding::NO_QUORUM, Grade::ReadOnly, what, start_them),
             }
         } else if needed > 0 && roster.granted.is_none() && led.began.elapsed() > FOLLOWER_SILENCE {
             for listed in roster.followers.iter().filter(|listed| listed.counts) {
@@ -257,7 +268,7 @@ fn judge_peers(state: &MemberState, verdict: &mut Verdict) {
     if let Some(peer) = &state.disputed {
         verdict.needs_decision = true;
         verdict.add(
-            "disputed",
+            Finding::DISPUTED,
             Grade::Degraded,
             format!("{} has another history", peer.url),
             "`syncline resolve` decides which one counts",
@@ -265,7 +276,7 @@ fn judge_peers(state: &MemberState, verdict: &mut Verdict) {
     }
     if state.cluster.misses_leader && !state.leadership.leads() {
         verdict.add(
-            "no-leader",
+            Finding::NO_LEADER,
             Grade::ReadOnly,
             "the cluster has no confirmed leader",
             see_cluster,
