@@ -1,12 +1,14 @@
 //! Faults of a node that stays alive, and what the node says about itself meanwhile.
 
 use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde_json::{Value as Json, json};
 
 use super::process::{Node, request};
 use super::trio::http;
-use super::{SHIM, retry};
+use super::{SHIM, retry, wait_until};
 
 /// Each lasts while a file exists that the node's shim looks for.
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +42,40 @@ impl Sickness {
     }
 }
 
+/// A small file system over a node's folder. Only root can have one.
+pub struct SmallDisk(PathBuf);
+
+impl SmallDisk {
+    pub fn mount(folder: &Path) -> Option<SmallDisk> {
+        let configuration = fs::read(folder.join("syncline.toml")).unwrap();
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=24m,mode=700", "tmpfs"])
+            .arg(folder)
+            .output();
+        let disk =
+            mounted.ok().filter(|it| it.status.success()).map(|_| SmallDisk(folder.into()))?;
+        fs::write(folder.join("syncline.toml"), configuration).unwrap();
+        Some(disk)
+    }
+
+    pub fn fill(&self) {
+        wait_until("it has its reserve", || {
+            fs::metadata(self.0.join("disk.reserve")).is_ok_and(|it| it.len() > 0)
+        });
+        fs::write(self.0.join("filler"), vec![1; 24 << 20]).unwrap_err();
+    }
+
+    pub fn free(&self) {
+        fs::remove_file(self.0.join("filler")).unwrap();
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
 pub fn start_with_shim(node: &mut Node) {
     let mut environment = Sickness::environment(node);
     environment.push(("LD_PRELOAD", SHIM.clone()));
@@ -52,16 +88,16 @@ pub fn health(node: &Node) -> Json {
     http(node.admin, "GET /v1/status", "", &Json::Null).1["databases"][0]["health"].take()
 }
 
+pub fn has_finding(health: &Json, code: &str) -> bool {
+    let mut findings = health["findings"].as_array().into_iter().flatten();
+    findings.any(|finding| finding["code"] == code)
+}
+
 #[track_caller]
 pub fn wait_finding(node: &Node, code: &str) {
     retry(code, || {
         let health = health(node);
-        let mut findings = health["findings"].as_array().into_iter().flatten();
-        if findings.any(|finding| finding["code"] == code) {
-            Ok(())
-        } else {
-            Err(health.to_string())
-        }
+        if has_finding(&health, code) { Ok(()) } else { Err(health.to_string()) }
     });
 }
 

@@ -1,13 +1,9 @@
 //! A cluster with nodes that are slow, full or cut off, but alive.
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-
 use serde_json::Value as Json;
 
 use crate::support::process::request;
-use crate::support::sickness::{Sickness, attempt, health, is_ready, wait_finding};
+use crate::support::sickness::{Sickness, SmallDisk, attempt, health, is_ready, wait_finding};
 use crate::support::trio::http;
 use crate::support::voters::{QUORUM, Voters};
 use crate::support::{retry, wait_until};
@@ -110,36 +106,6 @@ fn the_feed_waits_for_a_commit_that_is_on_its_way() {
     wait_until("it takes the position", || request(node, "GET", &path, "").unwrap().0 == 200);
 }
 
-/// A small file system over a node's folder. Only root can have one.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(folder: &Path) -> Option<SmallDisk> {
-        let configuration = fs::read(folder.join("syncline.toml")).unwrap();
-        let mounted = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", "size=24m,mode=700", "tmpfs"])
-            .arg(folder)
-            .output();
-        let disk =
-            mounted.ok().filter(|it| it.status.success()).map(|_| SmallDisk(folder.into()))?;
-        fs::write(folder.join("syncline.toml"), configuration).unwrap();
-        Some(disk)
-    }
-
-    fn fill(&self) {
-        wait_until("it has its reserve", || {
-            fs::metadata(self.0.join("disk.reserve")).is_ok_and(|it| it.len() > 0)
-        });
-        fs::write(self.0.join("filler"), vec![1; 24 << 20]).unwrap_err();
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
-}
-
 #[test]
 fn nodes_with_full_disks_restart_and_take_deletes() {
     let voters = Voters::configured(&[&*format!("lease = '1s'\n{QUORUM}"); 3]);
@@ -176,7 +142,7 @@ fn nodes_with_full_disks_restart_and_take_deletes() {
     );
 
     for disk in &disks {
-        fs::remove_file(disk.0.join("filler")).unwrap();
+        disk.free();
     }
     voters.insert(0, 6);
     voters.healthy();
