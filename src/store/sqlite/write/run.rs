@@ -12,7 +12,7 @@ use crate::store::sqlite::client::authorizer::StatementEffects;
 use crate::store::sqlite::client::like::stored_like;
 use crate::store::sqlite::client::statement::{Statement, StatementResult};
 use crate::store::sqlite::recount::stored_row;
-use crate::store::sqlite::schema::keys::key_of;
+use crate::store::sqlite::schema::keys::{key_indexes, key_of};
 
 /// How much a failed statement invalidates.
 #[derive(Debug)]
@@ -157,7 +157,12 @@ impl SqliteStore {
         let (mut all, mut nothing) = (true, true);
         for ((table, _), effect) in &effects {
             let shape = &tables[*table].shape;
-            let stored = stored_row(self.db, shape, &effect.key)?;
+            // SQL finds the key 0.0 under 0, but a statement that turns one into the other has two effects.
+            let has_this_key = |row: &Vec<Value>| {
+                shape.keyed_by_rowid()
+                    || key_indexes(shape).into_iter().map(|i| &row[i]).eq(&effect.key)
+            };
+            let stored = stored_row(self.db, shape, &effect.key)?.filter(has_this_key);
             all &= stored == effect.after;
             nothing &= stored == effect.before;
         }
