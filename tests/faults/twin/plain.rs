@@ -106,6 +106,15 @@ impl Plain {
         queries.iter().map(|sql| rows(&self.db, sql)).collect()
     }
 
+    /// The copies are read by new streams, and a virtual column can depend on `case_sensitive_like`.
+    pub fn ask_as_new_stream(&mut self, queries: &[String]) -> Vec<Answer> {
+        let settings = self.settings;
+        self.set(Settings { case_sensitive_like: false, ..settings });
+        let answers = self.ask(queries);
+        self.set(settings);
+        answers
+    }
+
     pub fn is_in_transaction(&self) -> bool {
         !self.db.is_autocommit()
     }

@@ -1,0 +1,3 @@
+CREATE TABLE t(id INTEGER PRIMARY KEY, a TEXT, g AS (a LIKE 'abc') VIRTUAL);
+INSERT INTO t(a) VALUES ('ABC');
+PRAGMA case_sensitive_like = ON;
