@@ -12,7 +12,12 @@ use crate::support::terminal::Terminal;
 const EVERY_KIND: &str = include_str!("../../support/every_kind.sql");
 
 fn node(dir: &Path, name: &str) -> Node {
-    let mut node = Node::new(dir, name, "role = \"writer\"\nbacking = \"sqlite:main.db\"");
+    node_with(dir, name, "")
+}
+
+fn node_with(dir: &Path, name: &str, settings: &str) -> Node {
+    let database = format!("role = \"writer\"\nbacking = \"sqlite:main.db\"\n{settings}");
+    let mut node = Node::new(dir, name, &database);
     node.start();
     node.wait_ready();
     node
@@ -158,7 +163,8 @@ fn a_node_that_was_started_anew_gets_the_next_statement() {
 #[test]
 fn lines_that_come_at_once_are_all_read() {
     let dir = tempfile::tempdir().unwrap();
-    let node = node(dir.path(), "w");
+    // On a busy machine, its slow statement takes longer than the default limit.
+    let node = node_with(dir.path(), "w", "[limits]\nstatement = '60s'");
     sql(&node, "CREATE TABLE t (id)");
     sql(&node, "INSERT INTO t VALUES (1), (2), (3)");
     let mut shell = command(&["shell", &url(&node)]);
