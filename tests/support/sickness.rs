@@ -88,7 +88,7 @@ pub fn health(node: &Node) -> Json {
     http(node.admin, "GET /v1/status", "", &Json::Null).1["databases"][0]["health"].take()
 }
 
-pub fn has_finding(health: &Json, code: &str) -> bool {
+fn has_finding(health: &Json, code: &str) -> bool {
     let mut findings = health["findings"].as_array().into_iter().flatten();
     findings.any(|finding| finding["code"] == code)
 }
