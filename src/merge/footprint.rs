@@ -34,10 +34,14 @@ fn value_hash(seed: u64, value: &Value) -> u64 {
         Value::Null => seed,
         Value::Integer(whole) => number(*whole as f64),
         Value::Real(real) => number(*real),
-        Value::Text(text) => text.trim().parse().map_or_else(
-            |_| xxh3_64_with_seed(text.trim_end().to_ascii_lowercase().as_bytes(), seed),
-            number,
-        ),
+        Value::Text(text) => {
+            // NOCASE stops comparing at a NUL.
+            let text = text.split('\0').next().unwrap_or_default();
+            match text.trim().parse() {
+                Ok(real) => number(real),
+                Err(_) => xxh3_64_with_seed(text.trim_end().to_ascii_lowercase().as_bytes(), seed),
+            }
+        }
         Value::Blob(bytes) => xxh3_64_with_seed(bytes, seed),
     }
 }

@@ -59,6 +59,16 @@ fn each_conflict_ends_as_the_table_of_outcomes_says() {
 }
 
 #[test]
+fn values_that_differ_only_after_a_nul_meet_under_nocase() {
+    let writers = Writers::start();
+    let inserts = ["610062", "610063"]
+        .map(|hex| format!("INSERT INTO customers (mail) VALUES (CAST(x'{hex}' AS TEXT))"));
+    writers.race(A, &[(A, &inserts[0]), (B, &inserts[1])]);
+    assert_eq!(writers.text(A, "SELECT hex(mail) FROM customers WHERE id > 2"), "610063");
+    assert_eq!(writers.reloads(), 0);
+}
+
+#[test]
 fn what_lost_is_replayed_or_decided_at_any_writer() {
     let writers = Writers::start();
     let notes = ["a", "b"].map(|name| {
