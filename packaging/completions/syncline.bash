@@ -1038,7 +1038,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__explain)
-            opts="-c -h --config --from --json --help"
+            opts="-c -h --config --from --for-writers --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1053,6 +1053,10 @@ _syncline() {
                     return 0
                     ;;
                 --from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --for-writers)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -79,6 +79,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -
 complete -c syncline -n "__fish_syncline_using_subcommand health" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s c -l config -d 'The configuration; without it, what `serve` does without one' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l from -d 'An earlier configuration: says what changes from it, and how to get there' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand explain" -l for-writers -d 'A SQLite file: says what the preset `writers` would refuse in it, and exits with 1 if there is anything' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l json -d 'One JSON object a line'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -s h -l help -d 'Print help'

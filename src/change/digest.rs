@@ -26,6 +26,7 @@ use std::ops::{Add, AddAssign, Sub, SubAssign};
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::layout::is_system_table;
 use super::value::real_bits;
 use super::{Fingerprint, ValueRef};
 
@@ -207,6 +208,12 @@ impl DatabaseDigest {
     /// The database's digest.
     pub fn total(&self) -> Digest {
         self.total
+    }
+
+    /// The same without Syncline's own tables, in which many writers differ.
+    pub(crate) fn user_total(&self) -> Digest {
+        let tables = self.tables().filter(|(name, _)| !is_system_table(name));
+        tables.fold(Digest::default(), |sum, (name, table)| sum + table.term(name))
     }
 
     /// Every table, by name.

@@ -166,6 +166,9 @@ pub struct ExplainArgs {
     /// An earlier configuration: says what changes from it, and how to get there.
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
+    /// A SQLite file: says what the preset `writers` would refuse in it, and exits with 1 if there is anything.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "database", "from"])]
+    pub for_writers: Option<PathBuf>,
     /// One JSON object a line.
     #[arg(long)]
     pub json: bool,

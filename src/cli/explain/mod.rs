@@ -5,6 +5,7 @@
 mod change;
 mod cluster;
 mod explanation;
+mod file;
 mod leader;
 mod relay;
 mod writers;
@@ -23,6 +24,9 @@ use explanation::{Explanation, FailureCost, PolicyAnswer, unsynced};
 
 /// Explains every database of a configuration, or one.
 pub fn run(arguments: &ExplainArgs) -> Outcome {
+    if let Some(path) = &arguments.for_writers {
+        return file::run(path, arguments.json);
+    }
     let config = configure::load(arguments.config.as_deref(), Vec::new())?;
     if config.databases.is_empty() {
         note("this node has no database: it only votes in its cluster");

@@ -72,7 +72,7 @@ pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use write::group::{Point, broken_key};
 pub(crate) use write::run::StatementFailure;
-pub(crate) use write::writer_share::WriterShare;
+pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};
 
 use crate::change::{Lineage, Position, Tag, Version};
 use crate::error::Result;

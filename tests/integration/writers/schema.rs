@@ -12,7 +12,8 @@ fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
         ("CREATE TABLE t AS SELECT * FROM customers", "PRIMARY KEY"),
         ("CREATE VIRTUAL TABLE t USING fts5(body)", "another database"),
         ("CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens)", "leave out one"),
-        ("CREATE UNIQUE INDEX names ON customers (name)", "while the table is empty"),
+        ("ALTER TABLE hits ADD due CHECK (due > (current_timestamp))", "in a trigger"),
+        ("CREATE TABLE t (k INT NOT NULL PRIMARY KEY CHECK (\"Random\"() > k))", "in a trigger"),
         ("ALTER TABLE hits RENAME TO visits", "copy the values"),
         ("BEGIN; ALTER TABLE hits RENAME n TO count; COMMIT", "copy the values"),
         (
@@ -82,4 +83,55 @@ fn generated_keys_lie_in_their_writers_blocks() {
     assert!(writers.refusal(B, &insert("NULL", 4097)).contains("fewer rows"));
     assert!(writers.refusal(B, &insert("i + 2", 4097)).contains("keys for orders"));
     writers[A].sql(&format!("DROP TRIGGER t; {}", insert("i + 2", 4200)));
+}
+
+#[test]
+fn a_check_that_gives_one_answer_is_accepted() {
+    let writers = Writers::start();
+    writers[A].sql(
+        "CREATE TABLE t (k INT NOT NULL PRIMARY KEY CHECK (k IN (1, 2) AND max(k, 0) > 0),
+            random TEXT CHECK (random IS date(random) AND random <> 'CURRENT_DATE') DEFAULT CURRENT_DATE,
+            token DEFAULT (random()))",
+    );
+    writers[A].sql("INSERT INTO t (k) VALUES (1)");
+    writers.wait_merged();
+    assert_eq!(writers.text(B, "SELECT k FROM t"), "1");
+}
+
+#[test]
+fn a_unique_index_on_rows_wins_or_loses_at_its_place() {
+    let writers = Writers::start();
+    let index = "CREATE UNIQUE INDEX names ON customers (name)";
+    let duplicate = "INSERT INTO customers (name) VALUES ('one')";
+    let counts =
+        "SELECT count(*), (SELECT count(*) FROM sqlite_schema WHERE name = 'names') FROM customers";
+    for (late, expected) in [(A, "3 0"), (B, "2 1")] {
+        writers.reset();
+        writers.race(late, &[(A, index), (B, duplicate)]);
+        assert_eq!((writers.text(C, counts).as_str(), writers[C].status().held), (expected, 1));
+    }
+    assert_eq!(writers.reloads(), 0);
+}
+
+#[test]
+fn no_key_is_given_out_again_after_a_column_was_dropped() {
+    let writers = Writers::start();
+    writers[A].sql("ALTER TABLE customers ADD spare");
+    writers.wait_merged();
+    let last_key = |writer: usize| {
+        writers[writer].sql("INSERT INTO customers (name) VALUES ('new')");
+        let key = writers.text(writer, "SELECT id FROM customers WHERE name = 'new'");
+        writers[writer].sql("DELETE FROM customers WHERE name = 'new'");
+        writers.wait_merged();
+        key.parse::<i64>().unwrap()
+    };
+    let used = [A, B].map(last_key).into_iter().max().unwrap();
+    // The step is undone and repeated at its writer, because it meets another write.
+    writers.race(A, &[(A, "ALTER TABLE customers DROP spare"), (B, "DELETE FROM orders")]);
+    let counter = "SELECT seq FROM sqlite_sequence WHERE name = 'customers'";
+    assert_eq!(
+        [A, C].map(|writer| writers.text(writer, counter)),
+        [used; 2].map(|it| it.to_string())
+    );
+    assert!(last_key(A) > used && last_key(B) > used);
 }

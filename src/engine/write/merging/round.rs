@@ -81,11 +81,14 @@ pub(super) fn run_collected<T>(
 }
 
 fn load(shared: &Shared, exchange: &Exchange, store: &mut SqliteStore) -> Result<Merger> {
-    store.check_for_many_writers()?;
     let (options, mut merger, head) =
         (&shared.options, Merger::load(store)?, store.position().version.0);
     let is_new = merger.cursor.name.is_empty();
     let is_collectable = !is_new && can_collect(store, merger.cursor.collected)?;
+    // What came through the stream is never refused here: this writer could not start again.
+    if !is_collectable {
+        store.check_for_many_writers()?;
+    }
     let configured = options.replication.writers.as_ref().and_then(|writers| writers.name.clone());
     if let Some(name) = configured
         .or_else(|| (is_new || options.role == Role::Writer).then(|| options.node.clone()))

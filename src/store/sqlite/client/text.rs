@@ -279,6 +279,29 @@ pub(crate) fn has_quoted_operand(sql: &str, is_index: bool, word: &str) -> bool 
     false
 }
 
+/// The names of the functions that the CHECK clauses of a CREATE TABLE call. Keywords before a parenthesis are among them.
+pub(crate) fn called_in_checks(sql: &str) -> Vec<&str> {
+    const WITHOUT_PARENTHESES: [&str; 3] = ["current_timestamp", "current_date", "current_time"];
+    let all: Vec<_> = tokens(sql).collect();
+    let mut called = Vec::new();
+    // It is 0 outside a CHECK.
+    let mut depth = 0;
+    for (i, token) in all.iter().enumerate().skip(1) {
+        match token.text {
+            "(" if depth > 0 || all[i - 1].is("CHECK") => depth += 1,
+            _ if depth == 0 => {}
+            ")" => depth -= 1,
+            _ => {
+                let has_arguments = all.get(i + 1).is_some_and(|next| next.text == "(");
+                if has_arguments || WITHOUT_PARENTHESES.iter().any(|word| token.is(word)) {
+                    called.extend(token.name());
+                }
+            }
+        }
+    }
+    called
+}
+
 /// Whether a bare word or a name stands somewhere in the text.
 pub(crate) fn has_word(sql: &str, word: &str) -> bool {
     tokens(sql).any(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(word)))

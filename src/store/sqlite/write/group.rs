@@ -10,6 +10,8 @@
 //! A savepoint copies every page that the unit touches, so a single statement runs without one: SQLite itself undoes a
 //! failed statement. If the unit must be undone after all, the engine reruns the group with savepoints.
 
+use std::collections::BTreeMap;
+
 use crate::change::{
     Commit, DeclaredTable, Header, LineageEntry, Position, RequestId, Tag, Timestamp, ValueRef,
 };
@@ -44,6 +46,8 @@ pub(crate) struct OpenUnit {
     pub watch: UnhookedChanges,
     settings: [i64; 2],
     pub schema_changed: bool,
+    /// The AUTOINCREMENT counters of the tables that merging has dropped.
+    pub dropped_counters: BTreeMap<String, i64>,
 }
 
 /// What has to be compared before and after a unit, because no hook reports it.
@@ -141,6 +145,7 @@ impl SqliteStore {
             watch: UnhookedChanges::default(),
             settings: [0; 2],
             schema_changed: false,
+            dropped_counters: BTreeMap::new(),
         });
         Ok(())
     }

@@ -11,7 +11,7 @@ use rusqlite::ffi::{
 
 use super::group::{UnhookedChanges, broken_key};
 use super::keyed_table::KeyedTable;
-use crate::change::layout::{Layout, is_system_table};
+use crate::change::layout::Layout;
 use crate::change::{
     BodyReader, Change, Decoder, Digest, Object, ObjectKind, SchemaStep, TableDigest, Value,
     ValueRef,
@@ -218,7 +218,7 @@ impl SqliteStore {
     pub(crate) fn write_step(&mut self, step: &SchemaStep) -> Result<()> {
         self.begin_plain_writes()?;
         (self.unit().schema_changed, self.unit().watch.counts) = (true, true);
-        let applied = self.apply_step(step);
+        let applied = self.keeping_counter(step, |store| store.apply_step(step));
         self.capture.mode = CaptureMode::Record;
         applied?;
         self.capture.record_step(step);
@@ -304,7 +304,6 @@ impl SqliteStore {
 
     /// The digest of the user's tables, as of the last unit.
     pub(crate) fn users_digest(&self) -> Digest {
-        let tables = self.ledger.digest().tables().filter(|(name, _)| !is_system_table(name));
-        tables.fold(Digest::default(), |sum, (name, table)| sum + table.term(name))
+        self.ledger.digest().user_total()
     }
 }
