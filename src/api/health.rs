@@ -120,6 +120,10 @@ pub(super) async fn position(database: &Database) -> ApiResult {
     ))
 }
 
+/// Among many writers, no other writer need have a write that is confirmed.
+const CONFIRMED_SURVIVES: &str = "loss of the writer, as long as the stream keeps it; \
+    if the stream loses it before all writers have merged it, it can still lose a conflict";
+
 /// `/v1/databases/{db}/receipts/{receipt}`: how far a write has got.
 pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
     let receipt: Position = receipt.parse().map_err(|_| {
@@ -146,7 +150,8 @@ pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
                 (answer["state"], answer["survives"]) =
                     ("undone".into(), "it lost a conflict, and was replayed or discarded".into())
             }
-            Confirmation::Unconfirmed | Confirmation::Confirmed => {}
+            Confirmation::Confirmed => answer["survives"] = CONFIRMED_SURVIVES.into(),
+            Confirmation::Unconfirmed => {}
         }
     }
     Ok(reply::json(StatusCode::OK, &answer))
@@ -170,6 +175,7 @@ mod tests {
             replication: None,
             queue: None,
             writers: None,
+            writers_digest: None,
             locks: Vec::new(),
             prepared: None,
             name: "main".into(),

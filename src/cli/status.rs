@@ -102,6 +102,8 @@ fn render(status: &NodeStatus) -> String {
 
 /// A database's cells.
 pub fn row(database: &DatabaseStatus) -> Vec<String> {
+    let of_writer = database.writers.as_ref().map(|writers| &writers.digest);
+    let digest = of_writer.or(database.writers_digest.as_ref()).unwrap_or(&database.digest);
     vec![
         database.name.clone(),
         database.role_name().into(),
@@ -112,13 +114,7 @@ pub fn row(database: &DatabaseStatus) -> Vec<String> {
         database.behind().to_string(),
         stale(database),
         database.held.to_string(),
-        database
-            .writers
-            .as_ref()
-            .map_or(&database.digest, |it| &it.digest)
-            .chars()
-            .take(12)
-            .collect(),
+        digest.chars().take(12).collect(),
     ]
 }
 
@@ -147,7 +143,8 @@ fn next_step(state: &str) -> Option<&'static str> {
 fn findings(database: &DatabaseStatus) -> String {
     let mut out = String::new();
     for Finding { code, what, hint, .. } in database.health.iter().flat_map(|it| &it.findings) {
-        let described_elsewhere = [Finding::DEGRADED, Finding::DISPUTED, Finding::PREPARED];
+        let described_elsewhere =
+            [Finding::DEGRADED, Finding::DISPUTED, Finding::HELD, Finding::PREPARED];
         if hint.is_empty() || described_elsewhere.contains(&code.as_str()) {
             continue;
         }

@@ -76,6 +76,8 @@ pub struct DatabaseStatus {
     pub queue: Option<QueueStatus>,
     /// Set if the node leads one of many writers.
     pub writers: Option<WritersStatus>,
+    /// Under the preset `writers`, also at a follower: the digest of the user's tables. Version 0.2.0 gives none.
+    pub writers_digest: Option<String>,
     /// The locks that are held.
     #[serde(default)]
     pub locks: Vec<Lock>,

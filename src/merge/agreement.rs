@@ -13,6 +13,9 @@ const CHECKPOINTS: usize = 4096;
 const PATIENCE: u32 = 5;
 /// A writer is silent if so many own beats have come since its last.
 const SILENT_AFTER: u32 = 5;
+/// Beats under this writer's name are another writer's if they come between so many of its own. Fewer may be the last
+/// ones of its former process, or its own that the queue has delayed.
+const NAMESAKE_AFTER: u32 = 3;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Comparison {
@@ -50,6 +53,15 @@ impl OtherWriter {
     }
 }
 
+/// A sender of beats under this writer's name.
+struct Namesake {
+    url: String,
+    /// The gaps between own beats in which it was heard.
+    sightings: u32,
+    /// [`Agreement::returned`] at the last of them.
+    heard_at: u32,
+}
+
 #[derive(Default)]
 pub(crate) struct Agreement {
     pub others: BTreeMap<String, OtherWriter>,
@@ -57,9 +69,37 @@ pub(crate) struct Agreement {
     pub returned: u32,
     pub(super) sent: VecDeque<u64>,
     pub(super) checkpoints: VecDeque<(u64, Summary)>,
+    namesake: Option<Namesake>,
 }
 
 impl Agreement {
+    /// Call it for each beat under this writer's name, before [`pass`](Self::pass).
+    pub(super) fn watch_for_namesake(&mut self, beat: &WriterBeat) {
+        let is_known =
+            self.sent.contains(&beat.id) || self.checkpoints.iter().any(|(id, _)| *id == beat.id);
+        // Until an own beat has come back, this writer may be reading its own past.
+        if is_known || self.returned == 0 {
+            return;
+        }
+        let sightings = match self.recent_namesake() {
+            Some(known) if known.heard_at == self.returned => known.sightings,
+            Some(known) => known.sightings.saturating_add(1),
+            None => 1,
+        };
+        self.namesake =
+            Some(Namesake { url: beat.url.clone(), sightings, heard_at: self.returned });
+    }
+
+    fn recent_namesake(&self) -> Option<&Namesake> {
+        self.namesake.as_ref().filter(|it| self.returned - it.heard_at <= SILENT_AFTER)
+    }
+
+    /// The address of another writer that runs under this one's name.
+    pub fn namesake(&self) -> Option<&str> {
+        let namesake = self.recent_namesake().filter(|it| it.sightings >= NAMESAKE_AFTER)?;
+        Some(&namesake.url)
+    }
+
     pub(super) fn send(&mut self, id: u64) {
         self.sent.truncate(CHECKPOINTS);
         self.sent.push_front(id);

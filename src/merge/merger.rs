@@ -204,6 +204,9 @@ impl Merger {
 
     fn hear(&mut self, beat: &WriterBeat) {
         self.progress.hear_beat(beat);
+        if beat.writer == self.cursor.name {
+            self.agreement.watch_for_namesake(beat);
+        }
         if self.agreement.pass(beat, self.progress.summary) && !self.progress.knows(beat.previous) {
             // The beats that are still on their way would report the same gap.
             self.agreement.sent.clear();

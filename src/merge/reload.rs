@@ -8,10 +8,12 @@ use super::outbox::Presence;
 use super::packing::pack;
 use super::progress::Progress;
 use super::stamps::Stamps;
-use super::state::{self, OUTBOX, UNDO, WRITERS};
+use super::state::{self, DISCARDED, OUTBOX, REJECTED, Rejected, UNDO, WRITERS};
 use super::tables::{Tables, each_row};
-use crate::change::{ObjectKind, SchemaStep};
+use crate::change::{ObjectKind, SchemaStep, Value};
 use crate::error::Result;
+
+const OVERTURNED: &str = "it had been confirmed, but the stream lost it and took it again too late";
 
 /// Removes the unconfirmed transactions from a scratch copy of another writer, and returns its progress.
 pub(crate) fn confirmed_state(copy: &mut dyn Tables) -> Result<Progress> {
@@ -38,7 +40,12 @@ impl Merger {
         source: &mut dyn Tables,
         progress: Progress,
     ) -> Result<()> {
+        let overturned = overturned(tables, source, &self.progress)?;
         make_equal(tables, source)?;
+        for (id, mut rejected) in overturned {
+            rejected.reason = format!("{OVERTURNED}: {}", rejected.reason);
+            state::write(tables, REJECTED, id, Some(state::encode(&rejected)))?;
+        }
         (self.progress, self.agreement) = (progress, Default::default());
         self.stamps = Stamps::load(tables)?;
         self.unconfirmed
@@ -64,6 +71,33 @@ impl Merger {
         batch.previous.take_if(|id| !self.progress.knows(*id));
         state::write(tables, OUTBOX, first.number, Some(pack(&batch)))
     }
+}
+
+/// The transactions that this writer has applied, and that `source` holds. The stream lost them after some writers had
+/// read them, and they came again at a later place.
+fn overturned(
+    tables: &mut dyn Tables,
+    source: &mut dyn Tables,
+    mine: &Progress,
+) -> Result<Vec<(u64, Rejected)>> {
+    let mut found = Vec::new();
+    let Some(layout) = source.layout(REJECTED)? else { return Ok(found) };
+    each_row(source, &layout, |_, row| {
+        let [Value::Integer(id), Value::Blob(bytes)] = &row[..] else { return Ok(()) };
+        let id = *id as u64;
+        let had_lost = state::read(tables, REJECTED, id)?.is_some()
+            || state::read(tables, DISCARDED, id)?.is_some();
+        if had_lost {
+            return Ok(());
+        }
+        let rejected: Rejected = state::decode(bytes)?;
+        let was_merged = rejected.batch.transactions.iter().all(|it| mine.knows(it.id));
+        if was_merged && rejected.has_lost() && !rejected.reason.starts_with(OVERTURNED) {
+            found.push((id, rejected));
+        }
+        Ok(())
+    })?;
+    Ok(found)
 }
 
 /// Writes only what differs.

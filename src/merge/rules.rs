@@ -44,11 +44,29 @@ pub struct Rules {
 
 impl Rules {
     pub(crate) fn of(&self, table: &str, column: &str) -> Rule {
-        let wanted = format!("{table}.{column}");
         self.columns
             .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(&wanted))
+            .find(|(name, _)| names(name, table, column))
             .map_or(&self.default, |(_, rule)| rule)
             .clone()
     }
+
+    /// The rules that name none of these tables and columns. While there are none, the schema is still to come.
+    pub(crate) fn unmatched<'a, I>(&self, columns: impl Fn() -> I) -> Vec<String>
+    where
+        I: Iterator<Item = (&'a str, &'a str)>,
+    {
+        if columns().next().is_none() {
+            return Vec::new();
+        }
+        let is_matched = |rule: &str| columns().any(|(table, column)| names(rule, table, column));
+        self.columns.keys().filter(|rule| !is_matched(rule)).cloned().collect()
+    }
+}
+
+/// Whether `rule` is `table.column`, in any case. Either name may have dots of its own.
+fn names(rule: &str, table: &str, column: &str) -> bool {
+    let Some((start, rest)) = rule.split_at_checked(table.len()) else { return false };
+    start.eq_ignore_ascii_case(table)
+        && rest.strip_prefix('.').is_some_and(|rest| rest.eq_ignore_ascii_case(column))
 }

@@ -85,6 +85,7 @@ fn database_json(status: &Status) -> Value {
         "replication": status.replication,
         "queue": status.queue,
         "writers": status.writers,
+        "writers_digest": status.writers_digest.map(|digest| digest.to_string()),
         "locks": status.locks,
         "prepared": status.prepared,
         "healed": healed,

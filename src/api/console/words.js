@@ -64,6 +64,7 @@ const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
 const TITLES = {
   "no-quorum": "Too few followers", "no-leader": "The cluster has no leader", "disk-stalled": "The disk has stalled",
   "disk-low": "No space left", "node-away": "A node is missing",
+  held: "Writes are held", "rule-unmatched": "A merge rule has no column",
 };
 
 /** How serious a state is. */

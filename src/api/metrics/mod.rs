@@ -260,6 +260,7 @@ mod tests {
             replication: None,
             queue: None,
             writers: None,
+            writers_digest: None,
             locks: Vec::new(),
             prepared: None,
             name: "m".into(),

@@ -52,6 +52,7 @@ pub fn explain(
         "All writers end with equal tables in which every constraint holds; `syncline status` says whether they have.",
         "Until it is confirmed, a write may still lose against another writer's. It is then held, at every writer.",
         "The receipt says whether a write is confirmed. `Syncline-Acknowledge: all` waits for that.",
+        "Confirmed means that the stream has it, not that other writers do. It stays as long as the stream keeps what it has acknowledged.",
         &format!(
             "The schema is changed at {}.",
             options.schema_writer.as_deref().unwrap_or("any writer")
@@ -84,7 +85,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
         ),
         cost(
             "the queue loses messages",
-            "nothing; a confirmed write may be held after all",
+            "nothing; a confirmed write may be held after all, with that reason",
             "writers may differ, and say so",
             "they publish again, or one takes another's rows",
         ),

@@ -177,7 +177,7 @@ fn in_words(
     }
 }
 
-pub(super) fn row_in_words(table: &str, before: &[ValueRef<'_>], after: &[ValueRef<'_>]) -> String {
+fn row_in_words(table: &str, before: &[ValueRef<'_>], after: &[ValueRef<'_>]) -> String {
     match (before, after) {
         ([], _) => format!("insert into {table}: {}", list(after)),
         (_, []) => format!("delete from {table}: {}", list(before)),
@@ -203,8 +203,8 @@ pub(super) fn unknown(id: i64) -> Error {
         .hint("`syncline held list` shows what is")
 }
 
-fn list(values: &[ValueRef<'_>]) -> String {
-    let one = |value: &ValueRef<'_>| match value {
+pub(super) fn value_in_words(value: ValueRef<'_>) -> String {
+    match value {
         ValueRef::Null => "NULL".to_owned(),
         ValueRef::Integer(i) => i.to_string(),
         ValueRef::Real(r) => format!("{r:?}"),
@@ -213,6 +213,9 @@ fn list(values: &[ValueRef<'_>]) -> String {
         }
         ValueRef::Text(t) => format!("{t:?}"),
         ValueRef::Blob(b) => format!("blob of {} bytes", b.len()),
-    };
-    format!("({})", values.iter().map(one).collect::<Vec<_>>().join(", "))
+    }
+}
+
+fn list(values: &[ValueRef<'_>]) -> String {
+    format!("({})", values.iter().copied().map(value_in_words).collect::<Vec<_>>().join(", "))
 }

@@ -70,7 +70,7 @@ impl Database {
         };
         Some(QueueStatus {
             url,
-            problem: view.problem,
+            problem: self.queue_problem(),
             warnings: view.warnings,
             unpublished: view.published.filter(|_| leads).map(|version| self.lag_of(version)),
             unread: view.unread,
@@ -83,6 +83,15 @@ impl Database {
                 .map(destination)
                 .collect(),
         })
+    }
+
+    /// The follower of one of many writers does not use the queue until it leads.
+    pub(super) fn queue_problem(&self) -> Option<String> {
+        let shared = self.shared();
+        if shared.exchange.is_some() && self.role() != Role::Writer {
+            return None;
+        }
+        lock(&shared.queue).problem.clone()
     }
 
     fn lag_of(&self, version: Version) -> Lag {

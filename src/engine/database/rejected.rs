@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 
 use super::Database;
-use super::held::{Held, row_in_words, step_in_words, unknown};
+use super::held::{Held, step_in_words, unknown, value_in_words};
 use crate::change::{Position, Timestamp, Value, Version};
 use crate::engine::write::repair::replay_conflict;
 use crate::error::Result;
-use crate::merge::message::{Operation, WriterBatch};
+use crate::merge::message::{Operation, TableHeader, WriterBatch};
 use crate::merge::state::{self, REJECTED, Rejected};
 use crate::store::sqlite::SqliteStore;
 
@@ -85,13 +85,31 @@ fn find(store: &mut SqliteStore, id: i64) -> Result<Rejected> {
 fn in_words(batch: &WriterBatch, operation: &Operation) -> String {
     match operation {
         Operation::Row { table, before, after } => {
-            let [before, after] = [before, after]
-                .map(|row| row.iter().flatten().map(Value::as_ref).collect::<Vec<_>>());
-            row_in_words(&batch.tables[*table].name, &before, &after)
+            row_in_words(&batch.tables[*table], before.as_deref(), after.as_deref())
         }
         Operation::Schema(step) => step_in_words(step),
         Operation::Setting { name, after, .. } => format!("{name} = {after}"),
         Operation::Discard(id) => format!("discard held {id}"),
         Operation::Decide(id) => format!("resolve conflict {id}"),
     }
+}
+
+/// Each value with its column. An update shows both values where it changed one.
+fn row_in_words(table: &TableHeader, before: Option<&[Value]>, after: Option<&[Value]>) -> String {
+    let verb = match (before, after) {
+        (None, _) => "insert into",
+        (_, None) => "delete from",
+        _ => "update",
+    };
+    let first = before.or(after).unwrap_or_default();
+    let last = after.or(before).unwrap_or_default();
+    let mut cells = Vec::new();
+    for (column, (old, new)) in table.columns.iter().zip(first.iter().zip(last)) {
+        let mut cell = format!("{column} = {}", value_in_words(old.as_ref()));
+        if old != new {
+            cell += &format!(" -> {}", value_in_words(new.as_ref()));
+        }
+        cells.push(cell);
+    }
+    format!("{verb} {}: {}", table.name, cells.join(", "))
 }

@@ -58,6 +58,8 @@ pub struct Status {
     pub writer: Option<String>,
     /// Tables with rows and digest.
     pub tables: Vec<TableSummary>,
+    /// Under the preset `writers`: the digest of those tables, in which writers and their followers can be compared.
+    pub writers_digest: Option<Digest>,
     /// How many things are held.
     pub held: u64,
     /// What HEAL did, by rung: incremental, rewind, diff, full.
@@ -104,7 +106,8 @@ impl Database {
         let shared = self.shared();
         let counters = &shared.counters;
         let position = self.position();
-        let mut tables = self.tables().unwrap_or_default();
+        let digests = self.with_reader(|reader| reader.digests()).ok();
+        let mut tables = digests.as_ref().map(tables_of).unwrap_or_default();
         let [conflicts, rejected, locks, prepared] = [CONFLICTS, REJECTED, LOCKS, PREPARED]
             .map(|wanted| tables.iter().find(|(name, ..)| name == wanted).map_or(0, |it| it.1));
         tables.retain(|(name, ..)| !is_system_table(name));
@@ -122,6 +125,10 @@ impl Database {
         // Only a leader knows of its prepared part without reading it.
         if prepared.as_ref().is_some_and(PreparedTransaction::is_stuck) {
             verdict.add_stuck_transaction();
+        }
+        // The same goes for what many writers hold.
+        if shared.exchange.is_some() {
+            verdict.add_held(rejected);
         }
         let health = verdict.state(shared.reported_health());
         let unusable_from = if role == Role::Writer { Grade::ReadOnly } else { Grade::Unavailable };
@@ -141,6 +148,7 @@ impl Database {
             stale: has_copy.then(|| self.stale()),
             acknowledge: shared.membership.level(&shared.options),
             writer: self.writer_url(),
+            writers_digest: digests.filter(|_| shared.exchange.is_some()).map(|it| it.user_total()),
             tables,
             held: self.with_reader(|r| r.held_count()).unwrap_or(0)
                 + counters.held.load(Ordering::Relaxed)
@@ -170,10 +178,6 @@ impl Database {
             reader.agrees = here.ok().flatten().map(|chain| chain == reader.position.chain);
         }
         readers
-    }
-
-    fn tables(&self) -> Result<Vec<TableSummary>> {
-        self.with_reader(|reader| Ok(tables_of(&reader.digests()?)))
     }
 
     /// Where this copy stands, and its tables with rows and digest at exactly that position. Blocks on

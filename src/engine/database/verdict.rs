@@ -68,6 +68,7 @@ impl Finding {
     pub(crate) const DISK_LOW: &str = "disk-low";
     pub(crate) const DISK_STALLED: &str = "disk-stalled";
     pub(crate) const DISPUTED: &str = "disputed";
+    pub(crate) const HELD: &str = "held";
     pub(crate) const NO_LEADER: &str = "no-leader";
     pub(crate) const NO_QUORUM: &str = "no-quorum";
     pub(crate) const PREPARED: &str = "prepared";
@@ -107,6 +108,19 @@ impl Verdict {
         }
     }
 
+    pub(super) fn add_held(&mut self, count: u64) {
+        if count > 0 && self.findings.iter().all(|known| known.code != Finding::HELD) {
+            self.add(
+                Finding::HELD,
+                Grade::Degraded,
+                format!(
+                    "acknowledged writes have lost against other writers', and are held: {count}"
+                ),
+                "`syncline held list` shows them; replay or discard each",
+            );
+        }
+    }
+
     /// The state to report. A copy that is `ok` by itself is not, if it can take no writes.
     pub(super) fn state(&self, own: Health) -> Health {
         let state_of = |finding: &Finding| match finding.code.as_str() {
@@ -138,6 +152,7 @@ impl Database {
             judge_peers(&state, &mut verdict);
         }
         self.judge_queue(&mut verdict);
+        self.judge_writers(&mut verdict);
         let prepared_since = *lock(&self.shared().coordination.prepared_since);
         if prepared_since.is_some_and(|since| since.elapsed() > STUCK_AFTER) {
             verdict.add_stuck_transaction();
@@ -245,19 +260,29 @@ impl Database {
     }
 
     fn judge_queue(&self, verdict: &mut Verdict) {
-        let shared = self.shared();
-        if let Some(problem) = lock(&shared.queue).problem.clone() {
+        if let Some(problem) = self.queue_problem() {
             verdict.add("queue", Grade::Degraded, problem, "");
         }
-        if let Some(exchange) = &shared.exchange
-            && let Some(problem) = self.writers_status(0).and_then(|status| status.problem)
-        {
+    }
+
+    fn judge_writers(&self, verdict: &mut Verdict) {
+        let shared = self.shared();
+        let (Some(exchange), Some(status)) = (&shared.exchange, self.writers_status(0)) else {
+            return;
+        };
+        if let Some(problem) = status.problem {
             let may_write = exchange.ensure_may_write(shared.now()).is_ok();
+            let grade = if may_write { Grade::Degraded } else { Grade::ReadOnly };
+            verdict.add("writers", grade, problem, "");
+        }
+        let view = lock(&exchange.view);
+        verdict.add_held(view.held);
+        for rule in &view.unmatched_rules {
             verdict.add(
-                "writers",
-                if may_write { Grade::Degraded } else { Grade::ReadOnly },
-                problem,
-                "",
+                "rule-unmatched",
+                Grade::Degraded,
+                format!("the merge rule for {rule} matches no column, or one that is generated or part of the key"),
+                "correct its name in merge.columns, or add the column; other columns follow merge.default",
             );
         }
     }

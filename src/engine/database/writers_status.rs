@@ -100,6 +100,9 @@ impl Database {
             let why = lock(&exchange.obstacle).as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve --keep peer` at the one that is to give way")
         });
+        let namesake = me.namesake.as_ref().map(|url| {
+            format!("the writer at {url} is also called {}, so both generate the same keys. Give one of them another node.name or merge.name, and restart it", me.name)
+        });
         let refusal =
             exchange.ensure_may_write(self.shared().now()).err().map(|error| error.to_string());
         let is_confirmed = *exchange.confirmed.borrow() >= self.position().version;
@@ -109,10 +112,11 @@ impl Database {
             digest: Digest(me.rows).to_string(),
             equal: is_confirmed
                 && !is_cut_off
+                && me.namesake.is_none()
                 && others.iter().all(|other| ["equal", "removed"].contains(&other.state.as_str())),
             horizon: Timestamp(me.horizon).to_string(),
             conflicts,
-            problem: lock(&exchange.failure).clone().or(refusal).or(difference),
+            problem: lock(&exchange.failure).clone().or(refusal).or(namesake).or(difference),
             others,
             writer: me.name,
         })

@@ -26,6 +26,12 @@ pub(crate) struct MergeView {
     pub rows: u128,
     pub horizon: u64,
     pub unconfirmed: u64,
+    /// Transactions that lost, and wait for an operator.
+    pub held: u64,
+    /// The address of another writer that runs under this one's name.
+    pub namesake: Option<String>,
+    /// The rules that name no column.
+    pub unmatched_rules: Vec<String>,
     pub writers: Vec<(String, WriterProgress, Option<OtherWriter>)>,
 }
 

@@ -86,6 +86,11 @@ fn writers_that_a_lost_tail_has_given_two_orders_end_with_one() {
     writers.race(A, &[(C, "INSERT INTO customers (id, mail) VALUES (4, 'z')")]);
     writers.wait_equal();
     assert!(writers.reloads() > 0 && writers[B].status().held == 1);
+
+    // Both were confirmed. The writer of the one that lost must say so.
+    let loser = if writers.text(B, "SELECT max(id) FROM customers") == "3" { C } else { A };
+    let reason = &writers[loser].held_list().unwrap()[0].reason;
+    assert!(reason.contains("it had been confirmed"), "{reason}");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use crate::engine::write::leader::Leader;
 use crate::error::Result;
 use crate::merge::Rules;
 use crate::merge::merger::Merger;
+use crate::merge::state::REJECTED;
 use crate::store::sqlite::{SqliteStore, WriterShare};
 
 const LARGEST_BACKLOG: usize = 1 << 30;
@@ -143,6 +144,9 @@ fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &m
         rows,
         horizon: progress.horizon,
         unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
+        held: store.row_count(REJECTED),
+        namesake: agreement.namesake().map(str::to_owned),
+        unmatched_rules: rules(shared).unmatched(|| store.mergeable_columns()),
         writers: progress.writers.keys().chain(strangers).map(describe).collect(),
     };
     if agreement.ahead().next().is_none() {

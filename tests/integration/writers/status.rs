@@ -1,0 +1,178 @@
+//! What writers and their followers say about themselves, and about a file that is to become a writer's.
+
+use serde_json::{Value as Json, json};
+use syncline::engine::Grade;
+
+use crate::support::process::{Node, execute};
+use crate::support::program::exit_and_text;
+use crate::support::sickness::health;
+use crate::support::trio::http;
+use crate::support::writers::{A, B, C, Writers};
+use crate::support::{retry, wait_until};
+
+fn findings(writers: &Writers, writer: usize) -> Vec<String> {
+    writers[writer].verdict().findings.into_iter().map(|finding| finding.code).collect()
+}
+
+/// A node that keeps the stream, and one writer on it for each of these names.
+fn processes<const N: usize>(dir: &std::path::Path, names: [&str; N]) -> (Node, [Node; N]) {
+    let mut hub = Node::new(dir, "hub", "");
+    hub.start();
+    hub.wait_ready();
+    let writers = names.map(|name| writer(dir, name, &hub, ""));
+    (hub, writers)
+}
+
+fn writer(dir: &std::path::Path, name: &str, hub: &Node, settings: &str) -> Node {
+    let database = format!("preset = 'writers'\nqueue = 'http://{}'\n{settings}", hub.listen);
+    let mut node = Node::new(dir, name, &database);
+    node.start();
+    node.wait_ready();
+    node
+}
+
+fn status(node: &Node) -> (i32, String) {
+    exit_and_text(&["status", &format!("http://{}", node.admin)])
+}
+
+#[test]
+fn a_held_write_is_a_finding_and_is_shown_with_its_columns() {
+    let writers = Writers::start();
+    let rename = "UPDATE customers SET name = 'a', mail = 'z' WHERE id = 2";
+    writers.race(A, &[(A, rename), (B, "INSERT INTO customers (mail) VALUES ('z')")]);
+    wait_until("it says so", || findings(&writers, C) == ["held"]);
+    let id = writers[C].held_list().unwrap()[0].id;
+    let detail = &writers[C].held_show(id).unwrap().detail[0];
+    assert!(
+        detail.starts_with(
+            r#"update customers: id = 2, name = "two" -> "a", mail = "y" -> "z", stock = 10"#
+        ),
+        "{detail}"
+    );
+    writers[B].held_discard(id).unwrap();
+    wait_until("it is well", || writers[C].status().health.grade == Grade::Ok);
+}
+
+#[test]
+fn a_rule_without_a_column_is_a_finding() {
+    let mut writers = Writers::none();
+    writers.add(|options| {
+        let rules = &mut options.replication.writers.as_mut().unwrap().rules;
+        rules.columns =
+            [("Items.Stock".into(), "sum".into()), ("item.sold".into(), "sum".into())].into();
+    });
+    wait_until("it is well without a schema", || findings(&writers, A).is_empty());
+    writers[A].sql("CREATE TABLE items (id INT NOT NULL PRIMARY KEY, stock, sold)");
+    wait_until("it says so", || findings(&writers, A) == ["rule-unmatched"]);
+    assert!(writers[A].verdict().findings[0].what.contains("item.sold"));
+    writers[A].sql("CREATE TABLE item (id INT NOT NULL PRIMARY KEY, sold)");
+    wait_until("it is well", || findings(&writers, A).is_empty());
+}
+
+#[test]
+fn two_writers_of_one_name_say_so() {
+    let mut writers = Writers::start();
+    writers.add(|options| options.replication.writers.as_mut().unwrap().name = Some("b".into()));
+    let complains = |writers: &Writers, i| {
+        writers.status(i).problem.is_some_and(|it| it.contains("also called b"))
+    };
+    wait_until("both complain", || complains(&writers, B) && complains(&writers, 3));
+    assert!(!writers.status(B).equal && !complains(&writers, A));
+    writers.all.pop();
+    wait_until("it is alone again", || !complains(&writers, B));
+}
+
+#[test]
+fn a_follower_of_a_writer_is_well_and_a_receipt_claims_only_the_stream() {
+    let dir = tempfile::tempdir().unwrap();
+    let (hub, [leader]) = processes(dir.path(), ["a"]);
+    let follow = format!("role = 'follower'\nfollow = ['http://{}']", leader.listen);
+    let follower = writer(dir.path(), "a2", &hub, &follow);
+    execute(leader.listen, "CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT)", &[]).unwrap();
+    execute(leader.listen, "INSERT INTO t DEFAULT VALUES", &[]).unwrap();
+
+    let at = leader.position().unwrap();
+    let [epoch, version, chain] = ["epoch", "version", "chain"].map(|it| at[it].as_str().unwrap());
+    let ask = format!("GET /v1/databases/main/receipts/{epoch}.{version}.{chain}");
+    let receipt = retry("it is confirmed", || {
+        let receipt = http(leader.listen, &ask, "", &Json::Null).1;
+        if receipt["confirmed"] == true { Ok(receipt) } else { Err(receipt.to_string()) }
+    });
+    assert!(receipt["survives"].as_str().unwrap().contains("as long as the stream keeps it"));
+
+    let digest = |said: &str| {
+        let row = said.lines().find(|line| line.starts_with("main "));
+        row.and_then(|row| row.split(' ').next_back()).map(str::to_owned)
+    };
+    retry("it is well, with its leader's digest", || match (status(&follower), status(&leader)) {
+        ((0, mine), (_, theirs)) if digest(&mine) == digest(&theirs) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+}
+
+#[test]
+fn writers_start_again_with_a_circle_that_their_steps_have_made_together() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut hub, mut nodes) = processes(dir.path(), ["a", "b"]);
+    let run = |node: &Node, sql: &str| retry(sql, || execute(node.listen, sql, &[]));
+    for table in ["teams", "people"] {
+        run(&nodes[0], &format!("CREATE TABLE {table} (id INTEGER PRIMARY KEY AUTOINCREMENT)"));
+    }
+    run(&nodes[1], "SELECT * FROM people");
+    hub.kill();
+    run(&nodes[0], "ALTER TABLE teams ADD leader REFERENCES people");
+    run(&nodes[1], "ALTER TABLE people ADD team REFERENCES teams");
+    hub.start();
+    for node in &mut nodes {
+        run(node, "SELECT leader, team FROM teams, people");
+        node.stop();
+        node.start();
+        node.wait_ready();
+        run(node, "INSERT INTO teams DEFAULT VALUES");
+    }
+    run(
+        &nodes[0],
+        "CREATE TABLE notes (id INTEGER PRIMARY KEY AUTOINCREMENT, team REFERENCES teams)",
+    );
+    wait_until("it is well", || health(&nodes[0])["grade"] == "ok");
+}
+
+#[test]
+fn explain_lists_all_that_writers_would_refuse_in_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("app.db");
+    let file = rusqlite::Connection::open(&path).unwrap();
+    let explain = |more: &[&str]| {
+        exit_and_text(&[&["explain", "--for-writers", path.to_str().unwrap()], more].concat())
+    };
+    file.execute_batch(
+        "CREATE TABLE fine (id INTEGER PRIMARY KEY AUTOINCREMENT, up REFERENCES fine)",
+    )
+    .unwrap();
+    assert!(matches!(explain(&[]), (0, said) if said.contains("can merge every table")));
+
+    file.execute_batch(
+        "CREATE TABLE log (line);
+        CREATE TABLE plain (id INTEGER PRIMARY KEY, due CHECK (due > CURRENT_DATE));
+        CREATE VIRTUAL TABLE search USING fts5(body);
+        CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens);
+        CREATE TABLE hens (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs);
+        CREATE TABLE meals (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs)",
+    )
+    .unwrap();
+    let before = std::fs::read(&path).unwrap();
+    let (exit, said) = explain(&["--json"]);
+    let tables = |line: &str| serde_json::from_str::<Json>(line).unwrap()["tables"].to_string();
+    let mut tables: Vec<_> = said.lines().map(tables).collect();
+    tables.sort();
+    let expected = json!([["eggs", "hens"], ["log"], ["plain"], ["plain"], ["search"]]);
+    assert_eq!((exit, format!("[{}]", tables.join(","))), (1, expected.to_string()));
+    assert!(std::fs::read(&path).unwrap() == before);
+
+    std::fs::write(&path, "id,name\n1,this is a file of text and no database\n").unwrap();
+    assert!(
+        matches!(explain(&[]), (2, said) if said.contains("not a database")),
+        "{:?}",
+        explain(&[])
+    );
+}
