@@ -266,6 +266,22 @@ fn a_statement_that_fails_inside_a_transaction_leaves_no_phantom_rows() {
 }
 
 #[test]
+fn updates_of_many_different_sets_of_columns_replicate() {
+    let mut store = writer();
+    run_one(&mut store, "CREATE TABLE t(k TEXT NOT NULL PRIMARY KEY, a UNIQUE, b, c REAL, d)")
+        .unwrap();
+    run_one(&mut store, "INSERT INTO t VALUES ('k', 0, 0, 0, 0)").unwrap();
+    run_one(&mut store, "ALTER TABLE t ADD e DEFAULT 7").unwrap();
+    for set in 1..64 {
+        let columns = ["a", "b", "c", "d", "e", "k"].into_iter().enumerate();
+        let chosen = columns.filter(|(bit, _)| set >> bit & 1 == 1);
+        let assignments: Vec<_> = chosen.map(|(_, name)| format!("{name} = {name} + 1")).collect();
+        run_one(&mut store, &format!("UPDATE t SET {}", assignments.join(", "))).unwrap();
+    }
+    assert_replicates(&mut store);
+}
+
+#[test]
 fn triggers_cascades_and_deferred_keys_replicate() {
     captures(
         &[

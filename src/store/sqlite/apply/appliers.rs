@@ -10,6 +10,9 @@ use crate::error::Result;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::keys::{key_condition, key_indexes};
 
+/// A table keeps a statement for so many sets of changed columns. Further sets write all columns.
+const MOST_PARTIAL_UPDATES: usize = 16;
+
 pub(crate) struct TableStatements {
     /// How many values a row has.
     pub stored: usize,
@@ -20,6 +23,24 @@ pub(crate) struct TableStatements {
     /// Updates that leave the key alone: SQLite then leaves the key's index alone too.
     update: Option<RawStatement>,
     update_key: RawStatement,
+    /// Updates of some columns only, each with those columns.
+    partial_updates: Vec<(Vec<usize>, RawStatement)>,
+    update_text: UpdateText,
+}
+
+/// The parts of a table's UPDATE. Its parameters are the new values, and then the old key.
+struct UpdateText {
+    table: String,
+    names: Vec<String>,
+    condition: String,
+}
+
+impl UpdateText {
+    fn setting(&self, columns: &[usize]) -> String {
+        let UpdateText { table, names, condition } = self;
+        let set = list(columns.iter().map(|c| format!("{} = ?{}", names[*c], c + 1)), ", ");
+        format!("UPDATE OR ABORT main.{table} SET {set} WHERE {condition}")
+    }
 }
 
 /// Prepared statements by table; empty again after a schema step.
@@ -69,14 +90,10 @@ impl TableStatements {
         let insert =
             format!("INSERT OR ABORT INTO main.{table} ({}) VALUES ({marks})", names.join(", "));
         let condition = |offset: usize| key_condition(shape, offset + 1);
-        let set = |columns: &[usize]| {
-            list(columns.iter().map(|c| format!("{} = ?{}", names[*c], c + 1)), ", ")
-        };
         let all: Vec<usize> = (0..n).collect();
         let plain: Vec<usize> = all.iter().copied().filter(|c| !keys.contains(c)).collect();
-        let update = |columns: &[usize]| {
-            format!("UPDATE OR ABORT main.{table} SET {} WHERE {}", set(columns), condition(n))
-        };
+        let update_text = UpdateText { table: table.clone(), names, condition: condition(n) };
+        let update = |columns: &[usize]| update_text.setting(columns);
         Ok(TableStatements {
             stored: shape.stored_columns().count(),
             by_rowid: shape.keyed_by_rowid(),
@@ -84,6 +101,8 @@ impl TableStatements {
             delete: db.prepare(&format!("DELETE FROM main.{table} WHERE {}", condition(0)))?,
             update: (!plain.is_empty()).then(|| db.prepare(&update(&plain))).transpose()?,
             update_key: db.prepare(&update(&all))?,
+            partial_updates: Vec::new(),
+            update_text,
             keys,
         })
     }
@@ -101,6 +120,31 @@ impl TableStatements {
             Some(update) => update.execute(&args),
             None => self.update_key.execute(&args),
         }
+    }
+
+    /// Sets only the columns that differ, because SQLite rewrites the index entries of every column that is set. The
+    /// caller must notice by other means if the stored row is not `old`.
+    pub fn run_partial_update<'a>(
+        &mut self,
+        db: Db,
+        old: &[ValueRef<'a>],
+        new: Vec<ValueRef<'a>>,
+    ) -> Result<()> {
+        let changed: Vec<usize> = (0..new.len()).filter(|c| old[*c] != new[*c]).collect();
+        let place = match self.partial_updates.iter().position(|(known, _)| *known == changed) {
+            Some(place) => place,
+            None if changed.is_empty() || self.partial_updates.len() == MOST_PARTIAL_UPDATES => {
+                return self.run_update(old, new);
+            }
+            None => {
+                let statement = db.prepare(&self.update_text.setting(&changed))?;
+                self.partial_updates.push((changed, statement));
+                self.partial_updates.len() - 1
+            }
+        };
+        let mut args = new;
+        args.extend(self.keys.iter().map(|k| old[*k]));
+        self.partial_updates[place].1.execute(&args)
     }
 
     /// Values as the statements number them: the rowid first, if it is the key.

@@ -180,6 +180,8 @@ impl SqliteStore {
             self.sum_images(table, row, before, after)?;
         }
         let db = self.db;
+        // The digest of what the hook reports shows a row that was not as the commit says.
+        let is_checked = self.capture.mode == CaptureMode::Sum;
         let t = self.appliers(table, version)?;
         for (image, values) in [(&row.before, before), (&row.after, after)] {
             if image.is_some() && values.len() != t.stored {
@@ -194,6 +196,7 @@ impl SqliteStore {
         let ran = match row.op {
             Op::Insert => t.insert.execute(&new),
             Op::Delete => t.run_delete(&old),
+            Op::Update if is_checked => t.run_partial_update(db, &old, new),
             Op::Update => t.run_update(&old, new),
         };
         ran.map_err(|error| conflict_as_diverged(error, version, &table.name))?;
