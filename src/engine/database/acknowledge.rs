@@ -1,5 +1,6 @@
 //! Waits for followers. The client's task waits, never the writer, so the next group starts at once.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Database;
@@ -75,7 +76,10 @@ impl Database {
             membership.has_own_disk() || !membership.state().file.record.roster.followers.is_empty()
         };
         let (lacks, hint) = match level {
-            Level::Memory | Level::Disk => return Ok(()),
+            Level::Memory | Level::Disk => {
+                membership.wrote_nothing_alone.store(false, Ordering::Relaxed);
+                return Ok(());
+            }
             _ if !has_followers() => ("followers", "write memory or disk"),
             Level::Quorum if !membership.is_managed() => {
                 ("cluster manager", "write followers(N) or all")
@@ -280,6 +284,7 @@ impl Database {
         };
         if led.degraded_at.is_none() {
             led.degraded_at = Some(receipt.version);
+            membership.wrote_nothing_alone.store(false, Ordering::Relaxed);
             tracing::warn!(database = %self.options().name, "too few followers confirm: acknowledging at disk until they are back");
             membership.announce(&state);
         }

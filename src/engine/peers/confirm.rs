@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::transitions::{depose, ensure_by_hand, try_lock_role};
+use super::transitions::{depose, ensure_by_hand, try_lock_role, why_deposed};
 use super::upstream::dispute;
 use crate::acknowledge::confirmations::{Confirmed, is_confirmation, needed};
 use crate::acknowledge::{Level, roster};
@@ -12,7 +12,7 @@ use crate::engine::database::Database;
 use crate::engine::state::membership::{MemberState, PinnedSource};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::order::succession::{Succession, deposed_by, judge};
+use crate::order::succession::{Succession, judge};
 use crate::ship::Report;
 use crate::ship::message::Beat;
 use crate::store::Source;
@@ -45,7 +45,7 @@ pub(super) async fn hear(database: &Database, follower: &NodeView, echo: Echo) -
         }
         (shared.view(&state), state.tail.chain_at(version))
     };
-    if !shared.membership.is_managed() && deposed_by(&me, follower).is_some() {
+    if !shared.membership.is_managed() && why_deposed(shared, &me, follower).is_some() {
         let witness = follower.clone();
         return database
             .blocking(move |database| {

@@ -1,7 +1,10 @@
 //! Opens a database that has a disk of its own, and finds out whether it is still the member that it was.
 
+use std::sync::atomic::Ordering;
+
 use super::promote::{not_on_disk, promote};
 use super::transitions::{check_before_leading, follow, lead};
+use crate::acknowledge::Level;
 use crate::change::member::MemberId;
 use crate::engine::database::Database;
 use crate::engine::options::{DatabaseOptions, Role};
@@ -26,6 +29,9 @@ pub(crate) fn open(database: &Database) -> Result<()> {
     };
     let replica = open_copy(database, leads, wants_to_lead)?;
     if leads {
+        let waits = shared.membership.policy(options) > Level::Disk && shared.exchange.is_none();
+        let is_blank = waits && shared.own_view().is_empty();
+        shared.membership.wrote_nothing_alone.store(is_blank, Ordering::Relaxed);
         check_before_leading(database)?;
     }
     match replica {

@@ -153,10 +153,28 @@ pub(super) fn check_before_leading(database: &Database) -> Result<()> {
     others.iter().try_for_each(|other| depose(database, other))
 }
 
+/// Why `witness` shows that this leader must stop leading. `me` must be read after that view has arrived.
+pub(super) fn why_deposed(shared: &Shared, me: &NodeView, witness: &NodeView) -> Option<Deposed> {
+    if me.lineage.0.first() == witness.lineage.0.first() {
+        return deposed_by(me, witness);
+    }
+    // On a new disk, clients may have written before any former follower got through. If none of those writes was
+    // acknowledged, the copy counts as empty.
+    let roster = &me.record.roster;
+    let never_had_followers = roster.followers.is_empty() && roster.serial <= 1;
+    let has_acknowledged_nothing =
+        never_had_followers && shared.membership.wrote_nothing_alone.load(Ordering::Relaxed);
+    let was_replicated = witness.term() > 0 || !witness.record.roster.followers.is_empty();
+    if has_acknowledged_nothing && was_replicated && !witness.is_empty() {
+        return Some(Deposed::LostCommits);
+    }
+    deposed_by(me, witness)
+}
+
 /// Makes a leader follow, if the view of `witness` shows that it must.
 pub(super) fn depose(database: &Database, witness: &NodeView) -> Result<()> {
     let me = database.shared().own_view();
-    let why = deposed_by(&me, witness).filter(|_| me.record.leads);
+    let why = why_deposed(database.shared(), &me, witness).filter(|_| me.record.leads);
     why.map_or(Ok(()), |why| step_aside(database, why, Some(witness)))
 }
 
@@ -173,7 +191,12 @@ fn step_aside(database: &Database, why: Deposed, witness: Option<&NodeView>) -> 
     tracing::warn!(database = %shared.options.name, "{note}");
     database.stop_confirming();
     let new_id = MemberId(random()?);
+    let own_origin = lock(&shared.lineage).0.first().copied();
+    let their_origin = witness.and_then(|witness| witness.lineage.0.first().copied());
     shared.membership.change(&shared.options, |state| {
+        if their_origin.is_some() && their_origin != own_origin {
+            state.file.rejoins = their_origin;
+        }
         if why == Deposed::LostCommits {
             // It can no longer vouch for what it once had, and what it wrote since must not outrank that.
             (state.file.id, state.file.record.vouched) = (new_id, Default::default());

@@ -88,7 +88,11 @@ impl PeerUpstream {
             me = self.shared.own_view();
         }
         let mut state = self.shared.membership.state();
-        let verdict = judge(&me, view);
+        let is_rejoining = state.file.rejoins.is_some_and(|it| view.lineage.0.first() == Some(&it));
+        let verdict = match judge(&me, view) {
+            Succession::Unrelated if is_rejoining => Succession::Follow,
+            verdict => verdict,
+        };
         if let Some(error) = dispute(verdict, url) {
             state.disputed = Some(PinnedSource::of(url, view));
             return Err(error);
@@ -299,7 +303,10 @@ impl Upstream for PeerUpstream {
         let (shared, me, theirs) = (&self.shared, self.shared.own_view(), &stand.view.record);
         if me.lineage == stand.view.lineage {
             let vouched = me.record.vouched.max(theirs.vouched).min(me.position.version);
-            shared.membership.state().file.record.vouched = vouched;
+            let mut state = shared.membership.state();
+            state.file.record.vouched = vouched;
+            state.file.rejoins = None;
+            drop(state);
             if roster::is_due(&me, &theirs.roster) {
                 shared.membership.change(&shared.options, |state| {
                     state.file.record.roster.clone_from(&theirs.roster);

@@ -15,8 +15,8 @@ use super::leadership::Leadership;
 use crate::acknowledge::Level;
 use crate::acknowledge::confirmations::{Confirmations, needed};
 use crate::background::StopGuard;
-use crate::change::Position;
 use crate::change::member::{MemberId, NodeRecord, NodeView, Roster};
+use crate::change::{LineageEntry, Position};
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
 use crate::order::grant::Grant;
@@ -47,6 +47,10 @@ pub(crate) struct MemberFile {
     /// Nodes that the roster may lack: followers that were missing at a promotion with `--accept-loss`, and may have
     /// been promoted too; or the node that deposed this one.
     pub other_urls: Vec<String>,
+    /// The first epoch of the database that this node led until its disk was wiped. Until the copy is of that database,
+    /// the node follows it whatever it has written since, and holds those writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejoins: Option<LineageEntry>,
 }
 
 /// One member at one position. Another directory may answer at its address later.
@@ -140,6 +144,8 @@ pub(crate) struct Membership {
     own_disk: AtomicBool,
     /// A copy of what `state` says, for reads, which must not wait for that lock.
     relies_on_followers: AtomicBool,
+    /// This process began to lead with an empty copy, and every write since has had to wait for followers.
+    pub wrote_nothing_alone: AtomicBool,
     pub disk: DiskWatch,
     stall_after: Duration,
     /// Wakes writes and reads that wait for followers.
@@ -193,6 +199,7 @@ impl Membership {
         Ok(Membership {
             own_disk: AtomicBool::new(own_disk),
             relies_on_followers: AtomicBool::default(),
+            wrote_nothing_alone: AtomicBool::default(),
             disk,
             stall_after,
             state: Mutex::new(MemberState { file, ..MemberState::default() }),

@@ -121,6 +121,25 @@ fn a_first_leader_on_a_new_disk_follows_its_successor() {
 }
 
 #[test]
+fn a_first_leader_that_acknowledged_nothing_on_a_new_disk_follows_and_holds_it() {
+    let site = Site::new();
+    let [mut a, b, c] = site.three();
+    a.insert(1);
+    a.wipe();
+    b.promote(false).unwrap();
+    equal(&[&b, &c]);
+    b.signal(libc::SIGSTOP);
+    c.signal(libc::SIGSTOP);
+    a.restart();
+    assert_eq!(a.send(&[TABLE, "INSERT INTO t VALUES (7, 7)"], SOON).code, "OUTCOME_UNKNOWN");
+    b.signal(libc::SIGCONT);
+    c.signal(libc::SIGCONT);
+    assert_eq!(equal(&[&a, &b, &c]), [1]);
+    assert!(a.role() == "follower" && a.status()["held"] != 0, "{}", a.status());
+    a.insert(2);
+}
+
+#[test]
 fn a_first_leader_that_wrote_on_a_new_disk_asks_for_a_decision() {
     let site = Site::new();
     let [mut a, b, c] = site.three();
