@@ -37,6 +37,7 @@ pub struct Held {
 impl Database {
     /// What is held. Blocks on storage.
     pub fn held_list(&self) -> Result<Vec<Held>> {
+        self.discard_merged()?;
         let mut all: Vec<Held> = self.with_reader(|reader| {
             let held = reader.held()?;
             held.iter().map(|h| describe(h, &reader.held_bodies(h)?, 0)).collect()
@@ -80,7 +81,7 @@ impl Database {
         Ok(Held { id, ..describe(&held, &bodies, DETAIL)? })
     }
 
-    fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {
+    pub(super) fn held_one(&self, id: i64) -> Result<(HeldCommit, Vec<Vec<u8>>)> {
         let unknown = || unknown(id);
         let find = |all: Vec<HeldCommit>, id| all.into_iter().find(|held| held.id == id);
         if id > HELD_STORE_IDS {
@@ -96,6 +97,7 @@ impl Database {
 
     /// The body of a held commit. Blocks on storage.
     pub fn held_body(&self, id: i64) -> Result<Vec<u8>> {
+        self.discard_merged()?;
         Ok(self.held_one(id)?.1.concat())
     }
 

@@ -20,6 +20,7 @@ mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
 pub(super) mod locks;
+mod merged_held;
 pub(super) mod metrics_snapshot;
 pub(super) mod queue_status;
 mod rejected;

@@ -26,6 +26,8 @@ const WAIT: Duration = Duration::from_secs(1);
 const ROUND: (usize, usize) = (256 << 10, 32 << 20);
 /// An idle writer saves its place this often, so that it does not expire.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
+/// So often it looks for held commits that the stream has brought back.
+const DISCARD_EVERY: Duration = Duration::from_secs(10);
 const RELOAD_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
 /// What a round tells the subscriber.
@@ -45,6 +47,7 @@ pub(super) struct Subscriber {
     sent: SentBeats,
     last: AfterRound,
     saved_at: Instant,
+    discarded_at: Instant,
     reload_at: Instant,
     failed_reloads: u32,
 }
@@ -59,12 +62,18 @@ impl Subscriber {
             sent,
             last: AfterRound::default(),
             saved_at: now,
+            discarded_at: now,
             reload_at: now,
             failed_reloads: 0,
         }
     }
 
     pub fn turn(&mut self, database: &Database) -> Duration {
+        if self.discarded_at.elapsed() >= DISCARD_EVERY {
+            self.discarded_at = Instant::now();
+            // The next `held list` repeats it, and reports a failure.
+            let _ = database.discard_merged();
+        }
         let Some(exchange) =
             database.shared().exchange.as_deref().filter(|_| database.role() == Role::Writer)
         else {

@@ -5,7 +5,7 @@ use syncline::engine::Grade;
 
 use crate::support::process::{Node, execute};
 use crate::support::program::exit_and_text;
-use crate::support::sickness::health;
+use crate::support::sickness::{attempt, health};
 use crate::support::trio::http;
 use crate::support::writers::{A, B, C, Writers};
 use crate::support::{retry, wait_until};
@@ -108,6 +108,51 @@ fn a_follower_of_a_writer_is_well_and_a_receipt_claims_only_the_stream() {
         ((0, mine), (_, theirs)) if digest(&mine) == digest(&theirs) => Ok(()),
         other => Err(format!("{other:?}")),
     });
+}
+
+#[test]
+fn an_old_leader_holds_only_the_writes_that_it_had_not_published() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut hub, [mut old]) = processes(dir.path(), ["a"]);
+    let follow = format!("role = 'follower'\nfollow = ['http://{}']", old.listen);
+    let mut new = writer(dir.path(), "a2", &hub, &follow);
+    let has = |node: &Node, row: &str| {
+        let sql = format!("SELECT 'found' FROM t WHERE v = '{row}'");
+        execute(node.listen, &sql, &[]).is_ok_and(|it| it.to_string().contains(r#""found""#))
+    };
+    execute(old.listen, "CREATE TABLE t (v TEXT NOT NULL PRIMARY KEY)", &[]).unwrap();
+    execute(old.listen, "INSERT INTO t VALUES ('copied')", &[]).unwrap();
+    wait_until("it follows", || has(&new, "copied"));
+
+    new.kill();
+    let insert = "INSERT INTO t VALUES ('published')";
+    attempt(&old, insert, "").unwrap();
+    wait_until("it is confirmed", || {
+        let status = http(old.admin, "GET /v1/status", "", &Json::Null).1;
+        status["databases"][0]["writers"]["merged"] == 3
+    });
+    hub.kill();
+    attempt(&old, "INSERT INTO t VALUES ('unpublished')", "").unwrap();
+    old.kill();
+
+    hub.start();
+    new.start();
+    let admin = format!("http://{}", new.admin);
+    wait_until("it leads", || exit_and_text(&["promote", &admin, "--accept-loss"]).0 == 0);
+    wait_until("it has read the stream", || has(&new, "published"));
+    attempt(&new, "INSERT INTO t VALUES ('later')", "").unwrap();
+    old.start();
+    wait_until("the old one follows", || has(&old, "later"));
+    let held = http(old.admin, "GET /v1/databases/main/held", "", &Json::Null).1["held"].take();
+    assert_eq!(held.as_array().unwrap().len(), 1, "{held}");
+    let shown = exit_and_text(&[
+        "held",
+        "show",
+        &format!("http://{}", old.admin),
+        held[0]["id"].to_string().trim_matches('"'),
+    ])
+    .1;
+    assert!(shown.contains("unpublished"), "{shown}");
 }
 
 #[test]
