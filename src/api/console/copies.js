@@ -3,7 +3,7 @@
 import { by, cells, list, mark, say, sayOrHide, show, showGlyph } from "./dom.js";
 import { followerState } from "./followers.js";
 import { drawPicture } from "./picture.js";
-import { AWAY_MS, RUNGS, ago, count, followersOf, isAway, number, place, readersOf, span, time, verdict } from "./words.js";
+import { RUNGS, ago, count, followerSilence, followersOf, isAway, number, place, readersOf, span, time, verdict } from "./words.js";
 
 const SIGNS = { good: "✓", busy: "…", warn: "!", bad: "✗" };
 
@@ -14,7 +14,7 @@ function showVerdict(database, now, comparison) {
   say(by("verdict-title"), title);
   say(by("verdict-text"), text);
   const note = database.replication?.note || database.note;
-  sayOrHide(by("verdict-note"), note && `The node says: ${note}`);
+  sayOrHide(by("verdict-note"), note && !text.toLowerCase().includes(note.toLowerCase()) ? `The node says: ${note}` : "");
   sayOrHide(by("verdict-do"), todo && `What to do: ${todo}`);
 }
 
@@ -45,10 +45,11 @@ function showLag(database, now) {
     say(by("lag-more"), behind > 0n ? `${count(String(behind), "commit", "commits")} behind the source` : "had everything that long ago");
     return;
   }
-  const here = database.readers.filter((reader) => !isAway(reader, now));
+  const isHeard = ({ silent_ms }) => silent_ms !== null && silent_ms <= followerSilence(database);
+  const here = [...followersOf(database).filter(isHeard), ...readersOf(database).filter((reader) => !isAway(reader, now))];
   say(by("lag-title"), database.replication ? "Followers" : "Readers");
   say(by("lag"), `${here.length} of ${followersOf(database).length + readersOf(database).length}`);
-  const most = here.reduce((most, reader) => Math.max(most, reader.behind), 0);
+  const most = here.reduce((most, reader) => Math.max(most, reader.behind ?? 0), 0);
   say(by("lag-more"), here.length ? (most ? `the slowest was ${count(most, "commit", "commits")} behind` : "none was behind when last heard of") : "none is heard of");
 }
 
@@ -70,7 +71,7 @@ function showFollowers(database) {
   const known = (n) => (n === null ? "–" : number(n));
   show(by("followers-box"), followers.length > 0);
   list(by("followers"), followers, (follower) => follower.member, () => cells(["", "tell", "n", "n", "mono"]), (row, follower) => {
-    const { level, text } = followerState(follower, AWAY_MS);
+    const { level, text } = followerState(follower, followerSilence(database));
     [follower.node, text, known(follower.confirmed), known(follower.behind), follower.member].forEach((cell, i) => say(row.cells[i], cell));
     mark(row.cells[1], "class", `tell ${level}`);
   });

@@ -34,7 +34,7 @@ function nodesOf(database, node, comparison, now) {
 function ofCluster({ leader, members }, node) {
   const boxes = members.map((copy) => ({
     name: copy.node, here: copy.node === node, sub: copy.version === null ? "" : `version ${number(copy.version)}`,
-    level: copy.state === "down" ? "away" : copyLevel(copy), verdict: copy.state,
+    level: copy.state === "down" ? "away" : copyLevel(copy, leader), verdict: copy.state,
   }));
   const writer = boxes.find(({ name }) => name === leader) ?? { name: "no leader", sub: "", level: "away", verdict: "" };
   const others = boxes.filter((one) => one !== writer);

@@ -62,7 +62,7 @@ const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
 
 /** Findings of the node's verdict that have no words of their own here. */
 const TITLES = {
-  "no-quorum": "Too few followers", "no-leader": "The cluster has no leader", "disk-stalled": "The disk has stalled",
+  "no-quorum": "Too few followers", "no-leader": "No leader is known", "disk-stalled": "The disk has stalled",
   "disk-low": "No space left", "node-away": "A node is missing",
   held: "Writes are held", "rule-unmatched": "A merge rule has no column",
 };
@@ -75,10 +75,16 @@ export const levelOf = (state) => (state === "ok" ? "good" : STATES[state]?.[0] 
 export function verdict(database, now, comparison) {
   const worst = database.health?.findings[0];
   const told = () => ({ level: GRADES[worst.grade], title: TITLES[worst.code] ?? "This node needs attention",
-    text: `${worst.what[0]?.toUpperCase() ?? ""}${worst.what.slice(1)}.`, todo: worst.hint.replaceAll("`", "") });
+    text: findingInWords(worst), todo: worst.hint.replaceAll("`", "") });
   if (worst?.code in TITLES && !database.health.needs_decision) return told();
   const found = inWords(database, now, comparison);
   return worst && found.level === "good" ? told() : found;
+}
+
+function findingInWords({ code, grade, what }) {
+  // A node's name keeps its case.
+  const text = code === "node-away" ? `Node ${what}.` : `${what[0]?.toUpperCase() ?? ""}${what.slice(1)}.`;
+  return grade === "read-only" ? `${text} No write is acknowledged here.` : text;
 }
 
 function inWords(database, now, comparison) {
@@ -142,6 +148,9 @@ function ofReader({ name, mismatches }, comparison) {
 
 /** Whether a reader was not heard of for long. */
 export const isAway = (reader, now) => now - Date.parse(reader.seen) > AWAY_MS;
+
+/** A follower may be silent for so long. Once the node itself has a complaint, the page is as strict as the node. */
+export const followerSilence = ({ health }) => (health?.findings.length ? 3_000 : AWAY_MS);
 
 /** The followers that this node leads. */
 export const followersOf = ({ replication }) => (replication?.role === "leader" ? replication.followers : []);

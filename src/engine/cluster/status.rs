@@ -187,7 +187,7 @@ impl Cluster {
             };
             status.note(
                 None,
-                "the manager is away: leaders go on, but none can be replaced or restarted",
+                "the manager is away: a leader goes on while it has enough followers, but none can be replaced or restarted",
                 hint,
             );
         }
@@ -358,7 +358,7 @@ fn note_database_problems(
                 "check that disk; the node catches up by itself afterwards",
             ),
             "behind" | "joining" if database.leader.is_some() => note(
-                &format!("{node} is catching up"),
+                &format!("{node} has not caught up"),
                 "`syncline status` there shows how far it is",
             ),
             _ => {}

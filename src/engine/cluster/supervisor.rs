@@ -322,7 +322,10 @@ impl Supervisor {
 /// The other voters that are of no use to this database at the moment.
 fn missing(situation: Situation<'_>) -> Vec<(String, &'static str)> {
     let why = |node: &Neighbour| match situation.copy_at(node) {
-        _ if !node.answers => Some("does not answer"),
+        _ if !node.answers => Some("is down, cut off, or refuses this node"),
+        _ if !situation.nodes[0].reached_by.contains(&node.contact.name) => {
+            Some("answers, but does not call this node")
+        }
         Some(copy) if copy.activity == Activity::Stalled => Some("has a stalled disk"),
         Some(copy) if copy.activity == Activity::Full || copy.is_disk_low => {
             Some("has a full disk")

@@ -303,7 +303,7 @@ fn judge_peers(state: &MemberState, verdict: &mut Verdict) {
         verdict.add(
             Finding::NO_LEADER,
             Grade::ReadOnly,
-            "the cluster has no confirmed leader",
+            "this node knows of no confirmed leader",
             see_cluster,
         );
     }

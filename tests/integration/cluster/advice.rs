@@ -65,6 +65,13 @@ fn a_wrong_token_brings_no_advice_that_loses_writes() {
     voters.group.nodes[2].start();
     wait_said(2, "hint: set auth.node_token here");
     wait_said(0, "n2 cannot begin an epoch");
+    retry("the others are not well", || {
+        let status =
+            command(&["status", &admins[0]]).env("SYNCLINE_TOKEN", &operator).output().unwrap();
+        let said = String::from_utf8(status.stdout).unwrap();
+        let is_told = said.contains("n2 answers, but does not call this node");
+        if is_told && status.status.code() == Some(1) { Ok(()) } else { Err(said) }
+    });
     wait_said(2, "no writes");
     wait_said(2, "too many tokens");
     wait_said(2, "hint: set auth.node_token here");
