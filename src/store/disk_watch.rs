@@ -87,6 +87,7 @@ impl DiskWatch {
             watched
         });
         drop(all);
+        watched.refill_reserve();
         let watch = DiskWatch(Some(watched));
         watch.make_room_for_metadata();
         watch
@@ -149,9 +150,7 @@ async fn keep_probing(watched: Weak<WatchedDirectory>, stall_after: Duration) {
         let Some(watched) = watched.upgrade() else { return };
         let prober = watched.clone();
         let mut probe = spawn_blocking(move || {
-            prober.resize_reserve(|space| {
-                if space.is_low() { space.reserved } else { space.whole_reserve }
-            });
+            prober.refill_reserve();
             prober.probe();
         });
         if timeout(stall_after, &mut probe).await.is_err() {
@@ -196,6 +195,12 @@ impl WatchedDirectory {
             reserved: reserve.map_or(0, |file| file.len()),
             whole_reserve: RESERVE_BYTES.min(found.f_blocks.saturating_mul(found.f_frsize) / 4),
         })
+    }
+
+    fn refill_reserve(&self) {
+        self.resize_reserve(
+            |space| if space.is_low() { space.reserved } else { space.whole_reserve },
+        );
     }
 
     /// A file system that cannot tell its space or preallocate a file goes without a reserve.

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::process::{Node, request};
 use super::trio::http;
-use super::{SHIM, retry, wait_until};
+use super::{SHIM, retry};
 
 /// Each lasts while a file exists that the node's shim looks for.
 #[derive(Debug, Clone, Copy)]
@@ -59,9 +59,6 @@ impl SmallDisk {
     }
 
     pub fn fill(&self) {
-        wait_until("it has its reserve", || {
-            fs::metadata(self.0.join("disk.reserve")).is_ok_and(|it| it.len() > 0)
-        });
         fs::write(self.0.join("filler"), vec![1; 24 << 20]).unwrap_err();
     }
 
