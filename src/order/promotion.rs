@@ -157,6 +157,13 @@ fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<D
     }
 }
 
+/// The candidates of the promotions that some node has promised, and that none of them has seen complete.
+pub fn rivals(answers: &[NodeView]) -> Vec<MemberId> {
+    let complete = answers.iter().map(NodeView::term).max().unwrap_or(0);
+    let open = promises(answers).filter(|promise| promise.promotion.term > complete);
+    open.map(|promise| promise.candidate.id).collect()
+}
+
 fn promises(answers: &[NodeView]) -> impl Iterator<Item = &Promise> + Clone {
     answers.iter().flat_map(|node| &node.record.promises)
 }

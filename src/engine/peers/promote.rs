@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::transitions::{
-    HELLO_TIMEOUT, ask, ensure_by_hand, lead, seal, step_down, while_clients_wait,
+    HELLO_TIMEOUT, ask, ensure_by_hand, lead, promotion_overtaken, seal, step_down,
+    while_clients_wait,
 };
 use super::upstream::{become_new_member, known_urls};
 use crate::change::Tag;
@@ -16,7 +17,7 @@ use crate::engine::replica::files::{current_number, random};
 use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::order::promotion::{Doubt, contacts, plan};
+use crate::order::promotion::{Doubt, contacts, plan, rivals};
 use crate::ship::message::PeerRequest;
 
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
@@ -54,7 +55,7 @@ fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<(
     let promotion = Promotion { term: first.term, tag: Tag(random()?) };
     let promise = Promise { promotion, candidate: asked[0].contact.clone() };
     while_clients_wait(shared, || {
-        let sealed = seal_everyone(database, &asked[1..], &promise, accept_loss)?;
+        let sealed = seal_everyone(database, &asked, &promise, accept_loss)?;
         let mut plan = plan(&sealed);
         check(&plan.doubt)?;
         if let Some(doubt) = &plan.doubt {
@@ -125,45 +126,52 @@ fn ask_everyone(shared: &Shared) -> Vec<NodeView> {
     views
 }
 
-/// The leader is sealed first, so that the followers can still confirm its last writes.
+/// Seals the nodes that were `asked`, of which this one is the first.
+///
+/// The leader is sealed first, so that the followers can still confirm its last writes. So are the candidates of open
+/// promotions, which refuse while they are at work. If one of them became the leader after its followers had promised
+/// this later term, it could acknowledge nothing.
 fn seal_everyone(
     database: &Database,
-    others: &[NodeView],
+    asked: &[NodeView],
     promise: &Promise,
     accept_loss: bool,
 ) -> Result<Vec<NodeView>> {
-    let seal_those = |leads: bool| {
-        let chosen = others.iter().filter(|node| node.record.leads == leads);
-        let urls: Vec<_> = chosen.map(|node| node.contact.url.clone()).collect();
-        let mut sealed =
-            ask(database.shared(), &urls, &PeerRequest::Seal(promise.clone()), SEAL_TIMEOUT);
-        sealed.retain(|node| others.iter().any(|asked| asked.contact.id == node.contact.id));
+    let shared = database.shared();
+    let rivals = rivals(asked);
+    let (first, rest): (Vec<&NodeView>, Vec<&NodeView>) =
+        asked[1..].iter().partition(|node| node.record.leads || rivals.contains(&node.contact.id));
+    let seal_those = |nodes: &[&NodeView]| {
+        let urls: Vec<_> = nodes.iter().map(|node| node.contact.url.clone()).collect();
+        let mut sealed = ask(shared, &urls, &PeerRequest::Seal(promise.clone()), SEAL_TIMEOUT);
+        sealed.retain(|node| asked[1..].iter().any(|known| known.contact.id == node.contact.id));
         sealed
     };
-    let leaders = seal_those(true);
-    let is_missing = |asked: &NodeView| {
-        asked.record.leads && !leaders.iter().any(|sealed| sealed.contact.id == asked.contact.id)
-    };
-    // A leader whose disk turns out to have stalled stops answering, and then counts as dead.
-    let still_answers = |leader: &NodeView| {
-        let url = std::slice::from_ref(&leader.contact.url);
-        !ask(database.shared(), url, &PeerRequest::Hello, HELLO_TIMEOUT).is_empty()
-    };
-    let lost_leader = others.iter().find(|asked| is_missing(asked)).filter(|_| !accept_loss);
-    if let Some(leader) = lost_leader {
-        let followers = others.iter().filter(|node| !node.record.leads).cloned();
-        let remaining: Vec<_> =
-            [database.shared().own_view()].into_iter().chain(followers).collect();
-        if still_answers(leader) || plan(&remaining).doubt.is_some() {
-            // Sealing the followers now would stop a leader that may go on leading.
-            let message =
-                format!("the leader {} answered, but did not hand over", leader.contact.name);
-            return Err(
-                Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first")
-            );
+
+    let sealed_first = seal_those(&first);
+    let is_sealed =
+        |node: &NodeView| sealed_first.iter().any(|it| it.contact.id == node.contact.id);
+    if let Some(unsealed) = first.iter().find(|node| !is_sealed(node)).filter(|_| !accept_loss) {
+        // A node whose disk turns out to have stalled stops answering, and then counts as dead.
+        let url = std::slice::from_ref(&unsealed.contact.url);
+        let still_answers = !ask(shared, url, &PeerRequest::Hello, HELLO_TIMEOUT).is_empty();
+        let mut remaining = vec![shared.own_view()];
+        remaining.extend(sealed_first.iter().chain(rest.iter().copied()).cloned());
+        if still_answers || plan(&remaining).doubt.is_some() {
+            // Sealing the followers now would stop a node that may go on to lead.
+            return Err(did_not_yield(unsealed));
         }
     }
-    Ok([vec![seal(database, promise)?], leaders, seal_those(false)].concat())
+    Ok([vec![seal(database, promise)?], sealed_first, seal_those(&rest)].concat())
+}
+
+fn did_not_yield(node: &NodeView) -> Error {
+    let name = &node.contact.name;
+    if node.record.leads {
+        let message = format!("the leader {name} answered, but did not hand over");
+        return Error::diverged("LOSS_POSSIBLE", message).hint("repeat, or stop that node first");
+    }
+    promotion_overtaken()
 }
 
 /// Brings the replica to at least the position that `source` has stated, whatever the replica has itself.

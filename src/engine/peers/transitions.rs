@@ -262,14 +262,16 @@ pub(super) fn stop_leading(database: &Database) -> Result<()> {
     Ok(())
 }
 
+pub(super) fn promotion_overtaken() -> Error {
+    Error::retry("PROMOTION_OVERTAKEN", "another promotion is under way or has completed")
+        .hint("look at `syncline status`, and repeat if no node leads")
+}
+
 /// Promises a candidate to confirm nothing older than its promotion, and then states this node's position.
 pub(super) fn seal(database: &Database, promise: &Promise) -> Result<NodeView> {
     let shared = database.shared();
     let sealed = |me: &NodeView| {
-        promotion::seal(me, promise).filter(|_| me.is_durable).ok_or_else(|| {
-            Error::retry("PROMOTION_OVERTAKEN", "another promotion is under way or has completed")
-                .hint("look at `syncline status`, and repeat if no node leads")
-        })
+        promotion::seal(me, promise).filter(|_| me.is_durable).ok_or_else(promotion_overtaken)
     };
     let me = shared.own_view();
     if sealed(&me)? == me.record {

@@ -191,6 +191,29 @@ fn a_deposed_leader_is_not_fresh_while_it_steps_down() {
 }
 
 #[test]
+fn a_promotion_that_meets_one_under_way_leaves_it_its_followers() {
+    let site = Site::new();
+    let [a, mut b, c] = site.three();
+    b.kill();
+    start_with_shim(&mut b);
+    a.insert(1);
+    equal(&[&a, &b, &c]);
+
+    // The first candidate has sealed the leader, and then waits for its own disk.
+    Sickness::SyncsHang.begin(&b);
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| b.promote(false));
+        wait_until("the leader has handed over", || a.role() == "follower");
+        let second = c.promote(false);
+        Sickness::SyncsHang.end(&b);
+        assert_eq!(second.unwrap_err(), "PROMOTION_OVERTAKEN");
+        first.join().unwrap().unwrap();
+    });
+    b.insert(2);
+    assert_eq!(equal(&[&a, &b, &c]), [1, 2]);
+}
+
+#[test]
 fn a_follower_that_promised_the_term_to_a_loser_follows_the_winner() {
     let site = Site::new();
     let [a, b, mut c] = site.three();
