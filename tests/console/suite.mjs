@@ -270,7 +270,7 @@ async function ofACluster(browser, { folder }) {
       await page.until(shows("#cluster-problems", "b is down"));
       await page.until(shows("#cluster-problems", "no writes"));
     });
-    await test("a member without a quorum shows no copy as well", { browser, url: a.admin }, async (page) => {
+    await test("a member without a quorum shows no copy as well", { browser, url: a.admin, silent: false }, async (page) => {
       await page.until(shows("#verdict-text", "No write is acknowledged here"));
       await page.until(shows("#cluster-problems", "no writes"));
       await page.until(`!document.querySelector("#cluster-copies .good, #followers .good")`);
