@@ -10,7 +10,7 @@
 //! | `apply` | a reader with a backlog of commits of one row, and of a thousand | plain SQLite in transactions of 1,000 rows |
 //! | `postgres` | a writer and a reader over PostgreSQL | plain tokio-postgres; `COPY … TO STDOUT` |
 //! | `leader` | a leader and a follower with disks of their own | PostgreSQL and MariaDB with a synchronous replica; copying the file |
-//! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
+//! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members; the last release |
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |

@@ -5,6 +5,7 @@ mod etcd;
 mod hiqlite;
 mod idle;
 mod pauses;
+mod previous;
 mod throughput;
 mod trio;
 
@@ -27,6 +28,9 @@ pub struct Args {
     /// The program of `bench/hiqlite`.
     #[arg(long, default_value = "target/release/examples/hiqlite-member")]
     hiqlite: PathBuf,
+    /// The release build of the last release: `tests/releases/build --release`.
+    #[arg(long)]
+    previous: Option<PathBuf>,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
@@ -36,6 +40,7 @@ enum Part {
     Idle,
     Locks,
     Spanning,
+    Previous,
 }
 
 /// The `cluster` command.
@@ -47,6 +52,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Pauses => pauses::run(settings, args.changes),
         Part::Locks => coordination::locks(settings),
         Part::Spanning => coordination::spanning(settings),
+        Part::Previous => previous::run(settings, args.previous.as_deref(), args.changes),
         Part::Idle => idle::run(settings, args.databases),
     })
 }

@@ -44,7 +44,8 @@ fn insert(stream: &mut TcpStream) -> Result<()> {
     if body.contains("\"error\"") { Err(body.into()) } else { Ok(()) }
 }
 
-fn fail_over(settings: &Settings, trio: &mut Trio) -> Result<Duration> {
+/// Kills the leader, and returns the time until another node acknowledges a write.
+pub fn fail_over(settings: &Settings, trio: &mut Trio) -> Result<Duration> {
     let (leader, killed) = (trio.leader()?, Instant::now());
     let other = trio.nodes[(leader + 1) % 3].address;
     drop(trio.nodes.remove(leader));
