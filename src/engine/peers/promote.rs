@@ -38,6 +38,19 @@ pub(crate) fn promote(database: &Database, accept_loss: bool) -> Result<()> {
     take_lead(database, accept_loss, false)
 }
 
+/// Promotes a leader again, because followers are sealed for a promotion that broke off without reaching it. They
+/// confirm only a later term. Like any promotion it records nothing if it could lose a write, or if that candidate is
+/// still at work.
+pub(super) fn renew_leadership(database: &Database) -> Result<()> {
+    let asked = ask_everyone(database.shared());
+    let is_only_leader = asked[0].record.leads && asked[1..].iter().all(|node| !node.record.leads);
+    if is_only_leader && !rivals(&asked).is_empty() {
+        take_lead(database, false, false)?;
+        tracing::info!(database = %database.options().name, "another node's promotion broke off: this node leads on in a new term");
+    }
+    Ok(())
+}
+
 /// With `keep_own`, this copy's history wins even if another node is further.
 fn take_lead(database: &Database, accept_loss: bool, keep_own: bool) -> Result<()> {
     let shared = database.shared();

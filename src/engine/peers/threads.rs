@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::promote::renew_leadership;
 use super::transitions::{HELLO_TIMEOUT, ask, depose, try_lock_role};
 use super::upstream::{dispute, known_urls};
 use crate::change::member::NodeView;
@@ -140,6 +141,7 @@ fn report_progress(database: &Database) {
 /// A promoted follower no longer calls its old leader, so the leader asks.
 fn look_for_successor(database: &Database) {
     let shared = database.shared();
+    let mut has_sealed_follower = false;
     for other in ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT) {
         let (me, url) = (shared.own_view(), &other.contact.url);
         if deposed_by(&me, &other).is_some() {
@@ -156,6 +158,8 @@ fn look_for_successor(database: &Database) {
             let _ = complete(shared.membership.link.call::<Beat>(url, &request, HELLO_TIMEOUT));
             continue;
         }
+        has_sealed_follower |= me.record.roster.lists(other.contact.id)
+            && other.promised().is_some_and(|promised| promised.term > me.term());
         let mut state = shared.membership.state();
         match judge(&me, &other) {
             Succession::Split if other.record.leads => {
@@ -169,5 +173,10 @@ fn look_for_successor(database: &Database) {
             }
             _ => {}
         }
+    }
+    // A writer of the preset `readers` would give up its backing database, which only an operator decides.
+    if has_sealed_follower && shared.membership.has_own_disk() {
+        // If it is refused, the next turn tries again.
+        let _ = try_lock_role(database).and_then(|_role| renew_leadership(database));
     }
 }

@@ -214,6 +214,30 @@ fn a_promotion_that_meets_one_under_way_leaves_it_its_followers() {
 }
 
 #[test]
+fn a_leader_gets_the_followers_back_that_a_broken_off_promotion_has_sealed() {
+    let site = Site::new();
+    let [a, mut b, mut c] = site.three();
+    a.insert(1);
+    equal(&[&a, &b, &c]);
+    b.kill();
+    c.kill();
+    let read = |node: &Peer| -> serde_json::Value {
+        serde_json::from_slice(&fs::read(node.folder().join("main.member")).unwrap()).unwrap()
+    };
+    let candidate = serde_json::json!({"id": read(&b)["id"], "name": "b", "url": b.url()});
+    for node in [&mut b, &mut c] {
+        let mut member = read(node);
+        member["record"]["promises"] =
+            serde_json::json!([{"promotion": {"term": 1, "tag": 7}, "candidate": candidate}]);
+        fs::write(node.folder().join("main.member"), member.to_string()).unwrap();
+        node.restart();
+    }
+    retry("it takes writes", || attempt(&a, "INSERT OR IGNORE INTO t VALUES (2, 2)", ""));
+    assert_eq!(equal(&[&a, &b, &c]), [1, 2]);
+    assert_eq!(a.role(), "leader");
+}
+
+#[test]
 fn a_follower_that_promised_the_term_to_a_loser_follows_the_winner() {
     let site = Site::new();
     let [a, b, mut c] = site.three();
