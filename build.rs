@@ -5,9 +5,11 @@
 //! depends on, so this copy satisfies all of them and the other one stays out of the program. That needs a
 //! superset of its options: [`THEIRS`] are those of its build script and of its features. Opening a store
 //! checks that this is the copy in use.
+//!
+//! This copy also gets a hook for generated keys, which SQLite lacks: see [`PATCHES`].
 
-use std::env;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
 
 /// What Syncline needs: row images for capture; `sqlite_dbpage` for the check that finds restored files; no lock
 /// at every allocation; `fdatasync`, since a commit overwrites bytes of the log whose place on the disk stays;
@@ -46,6 +48,68 @@ const THEIRS: &[&str] = &[
     "_POSIX_THREAD_SAFE_FUNCTIONS",
 ];
 
+/// Code to insert into `sqlite3.c`, each piece before a text that must occur exactly once.
+///
+/// `OP_NewRowid` passes each key that it generates for a table of `main` to the connection's client data
+/// `syncline_new_rowid`, if that is set (`src/store/sqlite/write/generated_keys.rs`). SQLite does not check a
+/// sequential key, and would overwrite a row that has it. So the hook can only raise such a key: all larger ones are
+/// free. A smaller result means that no key is left, and SQLite goes on as it does after the largest integer.
+const PATCHES: &[(&str, &str)] = &[
+    (
+        "SQLITE_PRIVATE int sqlite3VdbeExec(\n",
+        r#"
+static i64 synclineNewRowid(sqlite3 *db, VdbeCursor *pC, i64 iKey){
+  struct Hook { i64 (*xKey)(struct Hook*, const char *zTable, i64 iKey); } *pHook;
+  HashElem *pElem;
+  if( db->pDbData==0 || pC->isEphemeral || pC->iDb!=0 ) return iKey;
+  pHook = sqlite3_get_clientdata(db, "syncline_new_rowid");
+  if( pHook==0 ) return iKey;
+  for(pElem=sqliteHashFirst(&db->aDb[0].pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
+    Table *pTab = sqliteHashData(pElem);
+    if( pTab->tnum==pC->pgnoRoot ) return pHook->xKey(pHook, pTab->zName, iKey);
+  }
+  /* CREATE TABLE AS fills its table before the schema has it. */
+  return pHook->xKey(pHook, 0, iKey);
+}
+"#,
+    ),
+    // A sequential key. The OP_MemMax that follows raises an AUTOINCREMENT counter to it.
+    (
+        "    if( pC->useRandomRowid ){\n",
+        r"
+    if( !pC->useRandomRowid ){
+      i64 iKey = synclineNewRowid(db, pC, v);
+      if( iKey>=v ){
+        v = iKey;
+      }else if( pOp->p3 ){
+        rc = SQLITE_FULL;
+        goto abort_due_to_error;
+      }else{
+        pC->useRandomRowid = 1;
+      }
+    }
+",
+    ),
+    // A random key, before SQLite looks whether it is free.
+    (
+        "      }while(  ((rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, (u64)v,\n",
+        "        v = synclineNewRowid(db, pC, v);\n",
+    ),
+];
+
+/// Writes a copy of `original` with [`PATCHES`], and returns its path.
+fn patch(original: &Path) -> PathBuf {
+    let mut source = fs::read_to_string(original).expect("libsqlite3-sys has SQLite's source");
+    for (place, code) in PATCHES {
+        let found: Vec<usize> = source.match_indices(place).map(|(at, _)| at).collect();
+        assert!(found.len() == 1, "sqlite3.c has {place:?} {} times: adapt PATCHES", found.len());
+        source.insert_str(found[0], code);
+    }
+    let copy = Path::new(&env::var_os("OUT_DIR").expect("cargo sets it")).join("sqlite3.c");
+    fs::write(&copy, source).expect("OUT_DIR is writable");
+    copy
+}
+
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     if cfg!(clippy) {
@@ -55,7 +119,7 @@ fn main() {
     let sources =
         env::var("DEP_SQLITE3_INCLUDE").expect("libsqlite3-sys compiles the bundled SQLite");
     let mut build = cc::Build::new();
-    build.file(Path::new(&sources).join("sqlite3.c")).warnings(false).debug(false);
+    build.file(patch(&Path::new(&sources).join("sqlite3.c"))).warnings(false).debug(false);
     for option in OURS.iter().chain(THEIRS) {
         let (name, value) = option.split_once('=').map_or((*option, None), |(n, v)| (n, Some(v)));
         build.define(name, value);

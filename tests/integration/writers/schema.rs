@@ -80,9 +80,14 @@ fn generated_keys_lie_in_their_writers_blocks() {
     let blocks = "SELECT count(*), count(DISTINCT c.id / 4096 % 64), count(DISTINCT name || (c.id / 4096 % 64) || (o.id / 4096 % 64))
         FROM customers AS c JOIN orders AS o ON customer = c.id WHERE c.id > 2";
     assert_eq!((writers.text(C, blocks).as_str(), writers[C].status().held), ("4518 3 3", 0));
-    assert!(writers.refusal(B, &insert("NULL", 4097)).contains("fewer rows"));
-    assert!(writers.refusal(B, &insert("i + 2", 4097)).contains("keys for orders"));
-    writers[A].sql(&format!("DROP TRIGGER t; {}", insert("i + 2", 4200)));
+    // One statement runs past the end of a block, in its own table and in the trigger's.
+    writers.race(A, &[(A, &few), (B, &insert("NULL", 4097))]);
+    assert_eq!((writers.text(C, blocks).as_str(), writers[C].status().held), ("8618 3 3", 0));
+    let counters = "SELECT seq = (SELECT max(id) FROM customers) FROM sqlite_sequence WHERE name = 'customers'";
+    assert_eq!([A, B, C].map(|writer| writers.text(writer, counters)), ["1"; 3]);
+    // Keys that the client chooses stay as they are.
+    writers[A].sql(&insert("i + 2", 4200));
+    assert_eq!(writers.text(A, "SELECT count(*) FROM customers WHERE id <= 4202"), "4202");
 }
 
 #[test]

@@ -8,8 +8,10 @@
 //! | [`replay`] | commits a held commit again |
 //! | [`restate`] | adopts or repairs rows that were changed externally |
 //! | [`rows`], [`keyed_table`] | single rows by key, for merging, locks and prepared transactions |
-//! | [`many_writers`], [`writer_share`] | generated keys and refused schemas among many writers |
+//! | [`many_writers`], [`writer_share`] | the schemas that many writers accept |
+//! | [`generated_keys`] | keeps the keys that many writers generate apart |
 
+mod generated_keys;
 pub(super) mod group;
 pub(super) mod keyed_table;
 mod many_writers;

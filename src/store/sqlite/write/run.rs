@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::generated_keys::in_own_blocks;
 use super::group::{Point, UnhookedChanges};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::error::{Error, Kind, Result};
@@ -46,19 +47,16 @@ impl SqliteStore {
         }
         let (point, deadline) = (self.point(), budget.time.map(|time| budget.began + time));
         let StatementEffects { counts, sequence, pragma, .. } = facts;
-        let slot = self.writer_share.as_ref().filter(|_| counts).map(|share| share.slot);
-        let reserved = slot
-            .map_or(Ok(Vec::new()), |slot| self.reserve_keys(slot))
-            .map_err(StatementFailure::Unit)?;
-        if slot.is_some() {
-            self.context.stream().changed_before = self.db.total_changes();
-        }
         let watch = UnhookedChanges { counts, sequence, settings: pragma };
         self.watch(watch).map_err(StatementFailure::Unit)?;
         // Rows of created tables are read back afterwards, and ALTER reports no rows.
         self.capture.mode =
             if facts.creates || facts.alters { CaptureMode::Off } else { CaptureMode::Record };
-        let ran = self.client.run(statement, budget, &self.deadline);
+        let run = || self.client.run(statement, budget, &self.deadline);
+        let (ran, key_error) = match &self.writer_share {
+            Some(share) => in_own_blocks(self.db, &self.schema, share.slot, run),
+            None => (run(), None),
+        };
         self.capture.mode = CaptureMode::Record;
         if counts_rows {
             let mut stream = self.context.stream();
@@ -66,10 +64,7 @@ impl SqliteStore {
             stream.total_changes += self.db.total_changes() - stream.changed_before;
             stream.changed_before = self.db.total_changes();
         }
-        let hook_error = self
-            .capture
-            .take_failure()
-            .or_else(|| self.check_generated_keys(&point, &reserved).err());
+        let hook_error = self.capture.take_failure().or(key_error);
         let ran = match ran {
             Err(error) if error.code() == "SQLITE_CORRUPT" && error.kind() == Kind::Corrupt => {
                 return Err(StatementFailure::Transaction(self.confirm_damage(error)));
