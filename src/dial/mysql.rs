@@ -28,6 +28,8 @@ const LIMIT: Duration = Duration::from_secs(10);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The largest packet that the driver takes. The server's own limit concerns what it is sent: rows may be larger.
 const PACKET: usize = 1 << 30;
+/// The server's error for a wrong user or password. A locked account has other codes.
+const ACCESS_DENIED: u16 = 1045;
 
 /// A database on a server.
 #[derive(Clone)]
@@ -99,8 +101,22 @@ impl MysqlPlace {
         LIMIT
     }
 
-    pub(crate) fn connect(&self) -> impl Future<Output = mysql_async::Result<Conn>> + Send {
-        Conn::new(self.options.clone())
+    /// Logs in, and retries once if the server rejects the password.
+    ///
+    /// MariaDB's `ed25519` sends 32 random bytes to sign, and `mysql_common` 0.37 strips the last one if it is zero. So
+    /// the server rejects one correct login in 256, with the same error as for a wrong password. The driver reveals
+    /// neither the plugin nor the server's version after a failure. A second retry would let one mistyped password
+    /// lock an account that allows three failures.
+    pub(crate) async fn connect(&self) -> mysql_async::Result<Conn> {
+        let has_password = self.options.pass().is_some_and(|password| !password.is_empty());
+        match Conn::new(self.options.clone()).await {
+            Err(mysql_async::Error::Server(error))
+                if error.code == ACCESS_DENIED && has_password =>
+            {
+                Conn::new(self.options.clone()).await
+            }
+            result => result,
+        }
     }
 }
 

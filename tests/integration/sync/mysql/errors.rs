@@ -1,5 +1,11 @@
 //! What goes wrong before or beside a row: one sentence each, with what to do.
 
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+
 use mysql_async::Conn;
 use mysql_async::prelude::Queryable;
 use syncline::error::Kind;
@@ -71,6 +77,58 @@ fn accounts_of_mariadb_ed25519_are_let_in() {
     let as_modern = |password| server.url("modern", password, name_in(&url));
     MysqlEndpoint::open(&as_modern("secret"), Access::Read).unwrap();
     assert_eq!(not_opened(&as_modern("wrong")).code(), "ENDPOINT_LOGIN");
+
+    // The driver signs one nonce in 256 wrongly. Servers count failed logins, so there is only one retry.
+    for (password, code, logins) in
+        [("secret", None, 2), ("wrong", Some("ENDPOINT_LOGIN"), 2), ("", Some("ENDPOINT_LOGIN"), 1)]
+    {
+        let (proxy, connections) = spoil_first_nonce(server.address());
+        let url = as_modern(password).replace(&server.address().to_string(), &proxy.to_string());
+        let error = MysqlEndpoint::open(&url, Access::Read).err();
+        assert_eq!(error.as_ref().map(Error::code), code, "{password:?}: {error:?}");
+        assert_eq!(connections.load(Ordering::SeqCst), logins, "{password:?}");
+    }
+}
+
+/// Starts a proxy whose first connection, and no other, loses the last byte of its ed25519 nonce in the driver. Returns
+/// its address and its count of connections.
+fn spoil_first_nonce(server: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let connections = Arc::new(AtomicUsize::new(0));
+    let count = connections.clone();
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let is_first = count.fetch_add(1, Ordering::SeqCst) == 0;
+            let upstream = TcpStream::connect(server).unwrap();
+            let mut from_client = client.try_clone().unwrap();
+            let mut to_server = upstream.try_clone().unwrap();
+            thread::spawn(move || {
+                let _ = io::copy(&mut from_client, &mut to_server);
+                to_server.shutdown(Shutdown::Both)
+            });
+            thread::spawn(move || forward_packets(upstream, client, is_first));
+        }
+    });
+    (address, connections)
+}
+
+fn forward_packets(mut server: TcpStream, mut client: TcpStream, spoil: bool) -> io::Result<()> {
+    loop {
+        let mut header = [0; 4];
+        server.read_exact(&mut header)?;
+        let mut body = vec![0; u32::from_le_bytes([header[0], header[1], header[2], 0]) as usize];
+        server.read_exact(&mut body)?;
+        if body.starts_with(b"\xfeclient_ed25519\0") {
+            if spoil {
+                body.pop();
+            }
+            // The driver strips this zero.
+            body.push(0);
+            header[0] = body.len() as u8;
+        }
+        client.write_all(&[&header[..], &body].concat())?;
+    }
 }
 
 /// By GRANT: one may not read a table, another may read it but not write.
