@@ -1,5 +1,5 @@
-//! Checks `src/merge` against a dumb twin: `merge-check orders`, `merge-check random FIRST_SEED COUNT`, or
-//! `merge-check stamps`.
+//! Checks `src/merge` against a dumb twin: `merge-check orders RULES`, `merge-check random RULES FIRST_SEED COUNT`,
+//! `merge-check stamps`, or `merge-check stories`. RULES is `legacy` (those of 0.2.0) or `current`; random histories can also be `mixed`.
 
 #[allow(dead_code, unused_imports, reason = "the engine uses the rest")]
 #[path = "../../src"]
@@ -15,16 +15,20 @@ mod support {
     pub mod random;
     mod tier;
 }
+mod account;
+mod current;
 mod memory;
 mod stamps;
+mod stories;
 mod twin;
 mod world;
 
 use memory::{COUNTER, CUSTOMER, VISIT};
+use merge::message::Evidence;
 use product::planted::planted;
 use product::{change, error, merge};
 use support::random::Random;
-use world::Sql::{self, Add, Delete, Insert, Set, SwapMails};
+use world::Sql::{self, Add, Delete, Insert, InsertGuest, Set, SwapMails};
 use world::World;
 
 const TRANSACTIONS: [&[Sql]; 12] = [
@@ -46,13 +50,22 @@ const STAMP_CASES: usize = 2000;
 
 const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
 
+/// Which rules the writers of a history use.
+#[derive(Clone, Copy, PartialEq)]
+enum Era {
+    Legacy,
+    Current,
+    /// Writers are upgraded one by one, and some go back.
+    Mixed,
+}
+
 /// Any three transactions, by three writers or by two, arrive in any order; the first arrives twice.
-fn in_order(case: usize) -> World {
-    let (mut world, n) = (World::new(), TRANSACTIONS.len());
+fn in_order(era: Era, case: usize) -> World {
+    let (mut world, n) = (World::new(era == Era::Legacy, None), TRANSACTIONS.len());
     let (order, writers, chosen) = (ORDERS[case % 6], 2 + case / 6 % 2, case / 12);
     let mut made = Vec::new();
     for (i, transaction) in [chosen % n, chosen / n % n, chosen / n / n].into_iter().enumerate() {
-        world.write(i % writers, TRANSACTIONS[transaction]);
+        world.write(i % writers, TRANSACTIONS[transaction], Evidence::default());
         made.push(world.publish(i % writers, false));
     }
     for message in order.iter().chain(&order[..1]).flat_map(|i| &made[*i]) {
@@ -78,18 +91,52 @@ fn random_statement(random: &mut Random) -> Sql {
     }
 }
 
+fn random_write(world: &mut World, w: usize, era: Era, random: &mut Random) {
+    let mut statements = [(); 2].map(|()| random_statement(random));
+    let first = random.below(4_usize).min(1);
+    let mut evidence = Evidence::default();
+    if era != Era::Legacy {
+        let id = 1 + random.below(3) as i64;
+        match random.below(12) {
+            0 => statements[1] = InsertGuest(3),
+            1 => statements = [Delete(CUSTOMER, id), Insert(CUSTOMER, id, 0)],
+            2 => statements[1] = Insert(VISIT, 2 + id % 2, id),
+            _ => {}
+        }
+        evidence.ignoring.extend((0..2).filter(|_| random.below(3) > 0));
+        evidence.fired.extend((0..2).filter(|_| random.below(5) == 0));
+        if random.below(3) == 0 {
+            return world.write(w, &statements, evidence);
+        }
+    }
+    world.write(w, &statements[first..], evidence);
+}
+
 /// In one history of eight the queue loses its tail. In the others, writers are restored and removed.
-fn random_history(seed: usize) -> World {
-    let (mut world, mut random, mut delayed) = (World::new(), Random::new(seed as u64), Vec::new());
+fn random_history(era: Era, seed: usize) -> World {
+    let (mut random, mut delayed) = (Random::new(seed as u64), Vec::new());
+    let together = [None, None, None, Some("customer.name,note"), Some("visit.*")][seed % 5];
+    let mut world = World::new(era != Era::Current, together);
     let loses = seed.is_multiple_of(8);
     world.skew = [0, 7, 500][random.below(3)];
-    for _ in 0..10 + random.below(40) {
+    let steps: usize = 10 + random.below(40);
+    for step in 0..steps {
         let w = random.below(3);
-        match random.below(32) {
-            0..=12 => {
-                let statements = [(); 2].map(|()| random_statement(&mut random));
-                world.write(w, &statements[random.below(4_usize).min(1)..])
+        if era == Era::Mixed {
+            if let Some(upgraded) = [1, steps / 4, steps / 3].iter().position(|at| *at == step) {
+                world.switch_version((seed + upgraded) % 3);
+            } else if step == 2 * steps / 3 && random.below(2) == 0 {
+                world.switch_version(w);
+                world.beat(w, None);
+            } else if step == steps / 3 + 1 && random.below(4) > 0 {
+                world.exchange();
             }
+        }
+        if era == Era::Current && seed.is_multiple_of(3) && random.below(8) == 0 {
+            world.ahead = world.ahead.is_none().then_some(w);
+        }
+        match random.below(32) {
+            0..=12 => random_write(&mut world, w, era, &mut random),
             13..=16 => delayed.extend(world.publish(w, random.below(6) > 0)),
             17..=22 => world.read(w, 1 + random.below(6)),
             23..=25 => world.beat(w, (!loses && random.below(5) == 0).then_some((w + 1) % 3)),
@@ -120,14 +167,26 @@ fn main() {
         (0..STAMP_CASES).map(Case).for_each(|case| stamps::check(case.0));
         return println!("{STAMP_CASES} cases");
     }
-    let numbers: Vec<usize> = std::env::args().skip(2).map(|text| text.parse().unwrap()).collect();
-    let (cases, make): (_, fn(usize) -> World) = match numbers[..] {
+    if std::env::args().nth(1).is_some_and(|what| what == "stories") {
+        for case in (0..stories::ALL.len()).map(Case) {
+            stories::ALL[case.0]().finish();
+        }
+        return println!("{} cases", stories::ALL.len());
+    }
+    let era = match std::env::args().nth(2).as_deref() {
+        Some("legacy") => Era::Legacy,
+        Some("current") => Era::Current,
+        Some("mixed") => Era::Mixed,
+        _ => panic!("name the rules: legacy, current or mixed"),
+    };
+    let numbers: Vec<usize> = std::env::args().skip(3).map(|text| text.parse().unwrap()).collect();
+    let (cases, make): (_, fn(Era, usize) -> World) = match numbers[..] {
         [first, count] => (first..first + count, random_history),
         _ => (0..12 * TRANSACTIONS.len().pow(3), in_order),
     };
     let (mut held, mut undoing, mut reloads) = (0, 0, 0);
     for case in cases.clone().map(Case) {
-        let mut world = make(case.0);
+        let mut world = make(era, case.0);
         held += world.finish();
         (undoing, reloads) = (undoing + world.undoing_rounds, reloads + world.reloads);
     }

@@ -1,14 +1,18 @@
 //! Tables in memory, with a fixed schema:
 //!
 //! ```text
-//! customer (id, name, mail UNIQUE, stock sum, note versions, tags expression), CHECK (stock >= 0)
+//! customer (id, name, mail UNIQUE, stock sum, note versions, tags expression, origin), CHECK (stock >= 0)
 //! visit    (id, customer -> customer, slot, day, UNIQUE (slot, day))
 //! counter  (id, hits sum)
 //! ```
+//!
+//! No client updates `origin`, so it names a row through all changes of its key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::change::affinity::Affinity;
+use crate::change::identity::{Collation, Identity, IdentityColumn};
 use crate::change::layout::{Layout, SYSTEM_TABLES};
 use crate::change::{Object, ObjectKind, SchemaStep, Value};
 use crate::error::Result;
@@ -19,13 +23,21 @@ pub const CUSTOMER: usize = 0;
 pub const VISIT: usize = 1;
 pub const COUNTER: usize = 2;
 
+/// Columns of a customer.
+pub const NAME: usize = 1;
+pub const STOCK: usize = 3;
+pub const NOTE: usize = 4;
+pub const TAGS: usize = 5;
+pub const ORIGIN: usize = 6;
+
 /// The user's rows by table and id. All their values are integers, and 0 stands for "no mail".
 pub type Rows = BTreeMap<(usize, i64), Vec<i64>>;
 
-type Key = (i64, Vec<u8>);
+type Key = (i64, Option<Vec<u8>>);
 
+/// Copies share a table until one of them writes it.
 #[derive(Clone)]
-pub struct Memory(Vec<(Arc<Layout>, BTreeMap<Key, Values>)>);
+pub struct Memory(Vec<(Arc<Layout>, Arc<BTreeMap<Key, Values>>)>);
 
 pub fn number(value: &Value) -> i64 {
     if let Value::Integer(number) = value { *number } else { 0 }
@@ -48,7 +60,13 @@ pub fn fold(older: i64, newer: i64) -> i64 {
 }
 
 fn key(row: &[Value]) -> Key {
-    (number(&row[0]), if let Value::Blob(bytes) = &row[0] { bytes.clone() } else { Vec::new() })
+    (number(&row[0]), if let Value::Blob(bytes) = &row[0] { Some(bytes.clone()) } else { None })
+}
+
+/// A column that holds the keys of `table`.
+fn identity(table: &str, place: usize) -> Identity {
+    let column = IdentityColumn { place, affinity: Affinity::Blob, collation: Collation::Binary };
+    Identity { name: table.into(), table: table.into(), columns: vec![column] }
 }
 
 impl Memory {
@@ -57,19 +75,25 @@ impl Memory {
             name: name.into(),
             columns: columns.split(' ').map(Into::into).collect(),
             key: vec![0],
+            identities: vec![identity(name, 0)],
             ..Layout::default()
         };
         let users = [
-            Layout { unique: vec![vec![2]], ..layout("customer", "id name mail stock note tags") },
+            Layout {
+                unique: vec![vec![2]],
+                is_parent: true,
+                ..layout("customer", "id name mail stock note tags origin")
+            },
             Layout {
                 unique: vec![vec![2, 3]],
                 parents: vec![("customer".into(), Some(1))],
+                references: vec![identity("customer", 1)],
                 ..layout("visit", "id customer slot day")
             },
             layout("counter", "id hits"),
         ];
         let all = users.into_iter().chain(SYSTEM_TABLES.map(|name| layout(name, "key value")));
-        let mut memory = Memory(all.map(|layout| (Arc::new(layout), BTreeMap::new())).collect());
+        let mut memory = Memory(all.map(|layout| (Arc::new(layout), Arc::default())).collect());
         rows.iter().for_each(|((table, _), row)| {
             memory.put(NAMES[*table], None, Some(&values(*table, row))).unwrap()
         });
@@ -105,6 +129,10 @@ impl Tables for Memory {
         Ok(self.table(table).get(&key(wanted)).cloned())
     }
 
+    fn find(&mut self, table: &str, wanted: &[Value]) -> Result<Option<Values>> {
+        self.get(table, wanted)
+    }
+
     fn scan(&mut self, table: &str, after: Option<&[Value]>, limit: usize) -> Result<Vec<Values>> {
         let after = after.map(key);
         Ok(self
@@ -137,6 +165,7 @@ impl Tables for Memory {
                 return Err(refusal("a constraint failed"));
             }
         }
+        let rows = Arc::make_mut(rows);
         let removed = old.and_then(|key| rows.remove(&key));
         assert!(
             removed.as_deref() == before || (place > COUNTER && removed.is_some()),
@@ -144,6 +173,15 @@ impl Tables for Memory {
         );
         rows.extend(after.map(|row| (key(row), row.to_vec())));
         Ok(())
+    }
+
+    fn put_back(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<()> {
+        self.put(table, before, after)
     }
 
     fn keeps_references(
@@ -186,6 +224,22 @@ impl Tables for Memory {
     }
 
     fn change_schema(&mut self, _: &SchemaStep) -> Result<()> {
+        unreachable!("the schema is fixed")
+    }
+
+    fn table_with_orphans(&mut self, _: &[&str]) -> Result<Option<String>> {
+        unreachable!("the schema is fixed")
+    }
+
+    fn rows_digest(&mut self, _: &str) -> Option<u128> {
+        unreachable!("the schema is fixed")
+    }
+
+    fn column_names(&mut self, _: &Object) -> Result<Vec<String>> {
+        unreachable!("the schema is fixed")
+    }
+
+    fn appended_column_by_letters(&mut self, _: &Object, _: &Object) -> Option<String> {
         unreachable!("the schema is fixed")
     }
 

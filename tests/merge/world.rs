@@ -1,25 +1,41 @@
 //! Three writers and a stream, moved one event at a time.
 
+use std::collections::BTreeMap;
+
+use crate::account::{Account, Acknowledged};
 use crate::change::Value;
-use crate::memory::{COUNTER, CUSTOMER, Memory, NAMES, Rows, VISIT, values};
+use crate::memory::{COUNTER, CUSTOMER, Memory, NAMES, Rows, VISIT, number, values};
 use crate::merge::merger::Merger;
 use crate::merge::message::{
-    Operation, StreamMessage, TransactionId, WriterBatch, WriterTransaction,
+    Evidence, Operation, RuleSupport, StreamMessage, TransactionId, WriterBatch, WriterTransaction,
 };
+use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::merge::packing::unpack;
+use crate::merge::progress::{PROGRESS_KEY, Progress};
 use crate::merge::reload::{confirmed_state, obstacle};
+use crate::merge::stamps::RowStamps;
 use crate::merge::state::{
-    self, CONFLICTS, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS, UNDO, rejected_id,
+    self, CONFLICTS, CellConflict, ORIGINS, OUTBOX, RECENT, REJECTED, Rejected, STAMPS, UNDO,
+    WRITERS, rejected_id,
 };
 use crate::merge::tables::Tables;
 use crate::merge::{Rule, Rules};
-use crate::twin::{Edit, Twin, edit, has_orphan, keeps_unique_and_check};
+use crate::twin::{
+    Edit, MOST_AHEAD, Twin, Version, edit, edits, has_orphan, keeps_unique_and_check,
+};
+
+/// Times, and the values that no other write has, lie above this.
+pub const FIRST_TIME: u64 = 1000;
+/// The name and origin of each [`Sql::InsertGuest`].
+pub const GUEST: i64 = 7;
 
 /// What a client asks for: a table and an id first.
 #[derive(Debug, Clone, Copy)]
 pub enum Sql {
     /// With a mail, or a customer.
     Insert(usize, i64, i64),
+    /// A customer that is the same row at each writer.
+    InsertGuest(i64),
     /// Cascades.
     Delete(usize, i64),
     /// A column and its value; -1 for one that no other write has.
@@ -38,7 +54,10 @@ impl Sql {
         };
         Some(match self {
             Sql::Insert(CUSTOMER, id, mail) => {
-                vec![(CUSTOMER, None, Some(vec![id, fresh, mail, 10, 0, 0]))]
+                vec![(CUSTOMER, None, Some(vec![id, fresh, mail, 10, 0, 0, fresh]))]
+            }
+            Sql::InsertGuest(id) => {
+                vec![(CUSTOMER, None, Some(vec![id, GUEST, 0, 10, 0, 0, GUEST]))]
             }
             Sql::Insert(_, id, customer) => {
                 vec![(VISIT, None, Some(vec![id, customer, id % 2, customer % 2]))]
@@ -88,6 +107,36 @@ fn held(tables: &Memory) -> Vec<&[u8]> {
     values.collect()
 }
 
+/// Removes what 0.2.0 does not write from a writer's state.
+fn remove_annexes(tables: &mut Memory) {
+    for table in [WRITERS, RECENT, STAMPS] {
+        for row in tables.scan(table, None, usize::MAX).unwrap() {
+            let Value::Blob(bytes) = &row[1] else { unreachable!() };
+            let plain = match (table, number(&row[0]) as u64) {
+                (WRITERS, PROGRESS_KEY) => encode_again::<Progress>(bytes),
+                (WRITERS, CURSOR_KEY) => encode_again::<OwnCursor>(bytes),
+                (RECENT, _) => encode_again::<Vec<(Vec<u8>, RowStamps)>>(bytes),
+                _ => encode_again::<RowStamps>(bytes),
+            };
+            tables.put(table, Some(&row), Some(&[row[0].clone(), Value::Blob(plain)])).unwrap();
+        }
+    }
+}
+
+fn encode_again<T: serde::Serialize + serde::de::DeserializeOwned>(bytes: &[u8]) -> Vec<u8> {
+    state::encode(&state::decode::<T>(bytes).unwrap())
+}
+
+/// The values that lost, by the customer's id.
+fn conflicts(tables: &Memory) -> BTreeMap<i64, Vec<i64>> {
+    let decode = |row: &Vec<Value>| {
+        let Value::Blob(bytes) = &row[1] else { unreachable!() };
+        let conflict: CellConflict = state::decode(bytes).unwrap();
+        (number(&conflict.key[0]), conflict.others.iter().map(|it| number(&it.value)).collect())
+    };
+    tables.table(CONFLICTS).values().map(decode).collect()
+}
+
 /// What survives a writer's process: its tables, and the commits that are not in the outbox yet.
 #[derive(Clone)]
 struct Disk {
@@ -102,6 +151,8 @@ struct Writer {
     merger: Merger,
     tag: u64,
     clock: u64,
+    /// Its beats do not announce the current rules.
+    is_legacy: bool,
 }
 
 pub struct World {
@@ -110,26 +161,30 @@ pub struct World {
     stream: Vec<(u64, StreamMessage)>,
     /// The twin before each message, and after the last. Empty once the stream has lost what a writer had read.
     twins: Vec<Twin>,
-    acknowledged: Vec<(TransactionId, u64, Vec<Edit>)>,
+    acknowledged: Vec<Acknowledged>,
     /// Those that a restore may have taken.
     excused: Vec<TransactionId>,
     rules: Rules,
+    /// Whether a writer has been legacy, and whether one has used the current rules.
+    had_legacy: bool,
+    had_current: bool,
     now: u64,
     /// By how much the last writer's clock is behind.
     pub skew: u64,
+    /// The writer whose clock is far ahead.
+    pub ahead: Option<usize>,
     pub undoing_rounds: usize,
     pub reloads: usize,
 }
 
 impl World {
     /// Customers 1 and 2 with the mails 1 and 2, and a visit of customer 1.
-    pub fn new() -> World {
-        let mut twin = Twin::default();
-        twin.rows = Rows::from([
-            ((CUSTOMER, 1), vec![1, 1, 1, 10, 0, 0]),
-            ((CUSTOMER, 2), vec![2, 2, 2, 10, 0, 0]),
+    pub fn new(is_legacy: bool, together: Option<&str>) -> World {
+        let twin = Twin::new(Rows::from([
+            ((CUSTOMER, 1), vec![1, 1, 1, 10, 0, 0, 1]),
+            ((CUSTOMER, 2), vec![2, 2, 2, 10, 0, 0, 2]),
             ((VISIT, 1), vec![1, 1, 1, 1]),
-        ]);
+        ]));
         let columns = [
             ("customer.stock", "sum"),
             ("customer.note", "versions"),
@@ -138,6 +193,7 @@ impl World {
         ];
         let rules = Rules {
             columns: columns.map(|(name, rule)| (name.into(), Rule::from(rule))).into(),
+            together: together.into_iter().map(Into::into).collect(),
             ..Rules::default()
         };
         let disk =
@@ -149,6 +205,7 @@ impl World {
                 merger: Merger::default(),
                 tag: 0,
                 clock: 0,
+                is_legacy,
             })
             .collect();
         let (stream, acknowledged, excused) = Default::default();
@@ -159,13 +216,21 @@ impl World {
             acknowledged,
             excused,
             rules,
-            now: 1000,
+            had_legacy: is_legacy,
+            had_current: false,
+            ahead: None,
+            now: FIRST_TIME,
             skew: 0,
             undoing_rounds: 0,
             reloads: 0,
         };
         (0..3).for_each(|w| world.restart(w));
         (0..3).for_each(|w| world.beat(w, None));
+        if !is_legacy {
+            // A writer uses the current rules once it has read the announcements, and so must its backup.
+            (0..3).for_each(|w| world.read(w, usize::MAX));
+            (0..3).for_each(|w| world.back_up(w));
+        }
         world
     }
 
@@ -177,12 +242,13 @@ impl World {
     fn stamp(&mut self, w: usize) -> u64 {
         let (wall, writer) =
             (self.tick() - if w == 2 { self.skew } else { 0 }, &mut self.writers[w]);
+        let wall = if self.ahead == Some(w) { wall + 2 * MOST_AHEAD } else { wall };
         writer.clock = wall.max(writer.clock.max(writer.merger.clock()) + 1);
         writer.clock
     }
 
     /// Does nothing if the writer's database refuses it.
-    pub fn write(&mut self, w: usize, statements: &[Sql]) {
+    pub fn write(&mut self, w: usize, statements: &[Sql], mut evidence: Evidence) {
         let (mut rows, mut edits) = (self.writers[w].disk.tables.rows(), Vec::new());
         for statement in statements {
             let made = statement.edits(&rows, self.tick() as i64).filter(|made| !made.is_empty());
@@ -208,8 +274,15 @@ impl World {
         }
         disk.version += 1;
         let id = TransactionId { tag: *tag, version: disk.version };
-        disk.log.transactions.push(WriterTransaction { id, at, operations });
-        self.acknowledged.push((id, at, edits));
+        evidence.ignoring.retain(|index| edits.get(*index).is_some_and(|edit| edit.1.is_none()));
+        disk.log.transactions.push(WriterTransaction { id, at, operations, evidence });
+
+        let is_current = self.writers[w].merger.progress.has_current_rules();
+        self.had_current |= is_current;
+        let is_grouped =
+            is_current && self.rules.together.iter().any(|it| it.starts_with("customer"));
+        let is_ahead = at > MOST_AHEAD;
+        self.acknowledged.push(Acknowledged { id, at, is_ahead, is_grouped, edits });
     }
 
     /// One commit of the writer's thread.
@@ -228,7 +301,11 @@ impl World {
         result
     }
 
-    pub fn append(&mut self, message: StreamMessage) {
+    pub fn append(&mut self, mut message: StreamMessage) {
+        match &mut message {
+            StreamMessage::Batch(batch) => batch.arrived = Some(self.now),
+            StreamMessage::Beat(beat) => beat.arrived = Some(self.now),
+        }
         if let Some(mut twin) = self.twins.last().cloned() {
             twin.read(&message);
             self.twins.push(twin);
@@ -250,6 +327,9 @@ impl World {
         self.publish(w, true);
         let (id, at) = (self.tick(), self.stamp(w));
         let mut beat = self.writers[w].merger.beat(id, at);
+        if self.writers[w].is_legacy {
+            beat.support = RuleSupport::Legacy;
+        }
         beat.removes.extend(removes.map(|other| other.to_string()));
         self.append(StreamMessage::Beat(beat));
     }
@@ -287,20 +367,31 @@ impl World {
         };
         let (shown, mut tables) = (disk.tables.rows(), disk.tables.clone());
         assert!(keeps_unique_and_check(&shown) && !has_orphan(&shown), "a constraint is broken");
-        confirmed_state(&mut tables).unwrap();
+        if !merger.unconfirmed.is_empty() {
+            confirmed_state(&mut tables).unwrap();
+        }
         assert_eq!(tables.rows(), twin.rows, "writer {w} and the twin");
         assert!(
             tables.table(REJECTED).keys().map(|key| &key.0).eq(&twin.held),
             "writer {w} and the twin hold other transactions"
         );
-        let is_pending =
-            |id: &TransactionId| id.tag == self.writers[w].tag && !merger.progress.knows(*id);
-        let mut own = self
-            .acknowledged
-            .iter()
-            .filter(|(id, at, _)| is_pending(id) && *at > merger.progress.horizon);
-        if own.any(|(.., edits)| matches!(&edits[..], [(COUNTER, None, Some(row))] if row[0] == 9))
-        {
+        let values = |others: &[Version]| others.iter().map(|it| it.value).collect();
+        let listed = twin.conflicts.iter().map(|(key, (_, others))| (key.1, values(others)));
+        assert_eq!(
+            conflicts(&tables),
+            listed.collect(),
+            "the conflicts of writer {w} and the twin"
+        );
+
+        // Under the current rules, a trigger or a late writer can hold an insert that meets the counter.
+        let must_show = |own: &&Acknowledged| {
+            own.id.tag == self.writers[w].tag
+                && !merger.progress.knows(own.id)
+                && own.at > merger.progress.horizon
+                && !(self.had_current && merger.cursor.pending.hidden.contains(&own.id))
+        };
+        let mut own = self.acknowledged.iter().filter(must_show);
+        if own.any(|own| matches!(&own.edits[..], [(COUNTER, None, Some(row))] if row[0] == 9)) {
             assert!(
                 shown.get(&(COUNTER, 9)) > twin.rows.get(&(COUNTER, 9)),
                 "an unconfirmed write does not show"
@@ -316,6 +407,24 @@ impl World {
         self.commit(w, |_, _| Ok(()));
     }
 
+    /// Restarts a writer with the other version. Both run this code, so only what it announces changes, and its state
+    /// for as long as 0.2.0 would have the same rows.
+    pub fn switch_version(&mut self, w: usize) {
+        let writer = &mut self.writers[w];
+        if writer.is_legacy && !self.had_current {
+            remove_annexes(&mut writer.disk.tables);
+        }
+        writer.is_legacy = !writer.is_legacy;
+        self.had_legacy = true;
+        self.restart(w);
+    }
+
+    /// Each writer publishes, and then each reads all.
+    pub fn exchange(&mut self) {
+        (0..3).for_each(|w| self.beat(w, None));
+        (0..3).for_each(|w| self.read(w, usize::MAX));
+    }
+
     pub fn back_up(&mut self, w: usize) {
         self.writers[w].backup = self.writers[w].disk.clone();
     }
@@ -327,7 +436,7 @@ impl World {
         self.excused.extend(
             self.acknowledged
                 .iter()
-                .map(|it| it.0)
+                .map(|it| it.id)
                 .filter(|id| id.version > since && !progress.knows(*id)),
         );
         writer.disk = writer.backup.clone();
@@ -364,6 +473,12 @@ impl World {
 
     /// Lets all writers exchange until no state is left, and checks the result. Returns how much is held.
     pub fn finish(&mut self) -> usize {
+        // No writer reloads from one that runs 0.2.0, so a difference may last until it is upgraded.
+        for w in 0..3 {
+            if self.had_current && self.twins.is_empty() && self.writers[w].is_legacy {
+                self.switch_version(w);
+            }
+        }
         for turn in 0.. {
             assert!(turn < 60, "the writers do not come to rest");
             (0..3).for_each(|w| self.beat(w, None));
@@ -402,37 +517,56 @@ impl World {
         first.table(REJECTED).len()
     }
 
-    /// Each name that was written shows, is held, or was replaced by a write that is newer or had seen it.
     fn check_acknowledged(&self) {
         let Writer { disk, merger, .. } = &self.writers[0];
-        let (rows, name) =
-            (disk.tables.rows(), |row: &Option<Vec<i64>>| row.as_ref().map(|row| (row[0], row[1])));
-        let mut names = Vec::new();
-        for (id, at, edits) in &self.acknowledged {
+        for Acknowledged { id, .. } in &self.acknowledged {
             assert!(merger.progress.knows(*id) || self.excused.contains(id), "{id:?} is lost");
-            let is_held = disk.tables.table(REJECTED).contains_key(&(rejected_id(*id), Vec::new()));
-            let renames = edits.iter().filter(|it| {
-                it.0 == CUSTOMER && name(&it.1) != name(&it.2) && merger.progress.knows(*id)
-            });
-            names.extend(renames.map(|it| (*at, is_held, name(&it.1), name(&it.2))));
         }
-        for (i, (at, is_held, _, written)) in names.iter().enumerate() {
-            let Some((id, value)) = written.filter(|_| !is_held) else { continue };
-            let is_overtaken =
-                names.iter().enumerate().any(|(j, (other_at, is_held, old, new))| {
-                    let ids = [old, new].map(|it| it.map(|(id, _)| id));
-                    let is_moved = ids[0].zip(ids[1]).is_some_and(|(from, to)| from != to);
-                    ids.contains(&Some(id))
-                        && (is_moved
-                            || (j != i
-                                && (other_at >= at
-                                    || old == written
-                                    || (new.is_none() && *is_held))))
-                });
-            assert!(
-                is_overtaken || rows.get(&(CUSTOMER, id)).is_some_and(|row| row[1] == value),
-                "the name {value} is lost"
+        let is_held = |id| disk.tables.table(REJECTED).contains_key(&(rejected_id(id), None));
+        let merged = self.acknowledged.iter().filter(|it| merger.progress.knows(it.id));
+        let account = Account::new(merged.map(|it| (it, is_held(it.id))));
+        if self.had_legacy {
+            account.check_keys(&disk.tables.rows());
+        } else {
+            account.check_rows(&disk.tables.rows());
+        }
+    }
+}
+
+/// With `SYNCLINE_TRACE` set, a failure prints the stream and the state of each writer.
+impl Drop for World {
+    fn drop(&mut self) {
+        if !std::thread::panicking() || std::env::var_os("SYNCLINE_TRACE").is_none() {
+            return;
+        }
+        for (_, message) in &self.stream {
+            match message {
+                StreamMessage::Beat(beat) => eprintln!(
+                    "{} at {}: beat {:?}, saw {}, removes {:?}",
+                    beat.writer, beat.at, beat.support, beat.summary.count, beat.removes
+                ),
+                StreamMessage::Batch(batch) => {
+                    eprintln!("{} saw {} and {:?}", batch.writer, batch.seen, batch.sight);
+                    for it in &batch.transactions {
+                        let Evidence { ignoring, fired, .. } = &it.evidence;
+                        eprintln!("  {:?} at {}: {:?}", it.id, it.at, edits(batch, it));
+                        eprintln!("    ignoring {ignoring:?}, fired {fired:?}");
+                    }
+                }
+            }
+        }
+        for (w, Writer { disk, merger, .. }) in self.writers.iter().enumerate() {
+            let left = [RECENT, STAMPS, OUTBOX, UNDO].map(|table| disk.tables.table(table).len());
+            eprintln!(
+                "{w} has {:?}, {:?}, state {left:?}",
+                disk.tables.rows(),
+                merger.progress.summary
             );
+            for row in disk.tables.table(REJECTED).values() {
+                let Value::Blob(bytes) = &row[1] else { continue };
+                let Rejected { reason, batch, .. } = state::decode(bytes).unwrap();
+                eprintln!("  holds {:?}: {reason}", batch.transactions[0].id);
+            }
         }
     }
 }
