@@ -99,10 +99,7 @@ impl<'a> Account<'a> {
                         && write.new.is_some_and(|new| new[column] == row[column])
                 };
                 let is_initial = row[column] < FIRST_TIME as i64;
-                assert!(
-                    is_initial || writes().any(|it| wrote_it(&it)),
-                    "{row:?} has a stray value"
-                );
+                assert!(is_initial || writes().any(wrote_it), "{row:?} has a stray value");
             }
             let added: i64 = writes().filter_map(|it| Some(it.new?[STOCK] - it.old?[STOCK])).sum();
             assert_eq!(row[STOCK], 10 + added, "the stock of {row:?}");

@@ -34,10 +34,11 @@ pub const ORIGIN: usize = 6;
 pub type Rows = BTreeMap<(usize, i64), Vec<i64>>;
 
 type Key = (i64, Option<Vec<u8>>);
+type Table = BTreeMap<Key, Values>;
 
 /// Copies share a table until one of them writes it.
 #[derive(Clone)]
-pub struct Memory(Vec<(Arc<Layout>, Arc<BTreeMap<Key, Values>>)>);
+pub struct Memory(Vec<(Arc<Layout>, Arc<Table>)>);
 
 pub fn number(value: &Value) -> i64 {
     if let Value::Integer(number) = value { *number } else { 0 }
@@ -104,7 +105,7 @@ impl Memory {
         self.0.iter().position(|(layout, _)| layout.name == table).expect(table)
     }
 
-    pub fn table(&self, name: &str) -> &BTreeMap<Key, Values> {
+    pub fn table(&self, name: &str) -> &Table {
         &self.0[self.place(name)].1
     }
 
