@@ -16,6 +16,9 @@
 //! keyed by rowid carries the rowid. In the after-image of an update a value that did not change is one byte, [`SAME`]:
 //! an update costs what it changed.
 //!
+//! Among many writers a row may be followed by a note on how it was written. A note has the form of a sequence entry that
+//! changes nothing, so every reader of this format passes over it.
+//!
 //! A body has one form only. Numbers are in their shortest form, reals are normalised, a value that
 //! did not change is never written out; whatever else is refused as corrupt, so that equal changes
 //! are equal bytes and the chain over them means what it says.
@@ -168,6 +171,31 @@ pub enum Change<'a> {
     },
 }
 
+/// What merging must know about the last row before this entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowNote {
+    /// Its INSERT said OR IGNORE or DO NOTHING.
+    Ignores,
+    /// It fired a trigger.
+    Fired,
+}
+
+impl RowNote {
+    fn name(self) -> &'static str {
+        match self {
+            RowNote::Ignores => "syncline_ignores",
+            RowNote::Fired => "syncline_fired",
+        }
+    }
+}
+
+impl Change<'_> {
+    pub(crate) fn note(&self) -> Option<RowNote> {
+        let Change::Sequence { table, before: None, after: None } = self else { return None };
+        [RowNote::Ignores, RowNote::Fired].into_iter().find(|note| note.name() == table)
+    }
+}
+
 /// A table as a body declares it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeclaredTable {
@@ -288,6 +316,10 @@ impl BodyWriter {
         self.0.bytes(table.as_bytes());
         self.optional(before);
         self.optional(after);
+    }
+
+    pub(crate) fn note(&mut self, note: RowNote) {
+        self.sequence(note.name(), None, None);
     }
 
     /// `user_version` or `application_id`.

@@ -1,5 +1,6 @@
 //! A table as code sees it that reads and writes single rows by key, and the tables that only such code may write.
 
+use super::identity::Identity;
 use super::value::Value;
 
 /// Replicated like the user's tables, but hidden from the catalogue, and read-only for clients.
@@ -22,20 +23,37 @@ pub(crate) fn is_system_table(name: &str) -> bool {
     SYSTEM_TABLES.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
+/// The first column of a table whose rowid is replicated.
+pub(crate) const ROWID: &str = "syncline_rowid";
+
 /// Columns are numbered as they are stored, without generated ones.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     pub name: String,
     pub columns: Vec<String>,
+    /// The primary key, else unique columns that are NOT NULL, else the rowid.
     pub key: Vec<usize>,
+    /// The first column is [`ROWID`].
+    pub has_rowid: bool,
     pub unique: Vec<Vec<usize>>,
     /// A unique index is partial, or on an expression.
     pub has_computed_unique: bool,
     /// The table that each foreign key refers to, with the referring column if that holds the parent's whole key.
     pub parents: Vec<(String, Option<usize>)>,
+    /// The key, and then the other unique columns that foreign keys refer to.
+    pub identities: Vec<Identity>,
+    /// Its foreign keys.
+    pub references: Vec<Identity>,
+    /// A foreign key refers to it.
+    pub is_parent: bool,
 }
 
 impl Layout {
+    /// Whether a column is neither part of the key nor the rowid.
+    pub fn is_plain(&self, column: usize) -> bool {
+        !(self.key.contains(&column) || self.has_rowid && column == 0)
+    }
+
     pub fn key_of(&self, row: &[Value]) -> Vec<Value> {
         self.key.iter().map(|column| row[*column].clone()).collect()
     }

@@ -76,6 +76,7 @@ mod commit;
 pub(crate) mod decimal;
 mod digest;
 pub mod hex;
+pub(crate) mod identity;
 pub(crate) mod layout;
 #[doc(hidden)]
 pub mod member;
@@ -86,6 +87,7 @@ mod value;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use body::RowNote;
 pub use body::{BodyReader, BodyWriter, Change, DeclaredTable, Image, Op, RequestId, RowChange};
 pub use clock::{Clock, SystemClock, Timestamp};
 pub use codec::{Decoder, Encoder, FORMAT};

@@ -220,3 +220,17 @@ pub enum SchemaStep {
         dropped_column: Option<String>,
     },
 }
+
+impl SchemaStep {
+    /// The tables that it creates, drops or alters; a renamed one under both names.
+    pub(crate) fn tables(&self) -> Vec<&str> {
+        let objects = match self {
+            SchemaStep::Create(object) | SchemaStep::Drop(object) => vec![object],
+            SchemaStep::Alter { objects, .. } => {
+                objects.iter().flat_map(|(was, is)| [was, is]).collect()
+            }
+        };
+        let tables = objects.into_iter().filter(|object| object.kind == ObjectKind::Table);
+        tables.map(|table| table.name.as_str()).collect()
+    }
+}

@@ -170,6 +170,7 @@ declare_keys! {
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
         [MERGE_COLUMNS] key("databases.*.merge.columns", Rules, None, "Under `writers`: `last-writer`, `versions`, `sum`, `max`, `min`, or SQL over `older` and `newer`."),
+        [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),
         [SCHEMA_WRITER] key("databases.*.merge.schema_writer", Text, None, "Under `writers`: the only writer that may change the schema. Default: each may."),
         [WRITER_NAME] key("databases.*.merge.name", Text, None, "Under `writers`: this writer's name, which its followers share. Default: the `node.name` of its first leader."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),

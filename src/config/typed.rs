@@ -320,6 +320,16 @@ impl FromSetting for WritersOptions {
                 );
             }
         }
+        let key = keys::MERGE_TOGETHER.replace('*', read.database);
+        let together =
+            read.value(&key, "write [\"TABLE.COLUMN,COLUMN\"], or [\"TABLE.*\"]", |raw| {
+                let groups = match raw {
+                    Raw::List(groups) => groups.clone(),
+                    Raw::Text(text) => split_groups(text),
+                    _ => return None,
+                };
+                groups.iter().all(|group| group.contains('.')).then_some(groups)
+            });
         let [name, schema_writer] = [keys::WRITER_NAME, keys::SCHEMA_WRITER]
             .map(|key| Some(read.get::<String>(key)).filter(|it| !it.is_empty()));
         WritersOptions {
@@ -328,6 +338,7 @@ impl FromSetting for WritersOptions {
             rules: Rules {
                 default: read.get::<String>(keys::MERGE_DEFAULT).as_str().into(),
                 columns,
+                together,
             },
         }
     }
@@ -336,6 +347,18 @@ impl FromSetting for WritersOptions {
 /// `a,b` as the environment writes a list.
 pub(super) fn split_list(text: &str) -> Vec<String> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(String::from).collect()
+}
+
+/// `t.a,b,u.*` as the environment writes groups of columns: each begins with its table.
+fn split_groups(text: &str) -> Vec<String> {
+    let mut groups: Vec<String> = Vec::new();
+    for item in split_list(text) {
+        match groups.last_mut().filter(|_| !item.contains('.')) {
+            Some(group) => *group += &format!(",{item}"),
+            None => groups.push(item),
+        }
+    }
+    groups
 }
 
 fn is_postgres(text: &str) -> bool {

@@ -36,6 +36,8 @@ pub(crate) struct OtherWriter {
     /// Beats in a row that differed.
     pub differences: u32,
     own_beats_since: u32,
+    /// It differs because it has judged by the rules of 0.2.0. An upgrade does not make its rows right.
+    pub is_outdated: bool,
 }
 
 impl OtherWriter {
@@ -122,7 +124,17 @@ impl Agreement {
         own.is_some()
     }
 
-    pub(super) fn compare(&mut self, beat: &WriterBeat, mine: Summary) -> &OtherWriter {
+    /// A writer `is_outdated` if it has judged by the rules of 0.2.0 what this one has judged by the current ones.
+    pub(super) fn compare(
+        &mut self,
+        beat: &WriterBeat,
+        me: &String,
+        mine: Summary,
+        is_outdated: bool,
+    ) -> &OtherWriter {
+        let is_outdated =
+            is_outdated || self.others.get(&beat.writer).is_some_and(|it| it.is_outdated);
+        let am_outdated = beat.outdated.contains(me);
         let at_checkpoint = |(id, theirs)| {
             Some((theirs, self.checkpoints.iter().find(|(known, _)| *known == id)?.1))
         };
@@ -131,6 +143,13 @@ impl Agreement {
             // It was published before this place, so it cannot have more.
             _ if beat.summary.count > mine.count => Comparison::Ahead,
             Some((theirs, mine)) if theirs == mine => Comparison::Agrees,
+            Some((theirs, mine)) if theirs.count == mine.count && is_outdated != am_outdated => {
+                if is_outdated {
+                    Comparison::Lacking
+                } else {
+                    Comparison::Ahead
+                }
+            }
             Some((theirs, mine)) if theirs > mine => Comparison::Ahead,
             Some(_) => Comparison::Lacking,
             None => Comparison::Unknown,
@@ -148,7 +167,14 @@ impl Agreement {
         } else {
             other.differences + 1
         };
-        *other = OtherWriter { beat: beat.clone(), comparison, differences, own_beats_since: 0 };
+        let is_outdated = is_outdated && comparison != Comparison::Agrees;
+        *other = OtherWriter {
+            beat: beat.clone(),
+            comparison,
+            differences,
+            own_beats_since: 0,
+            is_outdated,
+        };
         other
     }
 
@@ -163,6 +189,10 @@ impl Agreement {
                 None => {}
             }
         }
+    }
+
+    pub(super) fn outdated(&self) -> Vec<String> {
+        self.others.iter().filter(|(_, it)| it.is_outdated).map(|(name, _)| name.clone()).collect()
     }
 
     /// The writers that have more than this one. While there is one, what this writer confirms may not stay.

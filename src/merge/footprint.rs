@@ -46,8 +46,13 @@ fn value_hash(seed: u64, value: &Value) -> u64 {
     }
 }
 
-/// Whether a rule can give a constrained column a value that no transaction names.
+/// Whether a rule can give a constrained column a value that no transaction names, or one that it did not change.
 fn computes_keys(header: &TableHeader, layout: &Layout) -> bool {
+    let is_grouped =
+        |column: &usize| header.together.iter().any(|it| it.contains(&layout.columns[*column]));
+    if layout.unique.iter().flatten().any(is_grouped) {
+        return true;
+    }
     let mut constrained =
         layout.unique.iter().flatten().chain(layout.parents.iter().flat_map(|(_, column)| column));
     constrained.any(|column| {

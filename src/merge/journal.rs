@@ -1,11 +1,11 @@
-//! Writes to the user's tables that can be undone. A table is emptied row by row before it is dropped or rewritten.
+//! Writes to the user's tables that can be undone.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 
-use super::message::TableHeader;
+use super::parking::ParkedRows;
 use super::state::broken;
-use super::tables::{Tables, Values, each_row, is_refusal, refusal};
+use super::tables::{Tables, Values, is_refusal, refusal};
 use crate::change::{Encoder, Object, ObjectKind, SchemaStep, Value, ValueRef};
 use crate::error::Result;
 
@@ -20,13 +20,16 @@ pub(super) enum Undo {
     /// What undoes it.
     Schema(Box<SchemaStep>),
     Setting(String, i64),
+    /// The rows of a table that the next entries drop.
+    Parked(Box<ParkedRows>),
 }
 
 pub(super) fn undo(tables: &mut dyn Tables, entries: &[Undo]) -> Result<()> {
     let undone = entries.iter().rev().try_for_each(|entry| match entry {
         Undo::Row { table, before, after } => {
-            tables.put(table, after.as_deref(), before.as_deref())
+            tables.put_back(table, after.as_deref(), before.as_deref())
         }
+        Undo::Parked(rows) => rows.restore(tables),
         Undo::Schema(step) => tables.change_schema(step),
         Undo::Setting(name, value) => tables.replace_setting(name, *value).map(drop),
     });
@@ -39,7 +42,7 @@ pub(super) struct Journal {
     pub entries: Vec<Undo>,
     /// The hashes of what came, less those of what went.
     pub digest: u128,
-    /// How many more bytes of rows it may hold.
+    /// How many more bytes of rows it may hold. Only the rules of 0.2.0 keep a dropped table here.
     pub room: Option<usize>,
     /// The entries whose foreign keys were checked.
     checked: usize,
@@ -114,62 +117,59 @@ impl Journal {
         Ok(())
     }
 
-    /// Creating what is there, and dropping what is gone, does nothing.
-    pub fn change_schema(&mut self, tables: &mut dyn Tables, step: &SchemaStep) -> Result<()> {
-        self.check_references(tables)?;
-        let objects = tables.objects();
-        match step {
-            SchemaStep::Create(object) if objects.contains(object) => Ok(()),
-            SchemaStep::Create(object) => self.create(tables, object),
-            SchemaStep::Drop(gone) => objects
-                .iter()
-                .filter(|it| (it.kind, &it.name) == (gone.kind, &gone.name))
-                .try_for_each(|object| {
-                    self.take_rows(tables, object)?;
-                    self.check_references(tables)?;
-                    self.drop_with_dependents(tables, object).map(drop)
-                }),
-            SchemaStep::Alter { objects: altered, .. } => {
-                altered.iter().try_for_each(|(was, is)| match () {
-                    () if was.kind != ObjectKind::Table || objects.contains(is) => Ok(()),
-                    () if objects.contains(was) => self.alter(tables, was, is),
-                    () => Err(refusal(format_args!(
-                        "the table {} was altered or dropped meanwhile",
-                        was.name
-                    ))),
-                })
-            }
-        }
-    }
-
     fn step(
         &mut self,
         tables: &mut dyn Tables,
         step: SchemaStep,
         inverse: SchemaStep,
-        [went, came]: [&str; 2],
     ) -> Result<()> {
         tables.change_schema(&step)?;
-        self.digest = self
-            .digest
-            .wrapping_add(xxh3_128(came.as_bytes()))
-            .wrapping_sub(xxh3_128(went.as_bytes()));
+        let texts = match &step {
+            SchemaStep::Create(object) => vec![("", &object.sql[..])],
+            SchemaStep::Drop(object) => vec![(&object.sql[..], "")],
+            SchemaStep::Alter { objects, .. } => {
+                objects.iter().map(|(was, is)| (&was.sql[..], &is.sql[..])).collect()
+            }
+        };
+        for (went, came) in texts {
+            self.digest = self.digest.wrapping_add(xxh3_128(came.as_bytes()));
+            self.digest = self.digest.wrapping_sub(xxh3_128(went.as_bytes()));
+        }
         self.entries.push(Undo::Schema(inverse.into()));
         self.checked = self.entries.len();
         Ok(())
     }
 
-    fn create(&mut self, tables: &mut dyn Tables, object: &Object) -> Result<()> {
-        self.step(
-            tables,
-            SchemaStep::Create(object.clone()),
-            SchemaStep::Drop(object.clone()),
-            ["", &object.sql],
-        )
+    pub fn create(&mut self, tables: &mut dyn Tables, object: &Object) -> Result<()> {
+        self.step(tables, SchemaStep::Create(object.clone()), SchemaStep::Drop(object.clone()))
+    }
+
+    pub fn append_column(
+        &mut self,
+        tables: &mut dyn Tables,
+        was: &Object,
+        is: &Object,
+        column: String,
+    ) -> Result<()> {
+        let step =
+            SchemaStep::Alter { objects: vec![(was.clone(), is.clone())], dropped_column: None };
+        let objects = vec![(is.clone(), was.clone())];
+        self.step(tables, step, SchemaStep::Alter { objects, dropped_column: Some(column) })
+    }
+
+    /// Replaces the texts of objects, and leaves their rows alone.
+    pub fn rename(
+        &mut self,
+        tables: &mut dyn Tables,
+        objects: Vec<(Object, Object)>,
+    ) -> Result<()> {
+        let swapped = objects.iter().map(|(was, is)| (is.clone(), was.clone())).collect();
+        let inverse = SchemaStep::Alter { objects: swapped, dropped_column: None };
+        self.step(tables, SchemaStep::Alter { objects, dropped_column: None }, inverse)
     }
 
     /// Returns the indexes and triggers that went with it.
-    fn drop_with_dependents(
+    pub fn drop_with_dependents(
         &mut self,
         tables: &mut dyn Tables,
         object: &Object,
@@ -180,57 +180,8 @@ impl Journal {
             is_dependent(it) && !is_dependent(object) && it.table.eq_ignore_ascii_case(&object.name)
         });
         for gone in dependents.iter().rev().chain([object]) {
-            self.step(
-                tables,
-                SchemaStep::Drop(gone.clone()),
-                SchemaStep::Create(gone.clone()),
-                [&gone.sql, ""],
-            )?;
+            self.step(tables, SchemaStep::Drop(gone.clone()), SchemaStep::Create(gone.clone()))?;
         }
         Ok(dependents)
-    }
-
-    /// Deletes all rows of a table, and returns them with the names of their columns.
-    fn take_rows(
-        &mut self,
-        tables: &mut dyn Tables,
-        object: &Object,
-    ) -> Result<(Vec<String>, Vec<Values>)> {
-        let (layout, mut rows) =
-            (tables.layout(&object.name)?.filter(|_| object.kind == ObjectKind::Table), Vec::new());
-        let Some(layout) = layout else { return Ok(Default::default()) };
-        each_row(tables, &layout, |tables, row| {
-            self.put(tables, &layout.name, Some(&row), None).map(|()| rows.push(row))
-        })?;
-        Ok((layout.columns.clone(), rows))
-    }
-
-    /// Unless it only appends a column, the table is made anew, so that the database judges every row.
-    fn alter(&mut self, tables: &mut dyn Tables, was: &Object, is: &Object) -> Result<()> {
-        let altering = |from: &Object, to: &Object, dropped_column| SchemaStep::Alter {
-            objects: vec![(from.clone(), to.clone())],
-            dropped_column,
-        };
-        if let Some(column) = tables.appended_column(was, is) {
-            return self.step(
-                tables,
-                altering(was, is, None),
-                altering(is, was, Some(column)),
-                [&was.sql, &is.sql],
-            );
-        }
-        let (columns, rows) = self.take_rows(tables, was)?;
-        let dependents = self.drop_with_dependents(tables, was)?;
-        [is].into_iter().chain(&dependents).try_for_each(|object| self.create(tables, object))?;
-        let layout =
-            tables.layout(&is.name)?.ok_or_else(|| refusal("the altered table has no key"))?;
-        let (old, defaults) = (
-            TableHeader { name: was.name.clone(), columns, rules: Vec::new() },
-            tables.defaults(&is.name)?,
-        );
-        rows.iter().try_for_each(|row| {
-            self.put(tables, &is.name, None, Some(&old.align(&layout, row, &defaults)))
-        })?;
-        self.check_references(tables)
     }
 }

@@ -3,14 +3,18 @@
 use std::collections::VecDeque;
 
 use super::agreement::Agreement;
-use super::apply::{Applier, StreamPlace};
+use super::apply::Applier;
 use super::footprint::Footprint;
-use super::message::{StreamMessage, TransactionId, WriterBatch, WriterBeat};
+use super::marks::Viewpoint;
+use super::message::{RuleSupport, StreamMessage, TransactionId, WriterBatch, WriterBeat};
 use super::outbox::{OwnBatch, OwnCursor, Presence};
+use super::parking::discard_parked;
 use super::progress::Progress;
-use super::stamps::Stamps;
+use super::sight::{remember_place, viewpoint};
+use super::stamps::{Horizon, Stamps};
 use super::state::{self, OUTBOX, UNDO};
 use super::tables::Tables;
+use super::transaction::StreamPlace;
 use crate::change::Value;
 use crate::error::Result;
 
@@ -33,6 +37,9 @@ pub(crate) struct Merger {
     pub undone_bytes: usize,
     /// How often batches had to be published again.
     pub resends: u64,
+    /// What another writer's last barrier asks for, until the caller takes it: the tables that clients should leave
+    /// alone while it is tried again. They are none once it has succeeded.
+    pub pause: Option<Vec<String>>,
 }
 
 impl Merger {
@@ -42,6 +49,14 @@ impl Merger {
         let mut merger = Merger { progress, stamps, ..Merger::default() };
         merger.refresh(tables)?;
         merger.confirm(tables)?;
+        if merger.cursor.pending.epochs.is_empty() {
+            // The cursor of version 0.2.0 does not list them.
+            for own in &merger.unconfirmed {
+                for transaction in &own.batch(tables)?.transactions {
+                    merger.cursor.pending.add(transaction);
+                }
+            }
+        }
         merger.unpublished = merger.first_unconfirmed();
         Ok(merger)
     }
@@ -60,11 +75,7 @@ impl Merger {
     }
 
     pub fn enqueue(&mut self, tables: &mut dyn Tables, mut batch: WriterBatch) -> Result<()> {
-        self.unconfirmed.extend(self.cursor.enqueue(
-            tables,
-            &mut batch,
-            self.progress.summary.count,
-        )?);
+        self.unconfirmed.extend(self.cursor.enqueue(tables, &mut batch, &self.progress)?);
         Ok(())
     }
 
@@ -84,6 +95,7 @@ impl Merger {
                 .insert(TransactionId { tag: rows as u64, version: TransactionId::SEED }),
             rows,
         );
+        discard_parked(tables)?;
         self.confirm(tables)
     }
 
@@ -163,19 +175,46 @@ impl Merger {
     }
 
     fn apply(&mut self, tables: &mut dyn Tables, batch: &WriterBatch) -> Result<()> {
-        let (is_in_place, progress, mut previous) =
-            (self.is_in_place(batch), &mut self.progress, batch.previous);
+        let view = viewpoint(tables, &self.stamps, &self.progress, batch)?;
+        if view.is_some_and(|view| view.is_late) && self.is_in_place(batch) {
+            // It may be held although nothing has touched its rows.
+            let shown = self.unconfirmed.iter_mut().filter(|own| own.presence != Presence::Undone);
+            shown.rev().try_for_each(|own| own.undo(tables))?;
+        }
+        let is_in_place = self.is_in_place(batch);
+        let seen = view.map_or(batch.seen, |view| view.seen);
+        let arrived = batch.arrived.filter(|_| view.is_some());
+
+        let progress = &mut self.progress;
+        let count_before = progress.summary.count;
+        let mut previous = batch.previous;
         let mut applier = Applier::new(&mut self.stamps);
         for transaction in batch.ends().iter().flat_map(|_| &batch.transactions) {
-            if progress.knows(previous.replace(transaction.id)) && !progress.knows(transaction.id) {
-                let place = StreamPlace {
-                    count: progress.summary.count,
-                    horizon: progress.horizon,
-                    is_in_place,
-                };
-                applier.apply(tables, batch, transaction, place)?;
-                progress.count(transaction.id, applier.journal.digest);
-                progress.hear_transaction(&batch.writer, transaction.at);
+            if !progress.knows(previous.replace(transaction.id)) || progress.knows(transaction.id) {
+                continue;
+            }
+            let count = progress.summary.count;
+            if count == count_before {
+                remember_place(applier.stamps, progress, transaction.id);
+            }
+            let at = progress.plausible_time(transaction.at, arrived);
+            let place = StreamPlace { count, at, horizon: progress.horizons(), is_in_place };
+            let view = view.map(|view| Viewpoint { horizon: place.horizon.place, ..view });
+            let refused = applier.apply(tables, batch, transaction, view, place)?;
+            // A message that is lost and published again arrives at another time. Writers must notice if that mattered.
+            let moved_by = u128::from(transaction.at - at);
+            progress.count(transaction.id, applier.journal.digest.wrapping_add(moved_by));
+            progress.hear_transaction(&batch.writer, at, seen);
+            progress.has_merged_current |= view.is_some();
+
+            // All unconfirmed steps were undone for this one, so the parked rows are its own.
+            if transaction.operations.iter().any(|it| it.step().is_some()) {
+                discard_parked(tables)?;
+            }
+            let evidence = &transaction.evidence;
+            if evidence.schema.is_some() && batch.writer != self.cursor.name {
+                self.pause =
+                    Some(evidence.tables.keys().filter(|_| refused.is_some()).cloned().collect());
             }
         }
         applier.overlay.flush(tables)?;
@@ -183,22 +222,43 @@ impl Merger {
     }
 
     pub(super) fn confirm(&mut self, tables: &mut dyn Tables) -> Result<()> {
+        let progress = &self.progress;
+        let newest = progress.newest();
+        let wrote = progress.writers.get(&self.cursor.name).map_or(newest, |me| me.wrote);
         let confirmed =
-            self.unconfirmed.iter().take_while(|own| self.progress.knows(own.ends[1])).count();
+            self.unconfirmed.iter().take_while(|own| progress.knows(own.ends[1])).count();
         for own in self.unconfirmed.drain(..confirmed) {
             if own.presence != Presence::Original {
                 state::write(tables, UNDO, own.number, None)?;
             }
-            self.kept.push_back(OwnBatch { footprint: None, ..own });
+            // The stream gives an earlier time to what was written under a clock that was ahead.
+            let at = if own.at > newest { wrote } else { own.at };
+            self.kept.push_back(OwnBatch { footprint: None, at, ..own });
+        }
+        if self.unconfirmed.is_empty() {
+            self.cursor.last_at = self.cursor.last_at.min(newest);
+        }
+        let pending = &mut self.cursor.pending;
+        pending
+            .epochs
+            .retain(|&tag, it| !progress.knows(TransactionId { tag, version: it.last_version }));
+        if confirmed > 0 {
+            pending.hidden.retain(|id| !progress.knows(*id));
         }
         Ok(())
     }
 
     pub(super) fn repeat(&mut self, tables: &mut dyn Tables) -> Result<()> {
-        let (mark, mut tentative) = (self.stamps.mark(), Applier::new(&mut self.stamps));
-        let mut undone = self.unconfirmed.iter_mut().filter(|own| own.presence == Presence::Undone);
-        undone.try_for_each(|own| own.repeat(tables, &mut tentative, &self.progress))?;
-        self.stamps.roll_back(mark);
+        let progress = &self.progress;
+        let savepoint = self.stamps.savepoint();
+        let mut tentative = Applier::new(&mut self.stamps);
+        let count = progress.summary.count;
+        let mut place =
+            StreamPlace { count, horizon: progress.horizons(), ..StreamPlace::default() };
+        for own in self.unconfirmed.iter_mut().filter(|own| own.presence == Presence::Undone) {
+            own.repeat(tables, &mut tentative, progress, &mut place, &mut self.cursor.pending)?;
+        }
+        self.stamps.roll_back(savepoint);
         Ok(())
     }
 
@@ -212,7 +272,10 @@ impl Merger {
             self.agreement.sent.clear();
             self.publish_again(u64::MAX);
         } else if beat.writer != self.cursor.name {
-            let other = self.agreement.compare(beat, self.progress.summary);
+            let is_outdated =
+                beat.support == RuleSupport::Legacy && self.progress.has_merged_current;
+            let other =
+                self.agreement.compare(beat, &self.cursor.name, self.progress.summary, is_outdated);
             let (is_due, merged) =
                 (other.differences.is_power_of_two(), other.merged(&self.cursor.name));
             if is_due {
@@ -285,6 +348,11 @@ impl Merger {
                 .iter()
                 .map(|(name, writer)| (name.clone(), writer.wrote))
                 .collect(),
+            support: match self.progress.has_current_rules() {
+                true => RuleSupport::InUse,
+                false => RuleSupport::Announced,
+            },
+            outdated: self.agreement.outdated(),
             ..WriterBeat::default()
         }
     }
@@ -317,13 +385,13 @@ impl Merger {
         self.stamps.is_sweeping(self.horizon())
     }
 
-    /// Stamps up to this time may be forgotten.
-    fn horizon(&self) -> u64 {
+    /// Stamps and marks up to here may be forgotten.
+    fn horizon(&self) -> Horizon {
         #[cfg(feature = "planted")]
         if crate::planted("early-horizon") {
-            return self.progress.newest();
+            return Horizon { time: self.progress.newest(), place: self.progress.summary.count };
         }
-        self.progress.horizon
+        self.progress.horizons()
     }
 
     /// Ends a transaction that has written anything; `version` is that of its commit. Beats alone need not be saved,

@@ -1,6 +1,9 @@
 //! What writers publish. Times are microseconds; a writer's times rise above all that it has merged.
+//!
+//! The fields that serde skips are unknown to version 0.2.0. They travel behind the others, where it does not look.
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -11,7 +14,7 @@ use crate::change::layout::Layout;
 use crate::change::{SchemaStep, Value};
 
 /// The commit in its writer's own log. The epoch's tag is new at each start, failover and restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct TransactionId {
     pub tag: u64,
     pub version: u64,
@@ -53,22 +56,124 @@ pub(crate) enum Operation {
     Decide(i64),
 }
 
+impl Operation {
+    pub fn step(&self) -> Option<&SchemaStep> {
+        if let Operation::Schema(step) = self { Some(step) } else { None }
+    }
+}
+
+/// What the rules must know about a transaction beyond its operations.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    /// The places of the inserts that said OR IGNORE or DO NOTHING, and of the writes that fired a trigger.
+    pub ignoring: BTreeSet<usize>,
+    pub fired: BTreeSet<usize>,
+    /// The digests of the tables that it drops or takes a column from, as it found them.
+    pub tables: BTreeMap<String, u128>,
+    /// The same for the tables that it renames.
+    pub renamed: BTreeMap<String, u128>,
+    /// It changes the schema with foreign keys off, so it may leave rows that refer to a missing table.
+    pub spares_missing_parents: bool,
+    /// The digest of the schema, if it renames. That makes it a *barrier*.
+    pub schema: Option<u64>,
+}
+
+impl Evidence {
+    pub fn ignores(&self, operation: usize) -> bool {
+        self.ignoring.contains(&operation)
+    }
+
+    pub fn has_fired(&self, operation: usize) -> bool {
+        self.fired.contains(&operation)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WriterTransaction {
     pub id: TransactionId,
     pub at: u64,
     pub operations: Vec<Operation>,
+    #[serde(skip)]
+    pub evidence: Evidence,
+}
+
+impl WriterTransaction {
+    pub fn new(id: TransactionId, at: u64, operations: Vec<Operation>) -> WriterTransaction {
+        WriterTransaction { id, at, operations, evidence: Evidence::default() }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PendingEpoch {
+    pub last_version: u64,
+    /// The times of its transactions lie between these.
+    pub first_at: u64,
+    pub last_at: u64,
+}
+
+/// The unconfirmed transactions that a writer's tables show.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Pending {
+    /// By tag.
+    pub epochs: BTreeMap<u64, PendingEpoch>,
+    /// Those that were held when they were repeated.
+    pub hidden: BTreeSet<TransactionId>,
+}
+
+impl Pending {
+    pub fn add(&mut self, transaction: &WriterTransaction) {
+        let WriterTransaction { id, at, .. } = *transaction;
+        let first_at = self.epochs.get(&id.tag).map_or(at, |epoch| epoch.first_at);
+        self.epochs
+            .insert(id.tag, PendingEpoch { last_version: id.version, first_at, last_at: at });
+    }
+}
+
+/// What the writer of a batch had seen, beside the count in [`WriterBatch::seen`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Sight {
+    /// Of the summary at that count. It tells this stream from one that has since lost its tail.
+    pub digest: u64,
+    /// The time of its last confirmed transaction.
+    pub wrote: u64,
+    /// Includes the batch itself.
+    pub pending: Pending,
+}
+
+impl Sight {
+    pub fn shows(&self, id: TransactionId) -> bool {
+        let Pending { epochs, hidden } = &self.pending;
+        epochs.get(&id.tag).is_some_and(|it| id.version <= it.last_version) && !hidden.contains(&id)
+    }
+
+    /// Whether it knows what was written under its name at that time.
+    pub fn has_written(&self, at: u64) -> bool {
+        at <= self.wrote
+            || self.pending.epochs.values().any(|it| (it.first_at..=it.last_at).contains(&at))
+    }
 }
 
 /// A table as the writer had it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TableHeader {
     pub name: String,
     pub columns: Vec<String>,
     pub rules: Vec<Rule>,
+    /// Groups of columns that win or lose as one.
+    #[serde(skip)]
+    pub together: Vec<Vec<String>>,
 }
 
 impl TableHeader {
+    /// Without rules.
+    pub fn of(layout: &Layout) -> TableHeader {
+        TableHeader {
+            name: layout.name.clone(),
+            columns: layout.columns.clone(),
+            ..TableHeader::default()
+        }
+    }
+
     pub fn place_of(&self, column: &str) -> Option<usize> {
         self.columns.iter().position(|name| name == column)
     }
@@ -108,6 +213,12 @@ pub(crate) struct WriterBatch {
     pub seen: u64,
     pub tables: Vec<TableHeader>,
     pub transactions: Vec<WriterTransaction>,
+    /// None if the rules of 0.2.0 apply to it.
+    #[serde(skip)]
+    pub sight: Option<Sight>,
+    /// When the queue got it, by the queue's clock. The reader sets it.
+    #[serde(skip)]
+    pub arrived: Option<u64>,
 }
 
 impl WriterBatch {
@@ -117,8 +228,12 @@ impl WriterBatch {
             .iter()
             .position(|table| table.name == name && table.columns == columns)
             .unwrap_or_else(|| {
-                let rules = columns.iter().map(|column| rules.of(name, column)).collect();
-                self.tables.push(TableHeader { name: name.into(), columns: columns.into(), rules });
+                self.tables.push(TableHeader {
+                    name: name.into(),
+                    columns: columns.into(),
+                    rules: columns.iter().map(|column| rules.of(name, column)).collect(),
+                    together: rules.groups(name, columns),
+                });
                 self.tables.len() - 1
             })
     }
@@ -142,6 +257,17 @@ pub(crate) struct Summary {
     pub digest: u128,
 }
 
+/// What a writer says about the current rules.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum RuleSupport {
+    /// It says nothing, so it runs 0.2.0.
+    #[default]
+    Legacy,
+    /// It knows them, and waits until all writers that count do.
+    Announced,
+    InUse,
+}
+
 /// Published each second, after all of its writer's batches.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct WriterBeat {
@@ -162,6 +288,14 @@ pub(crate) struct WriterBeat {
     pub merged: Vec<(String, u64)>,
     /// Writers that the horizon no longer waits for.
     pub removes: Vec<String>,
+    #[serde(skip)]
+    pub support: RuleSupport,
+    /// Writers that differ from its own because they have judged by the rules of 0.2.0. They are to take its rows.
+    #[serde(skip)]
+    pub outdated: Vec<String>,
+    /// As in a batch.
+    #[serde(skip)]
+    pub arrived: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

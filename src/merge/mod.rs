@@ -11,13 +11,25 @@
 //! Only batches that share a row, a unique value or a parent with what came are undone. Stamps, conflicts and held
 //! transactions are written when a transaction is confirmed, so they depend on the stream alone.
 //!
+//! Equal rows are not enough: they must be rows that clients wrote. Four rules hold a transaction that SQL would accept.
+//!
+//! 1. **Whole or held.** An operation that misses its row holds all. A delete must find its row as its writer saw it, and
+//!    so must a write whose trigger has counted it. Deleting what is deleted is done, and some inserts *join* a row.
+//! 2. **A write reaches only the row that its writer saw**, and a reference only that parent. Clocks never decide this.
+//! 3. **What builds on a held transaction is held**, if its writer's tables still showed that.
+//! 4. **Schema steps conflict too.** A step destroys only what its writer saw, and no value goes to a name that has lost
+//!    its meaning.
+//!
 //! | file | subject |
 //! | --- | --- |
-//! | `tables`, `state`, `stamps` | the seam to a database; what merging keeps in it; when rows were written |
+//! | `tables`, `state` | the seam to a database; what merging keeps in it |
+//! | `stamps`, `marks`, `sight` | when rows were written; what became of keys and names; how much a writer had seen |
 //! | `message`, `packing`, `rules` | what writers exchange, and its bytes; what an operator configures |
-//! | `apply`, `cell`, `journal` | one transaction at its place; one column written twice; undoable writes |
+//! | `apply`, `judge`, `migration`, `legacy` | one transaction at its place; the rules for rows, for steps, and of 0.2.0 |
+//! | `transaction`, `cell` | a row that is written; one column written twice |
+//! | `journal`, `parking` | undoable writes; the rows of a dropped table |
 //! | `outbox`, `footprint` | a writer's own batches; whether their order matters |
-//! | `progress`, `merger` | what counts, and the horizon; a round |
+//! | `progress`, `merger` | what counts, and the horizons; a round |
 //! | `agreement`, `reload` | whether writers are equal; taking over another writer's state |
 //!
 //! Nothing here knows SQLite, a socket or a clock: `tests/merge` builds this folder alone, beside a dumb twin.
@@ -25,21 +37,29 @@
 //! # What merging cannot promise
 //!
 //! Invariants that no constraint states, and that an acknowledged transaction stays: until it is confirmed it may be held.
+//! Nor what a client has only read: a column that is copied in one transaction and dropped in another can lose writes.
 
 pub(crate) mod agreement;
 mod apply;
 mod cell;
 mod footprint;
 mod journal;
+mod judge;
+mod legacy;
+pub(crate) mod marks;
 pub(crate) mod merger;
 pub(crate) mod message;
+pub(crate) mod migration;
 pub(crate) mod outbox;
 pub(crate) mod packing;
+mod parking;
 pub(crate) mod progress;
 pub(crate) mod reload;
 mod rules;
+mod sight;
 pub(crate) mod stamps;
 pub(crate) mod state;
 pub(crate) mod tables;
+mod transaction;
 
 pub use rules::{Rule, Rules};

@@ -2,15 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::apply::{Applier, StreamPlace};
+use super::apply::Applier;
 use super::footprint::Footprint;
 use super::journal::{Undo, undo};
-use super::message::{Operation, TransactionId, WriterBatch};
+use super::message::{Operation, Pending, Sight, TransactionId, WriterBatch};
 use super::packing::{pack, plain_size, unpack};
 use super::progress::Progress;
+use super::sight::viewpoint;
 use super::stamps::Stamps;
 use super::state::{self, OUTBOX, UNDO, WRITERS, broken};
 use super::tables::Tables;
+use super::transaction::StreamPlace;
 use crate::error::Result;
 
 /// The row of [`WRITERS`].
@@ -28,29 +30,50 @@ pub(crate) struct OwnCursor {
     pub last: Option<TransactionId>,
     pub last_at: u64,
     pub next_batch: u64,
+    /// Stored in an annex.
+    #[serde(skip)]
+    pub pending: Pending,
 }
 
 impl OwnCursor {
     pub fn load(tables: &mut dyn Tables) -> Result<Option<OwnCursor>> {
-        state::load(tables, WRITERS, CURSOR_KEY)
+        let Some(stored) = state::read(tables, WRITERS, CURSOR_KEY)? else { return Ok(None) };
+        let (cursor, pending) = state::decode_with_annex(&stored)?;
+        Ok(Some(OwnCursor { pending, ..cursor }))
     }
 
     pub fn save(&self, tables: &mut dyn Tables) -> Result<()> {
-        state::write(tables, WRITERS, CURSOR_KEY, Some(state::encode(self)))
+        state::write(tables, WRITERS, CURSOR_KEY, Some(state::encode(&(self, &self.pending))))
     }
 
-    /// Adds transactions whose rows their clients have written. `seen` is the count of the writer's summary.
+    /// Adds transactions whose rows their clients have written, while the stream was merged as far as `progress` says.
     pub fn enqueue(
         &mut self,
         tables: &mut dyn Tables,
         batch: &mut WriterBatch,
-        seen: u64,
+        progress: &Progress,
     ) -> Result<Option<OwnBatch>> {
         let Some(last) = batch.transactions.last() else { return Ok(None) };
-        (batch.writer, batch.previous, batch.seen) =
-            (self.name.clone(), self.last.replace(last.id), seen);
-        let (number, bytes) = (self.next_batch, pack(batch));
-        (self.last_at, self.next_batch) = (self.last_at.max(last.at), number + 1);
+        for transaction in &batch.transactions {
+            self.pending.add(transaction);
+        }
+        self.last_at = self.last_at.max(last.at);
+        batch.writer = self.name.clone();
+        batch.previous = self.last.replace(last.id);
+        batch.seen = progress.summary.count;
+        if progress.has_current_rules() {
+            let digest = progress.summary.digest as u64;
+            let wrote = progress.writers.get(&self.name).map_or(0, |me| me.wrote);
+            batch.sight = Some(Sight { digest, wrote, pending: self.pending.clone() });
+        } else {
+            for table in &mut batch.tables {
+                table.together.clear();
+            }
+        }
+
+        let number = self.next_batch;
+        self.next_batch += 1;
+        let bytes = pack(batch);
         let entry = OwnBatch::of(number, batch, plain_size(&bytes));
         state::write(tables, OUTBOX, number, Some(bytes))?;
         entry.map(Some)
@@ -61,20 +84,20 @@ impl OwnCursor {
         &mut self,
         tables: &mut dyn Tables,
         mut batch: WriterBatch,
-        seen: u64,
+        progress: &Progress,
     ) -> Result<()> {
-        // A new own transaction is newer than all that was merged, so no stamp can change its result.
-        let mut stamps = Stamps::default();
-        let (mut applier, number) = (Applier::new(&mut stamps), self.next_batch);
-        applier.journal.room = Some(LARGEST_TRANSACTION);
-        self.enqueue(tables, &mut batch, seen)?;
+        let number = self.next_batch;
+        self.enqueue(tables, &mut batch, progress)?;
         self.save(tables)?;
-        match applier.apply(
-            tables,
-            &batch,
-            &batch.transactions[0],
-            StreamPlace { count: seen, horizon: 0, is_in_place: false },
-        )? {
+
+        // A new own transaction has seen all that was merged, and is newer, so no stamp or mark can change its result.
+        let mut stamps = Stamps::default();
+        let view = viewpoint(tables, &stamps, progress, &batch)?;
+        let mut applier = Applier::new(&mut stamps);
+        applier.journal.room = view.is_none().then_some(LARGEST_TRANSACTION);
+        let transaction = &batch.transactions[0];
+        let place = StreamPlace { count: batch.seen, at: transaction.at, ..StreamPlace::default() };
+        match applier.apply(tables, &batch, transaction, view, place)? {
             Some(refusal) => Err(refusal),
             None => {
                 state::write(tables, UNDO, number, Some(state::encode(&applier.journal.entries)))
@@ -162,25 +185,29 @@ impl OwnBatch {
         undo(tables, &entries)
     }
 
-    /// Applies the transactions that the stream has not brought yet.
+    /// Applies the transactions that the stream has not brought yet, from `place` on.
     pub(super) fn repeat(
         &mut self,
         tables: &mut dyn Tables,
         applier: &mut Applier<'_>,
         progress: &Progress,
+        place: &mut StreamPlace,
+        pending: &mut Pending,
     ) -> Result<()> {
-        let (batch, mut effects) = (self.batch(tables)?, Vec::new());
-        let place = StreamPlace {
-            count: progress.summary.count,
-            horizon: progress.horizon,
-            is_in_place: false,
-        };
+        let batch = self.batch(tables)?;
+        let view = viewpoint(tables, applier.stamps, progress, &batch)?;
+        let mut effects = Vec::new();
         for transaction in batch.transactions.iter().filter(|it| !progress.knows(it.id)) {
             #[cfg(feature = "planted")]
             if crate::planted("no-repeat") {
                 continue;
             }
-            applier.apply(tables, &batch, transaction, place)?;
+            place.at = transaction.at;
+            match applier.apply(tables, &batch, transaction, view, *place)? {
+                Some(_) => pending.hidden.insert(transaction.id),
+                None => pending.hidden.remove(&transaction.id),
+            };
+            place.count += 1;
             effects.append(&mut applier.journal.entries);
         }
         self.presence = Presence::Repeated;

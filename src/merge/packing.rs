@@ -5,17 +5,50 @@
 
 use std::cell::RefCell;
 
+use serde::{Deserialize, Serialize};
 use zstd::bulk::Compressor;
 
-use super::message::WriterBatch;
-use super::state::{broken, decode, encode};
+use super::message::{Evidence, Sight, WriterBatch};
+use super::state::{broken, decode_with_annex, encode};
 use crate::error::Result;
 
 const COMPRESS_FROM: usize = 1024;
 const LARGEST_BATCH: usize = 1 << 30;
 
+/// Follows a batch to which the current rules apply.
+#[derive(Serialize, Deserialize)]
+struct Annex {
+    sight: Sight,
+    /// For each table.
+    together: Vec<Vec<Vec<String>>>,
+    /// For the transactions that have any, with their places.
+    evidence: Vec<(usize, Evidence)>,
+}
+
+fn encode_batch(batch: &WriterBatch) -> Vec<u8> {
+    let Some(sight) = batch.sight.clone() else { return encode(batch) };
+    let together = batch.tables.iter().map(|table| table.together.clone()).collect();
+    let all = batch.transactions.iter().map(|it| it.evidence.clone()).enumerate();
+    let evidence = all.filter(|(_, it)| *it != Evidence::default()).collect();
+    encode(&(batch, Some(Annex { sight, together, evidence })))
+}
+
+fn decode_batch(plain: &[u8]) -> Result<WriterBatch> {
+    let (mut batch, annex): (WriterBatch, Option<Annex>) = decode_with_annex(plain)?;
+    let Some(annex) = annex else { return Ok(batch) };
+    batch.sight = Some(annex.sight);
+    for (table, together) in batch.tables.iter_mut().zip(annex.together) {
+        table.together = together;
+    }
+    for (place, evidence) in annex.evidence {
+        let transaction = batch.transactions.get_mut(place);
+        transaction.ok_or_else(|| broken("a batch is malformed"))?.evidence = evidence;
+    }
+    Ok(batch)
+}
+
 pub(crate) fn pack(batch: &WriterBatch) -> Vec<u8> {
-    let plain = encode(batch);
+    let plain = encode_batch(batch);
     (plain.len() >= COMPRESS_FROM).then(|| compress(&plain)).flatten().unwrap_or(plain)
 }
 
@@ -39,9 +72,9 @@ pub(crate) fn plain_size(packed: &[u8]) -> usize {
 
 pub(crate) fn unpack(packed: &[u8]) -> Result<WriterBatch> {
     if declared_size(packed).is_none() {
-        return decode(packed);
+        return decode_batch(packed);
     }
-    decode(&zstd::bulk::decompress(packed, plain_size(packed)).map_err(broken)?)
+    decode_batch(&zstd::bulk::decompress(packed, plain_size(packed)).map_err(broken)?)
 }
 
 #[cfg(test)]

@@ -1,13 +1,18 @@
 //! How far the stream is merged: which transactions count, which writers there are, and the horizon.
 //!
 //! A transaction counts where it first continues its writer's history. The horizon is the lowest last time among the
-//! writers that count. No later transaction of theirs is older, so stamps behind it decide nothing.
+//! writers that count. No later transaction of theirs is older, so stamps behind it decide nothing. Marks have a horizon of
+//! their own: the lowest place in the stream that those writers have read to.
+//!
+//! A writer uses the current rules from the place where it has read that all writers that count know them. Each of those
+//! has kept marks since before that place, so all judge its transactions alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::message::{Summary, TransactionId, WriterBeat, name_hash};
+use super::message::{RuleSupport, Summary, TransactionId, WriterBeat, name_hash};
+use super::stamps::Horizon;
 use super::state::{self, ORIGINS, WRITERS};
 use super::tables::Tables;
 use crate::change::Value;
@@ -15,6 +20,8 @@ use crate::error::Result;
 
 /// So many writers can generate keys.
 pub(crate) const SLOTS: u32 = 64;
+/// A time may lie so far ahead of the queue's clock, in microseconds.
+pub(crate) const MOST_AHEAD: u64 = 5_000_000;
 /// The row of [`WRITERS`].
 pub(crate) const PROGRESS_KEY: u64 = 0;
 
@@ -27,6 +34,21 @@ pub(crate) struct WriterProgress {
     pub wrote: u64,
     /// False from its removal until its next message.
     pub counts: bool,
+    /// How many transactions it had merged at its last message.
+    #[serde(skip)]
+    pub seen: u64,
+    /// Whether its last beat announced the current rules.
+    #[serde(skip)]
+    pub knows_rules: bool,
+}
+
+/// What version 0.2.0 does not keep of a [`Progress`].
+#[derive(Default, Serialize, Deserialize)]
+struct Annex {
+    place_horizon: u64,
+    has_merged_current: bool,
+    /// `seen` and `knows_rules` of each writer, in order.
+    writers: Vec<(u64, bool)>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -37,6 +59,15 @@ pub(crate) struct Progress {
     pub writers: BTreeMap<String, WriterProgress>,
     /// The place in the queue, as the caller encodes it.
     pub bookmark: Vec<u8>,
+    /// Never falls.
+    #[serde(skip)]
+    place_horizon: u64,
+    /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
+    #[serde(skip)]
+    pub has_merged_current: bool,
+    /// A writer has begun or ceased to know the current rules. That must survive a restart.
+    #[serde(skip)]
+    has_unsaved_support: bool,
     #[serde(skip)]
     origins: BTreeMap<u64, u64>,
     #[serde(skip)]
@@ -45,8 +76,15 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub fn load(tables: &mut dyn Tables) -> Result<Progress> {
-        let mut progress: Progress =
-            state::load(tables, WRITERS, PROGRESS_KEY)?.unwrap_or_default();
+        let stored = state::read(tables, WRITERS, PROGRESS_KEY)?;
+        let (mut progress, annex): (Progress, Annex) =
+            stored.as_deref().map(state::decode_with_annex).transpose()?.unwrap_or_default();
+        progress.place_horizon = annex.place_horizon;
+        progress.has_merged_current = annex.has_merged_current;
+        for (writer, (seen, knows_rules)) in progress.writers.values_mut().zip(annex.writers) {
+            writer.seen = seen;
+            writer.knows_rules = knows_rules;
+        }
         for row in tables.scan(ORIGINS, None, usize::MAX)? {
             if let [Value::Integer(tag), Value::Blob(version)] = &row[..] {
                 progress.origins.insert(*tag as u64, state::decode(version)?);
@@ -59,11 +97,37 @@ impl Progress {
         while let Some(tag) = self.unsaved.pop_first() {
             state::write(tables, ORIGINS, tag, self.origins.get(&tag).map(state::encode))?;
         }
-        state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(self)))
+        self.has_unsaved_support = false;
+        let annex = Annex {
+            place_horizon: self.place_horizon,
+            has_merged_current: self.has_merged_current,
+            writers: self.writers.values().map(|it| (it.seen, it.knows_rules)).collect(),
+        };
+        state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(&(&*self, annex))))
     }
 
-    pub fn has_unsaved_transactions(&self) -> bool {
-        !self.unsaved.is_empty()
+    pub fn must_be_saved(&self) -> bool {
+        !self.unsaved.is_empty() || self.has_unsaved_support
+    }
+
+    pub fn horizons(&self) -> Horizon {
+        Horizon { time: self.horizon, place: self.place_horizon }
+    }
+
+    /// Whether transactions that are made now are judged by the current rules.
+    pub fn has_current_rules(&self) -> bool {
+        !self.writers.is_empty() && self.writers.values().all(|it| it.knows_rules || !it.counts)
+    }
+
+    /// The time that counts for a message. A clock that is far ahead must not take all stamps with it.
+    pub(super) fn plausible_time(&self, at: u64, arrived: Option<u64>) -> u64 {
+        match arrived {
+            // It stays later than all that its writer can have merged or written before.
+            Some(arrived) if at > arrived.saturating_add(MOST_AHEAD) => {
+                at.min(arrived.max(self.newest() + 1))
+            }
+            _ => at,
+        }
     }
 
     pub fn knows(&self, id: impl Into<Option<TransactionId>>) -> bool {
@@ -102,25 +166,30 @@ impl Progress {
         self.unsaved.insert(id.tag);
     }
 
-    pub(super) fn hear_transaction(&mut self, name: &str, at: u64) {
-        let writer = self.hear(name, at);
+    pub(super) fn hear_transaction(&mut self, name: &str, at: u64, seen: u64) {
+        let writer = self.hear(name, at, seen);
         writer.wrote = writer.wrote.max(at);
         self.advance_horizon();
     }
 
     pub(super) fn hear_beat(&mut self, beat: &WriterBeat) {
-        if self.knows(beat.previous)
-            && self.writers.get(&beat.writer).is_none_or(|writer| writer.heard < beat.at)
-        {
-            self.hear(&beat.writer, beat.at);
-            self.writers
-                .iter_mut()
-                .for_each(|(name, writer)| writer.counts &= !beat.removes.contains(name));
-            self.advance_horizon();
+        let arrived = beat.arrived.filter(|_| beat.support == RuleSupport::InUse);
+        let at = self.plausible_time(beat.at, arrived);
+        let is_new = self.writers.get(&beat.writer).is_none_or(|writer| writer.heard < at);
+        if !is_new || !self.knows(beat.previous) {
+            return;
         }
+        let had_current_rules = self.has_current_rules();
+        self.hear(&beat.writer, at, beat.summary.count).knows_rules =
+            beat.support != RuleSupport::Legacy;
+        for (name, writer) in &mut self.writers {
+            writer.counts &= !beat.removes.contains(name);
+        }
+        self.has_unsaved_support |= self.has_current_rules() != had_current_rules;
+        self.advance_horizon();
     }
 
-    fn hear(&mut self, name: &str, at: u64) -> &mut WriterProgress {
+    fn hear(&mut self, name: &str, at: u64, seen: u64) -> &mut WriterProgress {
         if self.writers.get(name).is_none_or(|writer| writer.slot.is_none()) {
             let slot = self.slot_of(name);
             self.writers
@@ -130,13 +199,17 @@ impl Progress {
             self.writers.entry(name.into()).or_default().slot = slot;
         }
         let writer = self.writers.get_mut(name).expect("it was just added");
-        (writer.heard, writer.counts) = (writer.heard.max(at), true);
+        writer.heard = writer.heard.max(at);
+        writer.seen = seen.min(self.summary.count);
+        writer.counts = true;
         writer
     }
 
     fn advance_horizon(&mut self) {
-        let lowest =
-            self.writers.values().filter(|writer| writer.counts).map(|writer| writer.heard).min();
-        self.horizon = self.horizon.max(lowest.unwrap_or(0));
+        let counting = || self.writers.values().filter(|writer| writer.counts);
+        let time = counting().map(|writer| writer.heard).min().unwrap_or(0);
+        let place = counting().map(|writer| writer.seen).min().unwrap_or(0);
+        self.horizon = self.horizon.max(time);
+        self.place_horizon = self.place_horizon.max(place);
     }
 }

@@ -6,14 +6,16 @@ use super::merger::Merger;
 use super::message::TransactionId;
 use super::outbox::Presence;
 use super::packing::pack;
+use super::parking::discard_parked;
 use super::progress::Progress;
-use super::stamps::Stamps;
+use super::stamps::{SCHEMA_MARKS_KEY, Stamps};
 use super::state::{self, DISCARDED, OUTBOX, REJECTED, Rejected, UNDO, WRITERS};
 use super::tables::{Tables, each_row};
 use crate::change::{ObjectKind, SchemaStep, Value};
 use crate::error::Result;
 
-const OVERTURNED: &str = "it had been confirmed, but the stream lost it and took it again too late";
+const OVERTURNED: &str =
+    "it had been confirmed, but the stream lost it, and it conflicted when it was published again";
 
 /// Removes the unconfirmed transactions from a scratch copy of another writer, and returns its progress.
 pub(crate) fn confirmed_state(copy: &mut dyn Tables) -> Result<Progress> {
@@ -42,6 +44,13 @@ impl Merger {
     ) -> Result<()> {
         let overturned = overturned(tables, source, &self.progress)?;
         make_equal(tables, source)?;
+        state::write(
+            tables,
+            WRITERS,
+            SCHEMA_MARKS_KEY,
+            state::read(source, WRITERS, SCHEMA_MARKS_KEY)?,
+        )?;
+        discard_parked(tables)?;
         for (id, mut rejected) in overturned {
             rejected.reason = format!("{OVERTURNED}: {}", rejected.reason);
             state::write(tables, REJECTED, id, Some(state::encode(&rejected)))?;
@@ -53,6 +62,11 @@ impl Merger {
             .for_each(|own| (own.presence, own.footprint) = (Presence::Undone, None));
         self.confirm(tables)?;
         self.drop_lost_predecessors(tables)?;
+        // The other writer's stream may have given an earlier time to what was written under a clock that was ahead.
+        let wrote = self.progress.writers.get(&self.cursor.name).map_or(u64::MAX, |me| me.wrote);
+        for own in &mut self.kept {
+            own.at = own.at.min(wrote);
+        }
         self.unpublished = self.first_unconfirmed();
         self.repeat(tables)
     }
@@ -136,6 +150,6 @@ fn make_rows_equal(tables: &mut dyn Tables, source: &mut dyn Tables, table: &str
     })?;
     each_row(source, &layout, |_, row| match tables.get(table, &layout.key_of(&row))? {
         Some(_) => Ok(()),
-        None => tables.put(table, None, Some(&row)),
+        None => tables.put_back(table, None, Some(&row)),
     })
 }

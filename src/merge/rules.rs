@@ -40,6 +40,8 @@ pub struct Rules {
     pub default: Rule,
     /// By `table.column`, in any case.
     pub columns: BTreeMap<String, Rule>,
+    /// Columns that win or lose as one: `table.column,column`, or `table.*` for the whole row.
+    pub together: Vec<String>,
 }
 
 impl Rules {
@@ -51,6 +53,22 @@ impl Rules {
             .clone()
     }
 
+    /// The groups among the columns of a table. Groups that share a column are one.
+    pub(crate) fn groups(&self, table: &str, columns: &[String]) -> Vec<Vec<String>> {
+        let mut groups: Vec<Vec<String>> = Vec::new();
+        for listed in self.together.iter().filter_map(|group| after_table(group, table)) {
+            let is_listed = |column: &&String| members(listed).any(|it| is_member(it, column));
+            let mut group: Vec<String> = columns.iter().filter(is_listed).cloned().collect();
+            while let Some(other) =
+                groups.iter().position(|it| it.iter().any(|it| group.contains(it)))
+            {
+                group.extend(groups.remove(other));
+            }
+            groups.push(group);
+        }
+        groups
+    }
+
     /// The rules that name none of these tables and columns. While there are none, the schema is still to come.
     pub(crate) fn unmatched<'a, I>(&self, columns: impl Fn() -> I) -> Vec<String>
     where
@@ -60,13 +78,36 @@ impl Rules {
             return Vec::new();
         }
         let is_matched = |rule: &str| columns().any(|(table, column)| names(rule, table, column));
-        self.columns.keys().filter(|rule| !is_matched(rule)).cloned().collect()
+        let is_group_matched = |group: &str| {
+            columns().any(|(table, _)| {
+                let is_there =
+                    |member| columns().any(|(of, it)| of == table && is_member(member, it));
+                after_table(group, table).is_some_and(|listed| members(listed).all(is_there))
+            })
+        };
+        let rules = self.columns.keys().filter(|rule| !is_matched(rule));
+        rules
+            .chain(self.together.iter().filter(|group| !is_group_matched(group)))
+            .cloned()
+            .collect()
     }
 }
 
 /// Whether `rule` is `table.column`, in any case. Either name may have dots of its own.
 fn names(rule: &str, table: &str, column: &str) -> bool {
-    let Some((start, rest)) = rule.split_at_checked(table.len()) else { return false };
-    start.eq_ignore_ascii_case(table)
-        && rest.strip_prefix('.').is_some_and(|rest| rest.eq_ignore_ascii_case(column))
+    after_table(rule, table).is_some_and(|rest| rest.eq_ignore_ascii_case(column))
+}
+
+/// What follows `table.` in a rule.
+fn after_table<'a>(rule: &'a str, table: &str) -> Option<&'a str> {
+    let (start, rest) = rule.split_at_checked(table.len())?;
+    rest.strip_prefix('.').filter(|_| start.eq_ignore_ascii_case(table))
+}
+
+fn members(listed: &str) -> impl Iterator<Item = &str> {
+    listed.split(',').map(str::trim)
+}
+
+fn is_member(member: &str, column: &str) -> bool {
+    member == "*" || member.eq_ignore_ascii_case(column)
 }

@@ -1,4 +1,4 @@
-//! When rows were inserted, and when their columns were written.
+//! When rows were inserted, when their columns were written, and the [marks](super::marks) on their keys.
 //!
 //! Most stamps fall behind the horizon within seconds, and a table row for each would cost more than the write that it
 //! describes. So recent stamps are looked up in memory, and stored as one *chunk* for each round. Only when the horizon
@@ -18,18 +18,41 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::message::Stamp;
-use super::state::{self, RECENT, STAMPS};
+use super::marks::{Mark, SchemaMarks};
+use super::message::{Stamp, name_hash};
+use super::state::{self, RECENT, STAMPS, WRITERS};
 use super::tables::{Tables, Values};
+use crate::change::identity::Identity;
 use crate::change::{Encoder, Value};
 use crate::error::Result;
 
-/// Stored bytes of the chunks that stay in memory: about 250,000 stamps.
+/// Stored bytes of the chunks that stay in memory: about 150,000 stamps.
 const RECENT_BYTES: usize = 8 << 20;
 const CHUNK_ROWS: usize = 4096;
 /// Beyond twice the stamps that it wrote, a round retires about so many, and sweeps so many.
 const RETIRED: usize = 4096;
 const SWEPT: usize = 512;
+
+/// The row of [`WRITERS`].
+pub(super) const SCHEMA_MARKS_KEY: u64 = 2;
+
+/// Stamps up to a time, and marks up to a place in the stream, decide nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Horizon {
+    pub time: u64,
+    pub place: u64,
+}
+
+impl Horizon {
+    fn covers(self, other: Horizon) -> bool {
+        other.time <= self.time && other.place <= self.place
+    }
+
+    fn raise(&mut self, other: Horizon) {
+        self.time = self.time.max(other.time);
+        self.place = self.place.max(other.place);
+    }
+}
 
 /// The default is that of a row from before the horizon.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -37,30 +60,76 @@ pub(crate) struct RowStamps {
     pub inserted: Stamp,
     /// By the hash of the column's name.
     pub columns: BTreeMap<u32, Stamp>,
+    /// Stored in an annex.
+    #[serde(skip)]
+    pub marks: Vec<Mark>,
 }
 
 impl RowStamps {
-    fn newest(&self) -> u64 {
-        self.columns.values().fold(self.inserted.at, |newest, stamp| newest.max(stamp.at))
+    pub fn of(&self, column: &str) -> Stamp {
+        self.columns.get(&name_hash(column)).copied().unwrap_or(self.inserted)
+    }
+
+    /// The horizon from which on it may be forgotten.
+    fn newest(&self) -> Horizon {
+        Horizon {
+            time: self
+                .columns
+                .values()
+                .fold(self.inserted.at, |newest, stamp| newest.max(stamp.at)),
+            place: self.marks.iter().map(|mark| mark.place).max().unwrap_or(0),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> Result<RowStamps> {
+        let (stamps, marks) = state::decode_with_annex(bytes)?;
+        Ok(RowStamps { marks, ..stamps })
     }
 }
 
 /// A table's name and a primary key.
 pub(crate) type RowKey = Arc<[u8]>;
 
-/// Integers are big-endian, so that the stamps of consecutive rows share a page.
 pub(crate) fn row_key(table: &str, key: &[Value]) -> RowKey {
-    let mut encoder = Encoder(Vec::with_capacity(table.len() + 16));
-    encoder.bytes(table.as_bytes());
+    let mut encoder = begin_key(table);
     for value in key {
-        match value {
-            Value::Integer(number) => {
-                encoder.0.extend([u8::MAX].into_iter().chain(number.to_be_bytes()))
-            }
-            other => encoder.value(other.as_ref()),
-        }
+        append_to_key(&mut encoder, value);
     }
     encoder.0.into()
+}
+
+/// Equal for all rows that have, or refer to, what the database takes for one key. None if a value is NULL.
+pub(crate) fn identity_key(identity: &Identity, row: &[Value]) -> Option<RowKey> {
+    let mut encoder = begin_key(&identity.name);
+    for column in &identity.columns {
+        match &*column.canonical(row) {
+            Value::Null => return None,
+            value => append_to_key(&mut encoder, value),
+        }
+    }
+    Some(encoder.0.into())
+}
+
+fn begin_key(name: &str) -> Encoder {
+    let mut encoder = Encoder(Vec::with_capacity(name.len() + 16));
+    encoder.bytes(name.as_bytes());
+    encoder
+}
+
+/// Integers are big-endian, so that the stamps of consecutive rows share a page.
+fn append_to_key(encoder: &mut Encoder, value: &Value) {
+    match value {
+        Value::Integer(number) => {
+            encoder.0.extend([u8::MAX].into_iter().chain(number.to_be_bytes()))
+        }
+        other => encoder.value(other.as_ref()),
+    }
+}
+
+/// A state to [roll back](Stamps::roll_back) to, until the next save.
+pub(crate) struct StampsSavepoint {
+    unsaved: usize,
+    schema: Arc<SchemaMarks>,
 }
 
 struct RecentStamps {
@@ -73,7 +142,7 @@ struct RecentStamps {
 #[derive(Default)]
 struct StampChunk {
     number: u64,
-    newest: u64,
+    newest: Horizon,
     bytes: usize,
     rows: Vec<RowKey>,
 }
@@ -90,21 +159,30 @@ pub(crate) struct Stamps {
     /// Whether [`STAMPS`] may have rows.
     has_spilled: bool,
     /// The horizon at which the last pass over [`STAMPS`] began, and its place while it is under way.
-    swept_to: u64,
+    swept_to: Horizon,
     sweeping: Option<Values>,
+    /// They are few and seldom change, so a change copies them.
+    schema: Arc<SchemaMarks>,
+    saved_schema: Arc<SchemaMarks>,
 }
 
 impl Stamps {
     pub(crate) fn load(tables: &mut dyn Tables) -> Result<Stamps> {
         let has_spilled = !tables.scan(STAMPS, None, 1)?.is_empty();
         let mut all = Stamps { most_bytes: RECENT_BYTES, has_spilled, ..Stamps::default() };
+        all.schema = Arc::new(state::load(tables, WRITERS, SCHEMA_MARKS_KEY)?.unwrap_or_default());
+        all.saved_schema = all.schema.clone();
         for row in tables.scan(RECENT, None, usize::MAX)? {
             let [Value::Integer(number), Value::Blob(bytes)] = &row[..] else { continue };
             let mut chunk =
                 StampChunk { number: *number as u64, bytes: bytes.len(), ..StampChunk::default() };
-            for (key, stamps) in state::decode::<Vec<(Vec<u8>, RowStamps)>>(bytes)? {
+            let (entries, marks): (Vec<(Vec<u8>, RowStamps)>, Vec<_>) =
+                state::decode_with_annex(bytes)?;
+            let mut marks = marks.into_iter();
+            for (key, mut stamps) in entries {
+                stamps.marks = marks.next().unwrap_or_default();
                 let key = RowKey::from(key);
-                chunk.newest = chunk.newest.max(stamps.newest());
+                chunk.newest.raise(stamps.newest());
                 chunk.rows.push(key.clone());
                 all.recent.insert(key, RecentStamps { stamps, chunk: Some(chunk.number) });
             }
@@ -118,7 +196,7 @@ impl Stamps {
         if let Some(recent) = self.recent.get(row) {
             return Ok(recent.stamps.clone());
         }
-        self.spilled(tables, row)?.as_deref().map_or(Ok(RowStamps::default()), state::decode)
+        self.spilled(tables, row)?.as_deref().map_or(Ok(RowStamps::default()), RowStamps::decode)
     }
 
     fn spilled(&self, tables: &mut dyn Tables, row: &RowKey) -> Result<Option<Vec<u8>>> {
@@ -133,13 +211,21 @@ impl Stamps {
         self.unsaved.push((row, former));
     }
 
-    /// A place to [roll back](Self::roll_back) to, until the next save.
-    pub(crate) fn mark(&self) -> usize {
-        self.unsaved.len()
+    pub(super) fn schema_marks(&self) -> &SchemaMarks {
+        &self.schema
     }
 
-    pub(crate) fn roll_back(&mut self, mark: usize) {
-        for (row, former) in self.unsaved.drain(mark..).rev() {
+    pub(super) fn schema_marks_mut(&mut self) -> &mut SchemaMarks {
+        Arc::make_mut(&mut self.schema)
+    }
+
+    pub(crate) fn savepoint(&self) -> StampsSavepoint {
+        StampsSavepoint { unsaved: self.unsaved.len(), schema: self.schema.clone() }
+    }
+
+    pub(crate) fn roll_back(&mut self, savepoint: StampsSavepoint) {
+        self.schema = savepoint.schema;
+        for (row, former) in self.unsaved.drain(savepoint.unsaved..).rev() {
             match former {
                 Some(former) => self.recent.insert(row, former),
                 None => self.recent.remove(&row),
@@ -148,7 +234,11 @@ impl Stamps {
     }
 
     /// Stores what was set, and forgets some of what is behind the horizon.
-    pub(crate) fn save(&mut self, tables: &mut dyn Tables, horizon: u64) -> Result<()> {
+    pub(crate) fn save(&mut self, tables: &mut dyn Tables, horizon: Horizon) -> Result<()> {
+        if !Arc::ptr_eq(&self.schema, &self.saved_schema) && !self.schema.is_empty() {
+            state::write(tables, WRITERS, SCHEMA_MARKS_KEY, Some(state::encode(&*self.schema)))?;
+            self.saved_schema = self.schema.clone();
+        }
         let unsaved = std::mem::take(&mut self.unsaved);
         for rows in unsaved.chunks(CHUNK_ROWS) {
             self.append_chunk(tables, rows.iter().map(|(row, _)| row))?;
@@ -164,12 +254,12 @@ impl Stamps {
     }
 
     /// Whether another save would forget more.
-    pub(crate) fn is_sweeping(&self, horizon: u64) -> bool {
+    pub(crate) fn is_sweeping(&self, horizon: Horizon) -> bool {
         self.sweeping.is_some() || self.can_retire(horizon)
     }
 
-    fn can_retire(&self, horizon: u64) -> bool {
-        self.chunks.front().is_some_and(|chunk| chunk.newest <= horizon)
+    fn can_retire(&self, horizon: Horizon) -> bool {
+        self.chunks.front().is_some_and(|chunk| horizon.covers(chunk.newest))
     }
 
     fn append_chunk<'a>(
@@ -178,19 +268,21 @@ impl Stamps {
         rows: impl Iterator<Item = &'a RowKey>,
     ) -> Result<()> {
         let number = self.chunks.back().map_or(0, |last| last.number + 1);
-        let (mut chunk, mut entries) = (StampChunk { number, ..StampChunk::default() }, Vec::new());
+        let mut chunk = StampChunk { number, ..StampChunk::default() };
         for row in rows {
             if let Some(recent) = self.recent.get_mut(row).filter(|it| it.chunk.is_none()) {
                 recent.chunk = Some(number);
-                chunk.newest = chunk.newest.max(recent.stamps.newest());
+                chunk.newest.raise(recent.stamps.newest());
                 chunk.rows.push(row.clone());
-                entries.push((&row[..], recent.stamps.clone()));
             }
         }
-        if entries.is_empty() {
+        if chunk.rows.is_empty() {
             return Ok(());
         }
-        let bytes = state::encode(&entries);
+        let entries: Vec<_> =
+            chunk.rows.iter().map(|row| (&row[..], &self.recent[row].stamps)).collect();
+        let marks: Vec<_> = entries.iter().map(|(_, stamps)| &stamps.marks).collect();
+        let bytes = state::encode(&(&entries, marks));
         chunk.bytes = bytes.len();
         self.bytes += chunk.bytes;
         self.chunks.push_back(chunk);
@@ -198,14 +290,20 @@ impl Stamps {
     }
 
     /// Moves the stamps that no later chunk has replaced to [`STAMPS`], unless they are behind the horizon.
-    fn retire(&mut self, tables: &mut dyn Tables, chunk: StampChunk, horizon: u64) -> Result<()> {
+    fn retire(
+        &mut self,
+        tables: &mut dyn Tables,
+        chunk: StampChunk,
+        horizon: Horizon,
+    ) -> Result<()> {
         for row in chunk.rows {
             let Entry::Occupied(entry) = self.recent.entry(row) else { continue };
             if entry.get().chunk != Some(chunk.number) {
                 continue;
             }
             let (row, RecentStamps { stamps, .. }) = entry.remove_entry();
-            let kept = (stamps.newest() > horizon).then(|| state::encode(&stamps));
+            let kept = (!horizon.covers(stamps.newest()))
+                .then(|| state::encode(&(&stamps, &stamps.marks)));
             let hidden = self.spilled(tables, &row)?;
             if hidden != kept {
                 self.has_spilled = true;
@@ -216,7 +314,7 @@ impl Stamps {
         state::delete(tables, RECENT, chunk.number)
     }
 
-    fn sweep(&mut self, tables: &mut dyn Tables, horizon: u64, budget: usize) -> Result<()> {
+    fn sweep(&mut self, tables: &mut dyn Tables, horizon: Horizon, budget: usize) -> Result<()> {
         let is_swept =
             self.sweeping.is_none() && std::mem::replace(&mut self.swept_to, horizon) == horizon;
         if is_swept || !self.has_spilled {
@@ -227,7 +325,7 @@ impl Stamps {
         self.sweeping = rows.get(budget - 1).map(|last| last[..1].to_vec());
         for row in rows {
             if let Value::Blob(stamps) = &row[1]
-                && state::decode::<RowStamps>(stamps)?.newest() <= horizon
+                && horizon.covers(RowStamps::decode(stamps)?.newest())
             {
                 tables.put(STAMPS, Some(&row), None)?;
             }

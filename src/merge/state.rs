@@ -23,7 +23,7 @@ pub(crate) const REJECTED: &str = "syncline_rejected";
 pub(crate) const DISCARDED: &str = "syncline_discarded";
 /// For each epoch's tag, the last version that counts.
 pub(crate) const ORIGINS: &str = "syncline_origin";
-/// The progress of all writers, and this one's own cursor.
+/// The progress of all writers, this one's own cursor, and the marks on tables and columns.
 pub(crate) const WRITERS: &str = "syncline_writer";
 /// This writer's batches, and how to undo those that were repeated.
 pub(crate) const OUTBOX: &str = "syncline_outbox";
@@ -54,6 +54,15 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     postcard::from_bytes(bytes).map_err(broken)
+}
+
+/// A value, and what follows it. Version 0.2.0 ignores that annex and writes none, which gives its default.
+pub(super) fn decode_with_annex<T: DeserializeOwned, A: DeserializeOwned + Default>(
+    bytes: &[u8],
+) -> Result<(T, A)> {
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(broken)?;
+    let annex = if rest.is_empty() { A::default() } else { decode(rest)? };
+    Ok((value, annex))
 }
 
 pub(crate) fn broken(why: impl std::fmt::Display) -> Error {

@@ -16,12 +16,37 @@ pub(crate) trait Tables {
 
     fn get(&mut self, table: &str, key: &[Value]) -> Result<Option<Values>>;
 
+    /// The row whose key is equal to this one under the key's collations. [`get`](Self::get) compares bytes.
+    fn find(&mut self, table: &str, key: &[Value]) -> Result<Option<Values>>;
+
     /// The next rows after a key, in key order.
     fn scan(&mut self, table: &str, after: Option<&[Value]>, limit: usize) -> Result<Vec<Values>>;
 
     /// Replaces the row with the key of `before`. Checks all constraints but foreign keys, and fires no trigger.
     fn put(&mut self, table: &str, before: Option<&[Value]>, after: Option<&[Value]>)
     -> Result<()>;
+
+    /// The same for a row that the table had before. A CHECK that depends on the time must not refuse it now.
+    fn put_back(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<()>;
+
+    /// A table with a row that refers to nothing, by a foreign key that has one of `concerned` as child or as parent.
+    /// With `spares_missing`, keys whose parent table is missing do not count.
+    fn table_with_orphans(
+        &mut self,
+        concerned: &[&str],
+        spares_missing: bool,
+    ) -> Result<Option<String>>;
+
+    /// The digest of a table's columns and rows.
+    fn rows_digest(&mut self, table: &str) -> Option<u128>;
+
+    /// The columns that a table's text declares, generated ones too.
+    fn column_names(&mut self, table: &Object) -> Result<Vec<String>>;
 
     /// Whether the foreign keys hold now that an earlier [`put`](Self::put) could have broken.
     fn keeps_references(
@@ -40,6 +65,9 @@ pub(crate) trait Tables {
 
     /// The column that an alteration appends, if that is all it does, no row can violate it, and it can be dropped again.
     fn appended_column(&mut self, was: &Object, is: &Object) -> Option<String>;
+
+    /// The same as 0.2.0 decides it, which also finds keywords inside names.
+    fn appended_column_by_letters(&mut self, was: &Object, is: &Object) -> Option<String>;
 
     /// Sets `user_version` or `application_id`, and returns the former value.
     fn replace_setting(&mut self, name: &str, value: i64) -> Result<i64>;

@@ -49,6 +49,14 @@ impl Hosted {
         hosted
     }
 
+    /// Closes the database, and opens its files again.
+    pub fn restart(&mut self) {
+        self.stop_serving();
+        self.database.close();
+        self.database = Database::open(self.options().clone()).unwrap();
+        self.serve();
+    }
+
     pub fn serve(&mut self) {
         let (runtime, options) = (
             Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap(),

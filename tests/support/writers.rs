@@ -72,7 +72,11 @@ impl Writers {
     }
 
     pub fn start() -> Writers {
-        Writers::none().with_shop()
+        Writers::start_with(|_| ())
+    }
+
+    pub fn start_with(more_rules: fn(&mut Rules)) -> Writers {
+        Writers::none().with_shop(more_rules)
     }
 
     pub fn on(url: &str) -> Writers {
@@ -82,11 +86,15 @@ impl Writers {
             all: Vec::new(),
             clocks: Vec::new(),
         }
-        .with_shop()
+        .with_shop(|_| ())
     }
 
-    fn with_shop(mut self) -> Writers {
-        (0..3).for_each(|_| self.add(|_| ()));
+    fn with_shop(mut self, more_rules: fn(&mut Rules)) -> Writers {
+        for _ in 0..3 {
+            self.add(|options| {
+                more_rules(&mut options.replication.writers.as_mut().unwrap().rules)
+            });
+        }
         self[A].sql(SCHEMA);
         self.reset();
         self.wait_equal();

@@ -28,6 +28,7 @@ pub fn explain(
         .columns
         .iter()
         .map(|(column, rule)| format!("; {column}: {}", rule_name(rule)))
+        .chain(options.rules.together.iter().map(|group| format!("; {group}: together")))
         .collect();
     for it in &mut local.answers {
         (it.answer, it.means) = match it.question {
@@ -50,7 +51,7 @@ pub fn explain(
     }
     let promises = [
         "All writers end with equal tables in which every constraint holds; `syncline status` says whether they have.",
-        "Until it is confirmed, a write may still lose against another writer's. It is then held, at every writer.",
+        "Until it is confirmed, a write may still lose against another writer's. It is then held as a whole, at every writer, and so is what builds on it.",
         "The receipt says whether a write is confirmed. `Syncline-Acknowledge: all` waits for that.",
         "Confirmed means that the stream has it, not that other writers do. It stays as long as the stream keeps what it has acknowledged.",
         &format!(

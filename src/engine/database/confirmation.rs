@@ -1,6 +1,6 @@
 //! What the stream has made of a write, among many writers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
 
@@ -9,16 +9,23 @@ use crate::acknowledge::Level;
 use crate::change::{Position, Value, ValueRef};
 use crate::dial::timer;
 use crate::engine::options::Role;
+use crate::engine::state::exchange::{Exchange, PAUSE};
 use crate::engine::state::lock;
-use crate::engine::write::merging::collect::Submitter;
+use crate::engine::write::merging::collect::{Submitter, rules};
 use crate::error::{Error, Kind, Result};
-use crate::merge::message::{Operation, TransactionId, WriterBatch};
+use crate::merge::message::{Evidence, Operation, TransactionId, WriterBatch};
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::merge::state::{self, DISCARDED, REJECTED, Rejected, WRITERS, rejected_id};
 use crate::store::sqlite::SqliteStore;
 
 /// A list has no more rows of the state, and ends after so many bytes.
 const LISTED: (usize, usize) = (10_000, 256 << 20);
+
+/// How long a client waits for its barrier, unless it names a timeout.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the answer to a held barrier waits for the other writers to pause, and how often it looks.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
+const PAUSE_POLL: Duration = Duration::from_millis(20);
 
 /// Whether an acknowledged write stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -130,6 +137,25 @@ impl Database {
         .hint("read again and decide; `syncline held` shows, replays or discards it"))
     }
 
+    /// Waits for the verdict on a rename or rebuild. Only its client can repeat one that is held. The other writers pause
+    /// its tables when they read it, so that answer comes once their last writes are here.
+    pub(super) async fn wait_for_barrier(
+        &self,
+        receipt: Position,
+        timeout: Option<Duration>,
+    ) -> Result<()> {
+        let confirmed =
+            self.wait_until_confirmed(receipt, timeout.unwrap_or(BARRIER_TIMEOUT)).await;
+        match (confirmed, &self.shared().exchange) {
+            (Err(error), Some(exchange)) if error.code() == "WRITE_HELD" => {
+                wait_for_pause(exchange).await;
+                let seconds = (PAUSE - PAUSE_TIMEOUT).as_secs();
+                Err(error.hint(format!("repeat it within {seconds} s, while the other writers leave its tables alone; then `syncline held discard` this try")))
+            }
+            (confirmed, _) => confirmed,
+        }
+    }
+
     /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.
     pub(super) async fn decide(
         &self,
@@ -142,8 +168,8 @@ impl Database {
             exchange.wake.notify_one();
             leader.in_own_unit(Level::Disk, |store| {
                 let ((batch, operations), at) = (build(store)?, exchange.stamp(shared.now()));
-                Submitter::of(&shared, exchange, at)
-                    .submit(store, batch, operations)
+                Submitter { rules: rules(&shared), at }
+                    .submit(store, batch, operations, Evidence::default())
                     .map(|()| ((), at))
             })?;
             Ok(leader.store().position())
@@ -152,6 +178,21 @@ impl Database {
         self.wait_until_confirmed(position, self.options().limits.busy_timeout)
             .await
             .map(|()| position)
+    }
+}
+
+/// Waits until every connected writer has read as far as this one has now.
+async fn wait_for_pause(exchange: &Exchange) {
+    let began = Instant::now();
+    let place = lock(&exchange.view).summary.count;
+    let is_behind = || {
+        let view = lock(&exchange.view);
+        let mut connected =
+            view.writers.iter().filter(|(.., it)| it.as_ref().is_some_and(|it| !it.is_silent()));
+        connected.any(|(_, progress, _)| progress.seen < place)
+    };
+    while is_behind() && began.elapsed() < PAUSE_TIMEOUT {
+        timer(PAUSE_POLL).await;
     }
 }
 

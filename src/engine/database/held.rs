@@ -3,7 +3,7 @@
 use super::Database;
 use super::acknowledge::Demand;
 use crate::change::{
-    BodyReader, Change, Decoder, Position, SchemaStep, Timestamp, ValueRef, Version,
+    BodyReader, Change, Decoder, Position, RowNote, SchemaStep, Timestamp, ValueRef, Version,
 };
 use crate::dial::complete;
 use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
@@ -173,6 +173,8 @@ fn in_words(
     match change {
         Change::Row(row) => row_in_words(&reader.table(row.table).name, before, after),
         Change::Schema(step) => step_in_words(step),
+        _ if change.note() == Some(RowNote::Ignores) => "  with OR IGNORE".into(),
+        _ if change.note() == Some(RowNote::Fired) => "  which fired a trigger".into(),
         Change::Sequence { table, after, .. } => format!("sequence of {table}: {after:?}"),
         Change::Setting { name, after, .. } => format!("{name} = {after}"),
         Change::Request { id, .. } => format!("request {}, {}", id.client, id.sequence),

@@ -22,10 +22,18 @@ impl Database {
         }
         // Other reasons belong to rows that were found by comparing, and were never one commit.
         for (id, held) in all.iter().filter(|(_, held)| held.reason == "undone") {
-            if self.is_in_stream(held)? || is_round(held.commit.version(), &self.held_one(*id)?.1)?
-            {
-                self.held_discard(*id)?;
+            match self.discard_if_merged(*id, held) {
+                // The subscriber and a `held list` may both be at it.
+                Err(error) if error.code() == "HELD_UNKNOWN" => {}
+                discarded => discarded?,
             }
+        }
+        Ok(())
+    }
+
+    fn discard_if_merged(&self, id: i64, held: &HeldCommit) -> Result<()> {
+        if self.is_in_stream(held)? || is_round(held.commit.version(), &self.held_one(id)?.1)? {
+            self.held_discard(id)?;
         }
         Ok(())
     }

@@ -4,11 +4,15 @@ use std::collections::HashSet;
 
 use super::Database;
 use super::held::{Held, step_in_words, unknown, value_in_words};
+use crate::change::layout::ROWID;
 use crate::change::{Position, Timestamp, Value, Version};
 use crate::engine::write::repair::replay_conflict;
 use crate::error::Result;
-use crate::merge::message::{Operation, TableHeader, WriterBatch};
+use crate::merge::message::{Evidence, Operation, TableHeader, WriterBatch};
+use crate::merge::migration::add_evidence_for_steps;
+use crate::merge::stamps::row_key;
 use crate::merge::state::{self, REJECTED, Rejected};
+use crate::merge::tables::refusal;
 use crate::store::sqlite::SqliteStore;
 
 impl Database {
@@ -42,32 +46,20 @@ impl Database {
         .map(drop)
     }
 
-    /// It is merged as a new write. An update whose row is gone inserts the row as its writer had it.
+    /// It is merged as a new write, on the rows as they are now.
     pub(super) async fn replay_rejected(&self, id: i64) -> Result<Position> {
         let replayed = self.decide(move |store| {
-            let Rejected { mut batch, is_whole, .. } = find(store, id)?;
-            let (mut operations, mut restored) =
-                (batch.transactions.remove(0).operations, HashSet::new());
+            let Rejected { mut batch, .. } = find(store, id)?;
+            let mut operations = batch.transactions.remove(0).operations;
             operations.retain(|operation| !matches!(operation, Operation::Discard(_)));
-            for operation in operations.iter_mut().filter(|_| !is_whole) {
-                if let Operation::Row { table, before, after: Some(after) } = operation
-                    && let Some(layout) = store.layout(&batch.tables[*table].name)?
-                {
-                    let row = (
-                        *table,
-                        layout.key_of(&batch.tables[*table].align(
-                            &layout,
-                            before.as_ref().unwrap_or(after),
-                            &[],
-                        )),
-                    );
-                    if restored.insert(state::encode(&row))
-                        && store.get_row(&layout.name, &row.1)?.is_none()
-                    {
-                        *before = None;
-                    }
-                }
+            let mut of_steps = Evidence::default();
+            add_evidence_for_steps(store, &operations, &mut of_steps)?;
+            let has_rows = operations.iter().any(|it| matches!(it, Operation::Row { .. }));
+            if of_steps.schema.is_some() || (has_rows && !of_steps.tables.is_empty()) {
+                return Err(refusal("it is a migration, and would copy rows as they were then")
+                    .hint("run the migration again, and discard this one"));
             }
+            rebase(store, &batch, &mut operations)?;
             operations.push(Operation::Discard(id));
             Ok((batch, operations))
         });
@@ -76,6 +68,49 @@ impl Database {
             _ => error,
         })
     }
+}
+
+/// Fits the first write to each row to what is there now. An update whose row is gone inserts the row as its writer had
+/// it. A delete removes the row as it is, or nothing.
+fn rebase(
+    store: &mut SqliteStore,
+    batch: &WriterBatch,
+    operations: &mut [Operation],
+) -> Result<()> {
+    let mut met = HashSet::new();
+    for operation in operations {
+        let Operation::Row { table, before, after } = operation else { continue };
+        let header = &batch.tables[*table];
+        let (Some(layout), Some(image)) =
+            (store.layout(&header.name)?, before.as_ref().or(after.as_ref()))
+        else {
+            continue;
+        };
+        let key = layout.key_of(&header.align(&layout, image, &[]));
+        let is_first = met.insert(row_key(&layout.name, &key));
+        met.extend(
+            after
+                .as_ref()
+                .map(|row| row_key(&layout.name, &layout.key_of(&header.align(&layout, row, &[])))),
+        );
+        if !is_first {
+            continue;
+        }
+        match (store.find_row(&layout.name, &key)?, before.as_mut()) {
+            (None, _) => *before = None,
+            (Some(current), Some(deleted)) if after.is_none() => {
+                for (column, value) in layout.columns.iter().zip(current) {
+                    if let Some(seen) =
+                        header.place_of(column).and_then(|place| deleted.get_mut(place))
+                    {
+                        *seen = value;
+                    }
+                }
+            }
+            (Some(_), _) => {}
+        }
+    }
+    Ok(())
 }
 
 fn find(store: &mut SqliteStore, id: i64) -> Result<Rejected> {
@@ -105,6 +140,9 @@ fn row_in_words(table: &TableHeader, before: Option<&[Value]>, after: Option<&[V
     let last = after.or(before).unwrap_or_default();
     let mut cells = Vec::new();
     for (column, (old, new)) in table.columns.iter().zip(first.iter().zip(last)) {
+        if column == ROWID {
+            continue;
+        }
         let mut cell = format!("{column} = {}", value_in_words(old.as_ref()));
         if old != new {
             cell += &format!(" -> {}", value_in_words(new.as_ref()));

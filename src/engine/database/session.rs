@@ -396,6 +396,9 @@ impl Session {
             TransactionAfter::Open(id) => Some(SessionTransaction::Writing(id)),
             TransactionAfter::Aborted => Some(SessionTransaction::Lost(transaction_aborted)),
         };
+        for barrier in std::mem::take(&mut self.stream.barriers) {
+            Box::pin(self.database.wait_for_barrier(barrier, answer_demand.timeout)).await?;
+        }
         if let Some(receipt) = outcome.receipt {
             self.acknowledge(receipt, by_header, answer_demand.timeout).await?;
         } else if let (Some(before), None) = (before, &self.open) {

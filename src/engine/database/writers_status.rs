@@ -1,5 +1,7 @@
 //! What one of many writers reports about itself and the others.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::Database;
@@ -9,6 +11,9 @@ use crate::engine::state::exchange::MergeView;
 use crate::engine::state::lock;
 use crate::merge::agreement::{Comparison, OtherWriter};
 use crate::merge::progress::WriterProgress;
+
+/// Stamps that lie further in the future are reported.
+const FAR_AHEAD: Duration = Duration::from_secs(60);
 
 /// One of many writers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -26,6 +31,8 @@ pub struct WritersStatus {
     pub equal: bool,
     /// Stamps before this time are deleted.
     pub horizon: String,
+    /// `current`, or `0.2.0` until every writer that counts is known to have the current rules.
+    pub rules: String,
     /// Columns with several versions.
     pub conflicts: u64,
     /// What keeps it from writing, merging or agreeing, with the next step.
@@ -48,6 +55,12 @@ pub struct WriterStatus {
     pub unconfirmed: Option<u64>,
     /// The time of its last message.
     pub heard: String,
+    /// The newest rules that it has: `current` or `0.2.0`.
+    pub rules: String,
+}
+
+fn rules_name(is_legacy: bool) -> String {
+    if is_legacy { "0.2.0" } else { "current" }.into()
 }
 
 fn state_of(
@@ -88,6 +101,7 @@ impl Database {
                     other.as_ref().map_or(0, |other| other.beat.at).max(progress.heard),
                 )
                 .to_string(),
+                rules: rules_name(!progress.knows_rules),
             }
         };
         let others: Vec<_> =
@@ -96,12 +110,19 @@ impl Database {
             .writers
             .iter()
             .find(|(.., other)| other.as_ref().is_some_and(OtherWriter::differs_for_long));
-        let difference = differing.map(|(name, ..)| {
+        let difference = differing.map(|(name, _, other)| {
+            if other.as_ref().is_some_and(|it| it.is_outdated) {
+                return format!("the writer {name} has judged writes by the rules of version 0.2.0. Upgrade it: it then takes the other writers' rows");
+            }
             let why = lock(&exchange.obstacle).as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve --keep peer` at the one that is to give way")
         });
         let namesake = me.namesake.as_ref().map(|url| {
             format!("the writer at {url} is also called {}, so both generate the same keys. Give one of them another node.name or merge.name, and restart it", me.name)
+        });
+        let now = self.shared().now().max(exchange.queue_time().unwrap_or_default());
+        let far_ahead = (Timestamp(me.newest).since(now) > FAR_AHEAD).then(|| {
+            format!("a clock that was ahead has moved all stamps to {}. Until then, of two conflicting writes the earlier may win. Check the clocks of the writers and the queue", Timestamp(me.newest))
         });
         let refusal =
             exchange.ensure_may_write(self.shared().now()).err().map(|error| error.to_string());
@@ -115,8 +136,14 @@ impl Database {
                 && me.namesake.is_none()
                 && others.iter().all(|other| ["equal", "removed"].contains(&other.state.as_str())),
             horizon: Timestamp(me.horizon).to_string(),
+            rules: rules_name(me.is_legacy),
             conflicts,
-            problem: lock(&exchange.failure).clone().or(refusal).or(namesake).or(difference),
+            problem: lock(&exchange.failure)
+                .clone()
+                .or(refusal)
+                .or(namesake)
+                .or(difference)
+                .or(far_ahead),
             others,
             writer: me.name,
         })

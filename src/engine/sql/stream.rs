@@ -75,6 +75,8 @@ pub(crate) struct Stream {
     pub total_changes: u64,
     /// The receipt of its last write.
     pub receipt: Option<Position>,
+    /// Among many writers: the renames and rebuilds of its request, which are answered once they are confirmed.
+    pub barriers: Vec<Position>,
     /// Set by `syncline_read('…')`.
     pub read: Option<ReadOptions>,
     /// Set by `syncline_acknowledge('…')`.

@@ -12,9 +12,11 @@ use crate::error::{Error, Result};
 use crate::merge::agreement::OtherWriter;
 use crate::merge::merger::Merger;
 use crate::merge::message::Summary;
-use crate::merge::progress::WriterProgress;
+use crate::merge::progress::{self, WriterProgress};
 
-const MOST_AHEAD: Duration = Duration::from_secs(5);
+const MOST_AHEAD: Duration = Duration::from_micros(progress::MOST_AHEAD);
+/// After a barrier was held, the other writers leave its tables alone for so long at most.
+pub(crate) const PAUSE: Duration = Duration::from_secs(10);
 /// An older reading of the queue's clock is not used: this machine may have been suspended.
 const READING_LASTS: Duration = Duration::from_secs(60);
 
@@ -25,6 +27,10 @@ pub(crate) struct MergeView {
     pub summary: Summary,
     pub rows: u128,
     pub horizon: u64,
+    /// The latest time in the stream.
+    pub newest: u64,
+    /// Its transactions are judged by the rules of 0.2.0.
+    pub is_legacy: bool,
     pub unconfirmed: u64,
     /// Transactions that lost, and wait for an operator.
     pub held: u64,
@@ -55,6 +61,8 @@ pub(crate) struct Exchange {
     pub is_starting: watch::Sender<bool>,
     pub is_backlog_full: AtomicBool,
     clock: AtomicU64,
+    /// Tables that another writer wants to rebuild, and when that began.
+    paused: Mutex<Option<(Vec<String>, Instant)>>,
     /// The queue's clock showed at most this time at that moment.
     queue_clock: Mutex<Option<(Timestamp, Instant)>>,
 }
@@ -67,8 +75,41 @@ impl Exchange {
         Timestamp(stamp)
     }
 
-    pub fn raise_clock(&self, to: u64) {
-        self.clock.fetch_max(to, Relaxed);
+    /// `merged` is the latest time of the stream and of the own unconfirmed transactions. The clock rises to it. It falls
+    /// back to it if it was far ahead, which the stream has not counted.
+    pub fn follow_clock(&self, merged: u64, wall: Timestamp) {
+        if self.clock.load(Relaxed) > (wall + MOST_AHEAD).0 {
+            self.clock.store(merged, Relaxed);
+        } else {
+            self.clock.fetch_max(merged, Relaxed);
+        }
+    }
+
+    /// Replaces the paused tables.
+    pub fn pause(&self, tables: Vec<String>) {
+        *self.paused.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some((tables, Instant::now()));
+    }
+
+    pub fn ensure_not_paused<'a>(&self, mut written: impl Iterator<Item = &'a str>) -> Result<()> {
+        let mut paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        paused.take_if(|(_, since)| since.elapsed() >= PAUSE);
+        let Some((tables, _)) = &*paused else { return Ok(()) };
+        let Some(table) = written.find(|table| tables.iter().any(|it| it == table)) else {
+            return Ok(());
+        };
+        Err(Error::retry(
+            "SQLITE_BUSY",
+            format!("writes to {table} are paused, because another writer is about to rebuild it"),
+        )
+        .hint("try again; the pause ends with the rebuild, or after 10 s"))
+    }
+
+    /// The queue's time, if it was read lately.
+    pub fn queue_time(&self) -> Option<Timestamp> {
+        let reading = *self.queue_clock.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, sent) = reading.filter(|(_, sent)| sent.elapsed() < READING_LASTS)?;
+        Some(at + sent.elapsed())
     }
 
     pub fn set_queue_clock(&self, arrived: Timestamp, sent: Instant) {
@@ -77,14 +118,7 @@ impl Exchange {
 
     /// By how much this node's clock is at least ahead of the queue's.
     pub fn ahead(&self, wall: Timestamp) -> Duration {
-        let reading = self
-            .queue_clock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .map(|(at, sent)| (at, sent.elapsed()));
-        reading
-            .filter(|(_, age)| *age < READING_LASTS)
-            .map_or(Duration::ZERO, |(at, age)| wall.since(at + age))
+        self.queue_time().map_or(Duration::ZERO, |time| wall.since(time))
     }
 
     pub fn ensure_may_write(&self, wall: Timestamp) -> Result<()> {

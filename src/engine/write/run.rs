@@ -335,6 +335,7 @@ impl<'a> Runner<'a> {
         let at = self.admit_commit()?;
         let response = self.request.map(|_| self.answers.ending_with(last));
         let request = self.request.map(|request| &request.id).zip(response.as_deref());
+        let is_barrier = self.leader.store().unit().is_barrier;
         let position = self.leader.store().commit_unit(at, request)?;
         self.units += 1;
         // A program that defers keys by PRAGMA runs alone, and COMMIT ends that by itself: in a group
@@ -350,6 +351,7 @@ impl<'a> Runner<'a> {
         if position.is_some() {
             self.receipt = position;
             self.stream.receipt = position;
+            self.stream.barriers.extend(position.filter(|_| is_barrier));
         }
         Ok(())
     }

@@ -4,12 +4,13 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::{Deserialize, Deserializer};
 
 use crate::dial::complete;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
-use crate::merge::message::StreamMessage;
+use crate::merge::message::{RuleSupport, StreamMessage};
 use crate::merge::packing::plain_size;
 use crate::queue::{Broker, Publisher, TopicKind};
 use crate::ship::message::encode;
@@ -21,6 +22,20 @@ pub(super) const MESSAGE_BYTES: usize = 512 << 10;
 
 /// What a record of the stream holds. Batches stay packed as the outbox has them.
 pub(super) type Envelope = Vec<StreamMessage<Bytes>>;
+
+/// What the envelope's beat announces. It follows the envelope, where version 0.2.0 neither writes nor reads.
+#[derive(Default)]
+pub(super) struct Announcement {
+    pub support: RuleSupport,
+    pub outdated: Vec<String>,
+}
+
+impl<'de> Deserialize<'de> for Announcement {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (support, outdated) = Deserialize::deserialize(deserializer).unwrap_or_default();
+        Ok(Announcement { support, outdated })
+    }
+}
 
 /// The next message, while it is being filled.
 #[derive(Default)]
@@ -70,7 +85,10 @@ impl Unpublished {
     fn take(&self, limit: Duration) -> Option<Bytes> {
         let taken = std::mem::take(&mut *self.wait_while(limit, |next| next.envelope.is_empty()));
         self.changed.notify_all();
-        (!taken.envelope.is_empty()).then(|| encode(&taken.envelope))
+        Some(match taken.envelope.last()? {
+            StreamMessage::Beat(beat) => encode(&(&taken.envelope, beat.support, &beat.outdated)),
+            StreamMessage::Batch(_) => encode(&taken.envelope),
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::collector::SentBeats;
-use super::publisher::{Envelope, RETRY};
+use super::publisher::{Announcement, Envelope, RETRY};
 use super::reload::reload;
 use crate::dial::complete;
 use crate::engine::database::Database;
@@ -14,7 +14,7 @@ use crate::engine::options::Role;
 use crate::engine::state::exchange::Exchange;
 use crate::engine::state::lock;
 use crate::error::Result;
-use crate::merge::message::StreamMessage;
+use crate::merge::message::{StreamMessage, WriterBatch, WriterBeat};
 use crate::merge::packing::{plain_size, unpack};
 use crate::merge::state;
 use crate::queue::{Bookmark, Broker, QueueMessage, Reader, TopicKind};
@@ -26,7 +26,7 @@ const WAIT: Duration = Duration::from_secs(1);
 const ROUND: (usize, usize) = (256 << 10, 32 << 20);
 /// An idle writer saves its place this often, so that it does not expire.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
-/// So often it looks for held commits that the stream has brought back.
+/// The interval between two searches for held commits that the stream has brought back.
 const DISCARD_EVERY: Duration = Duration::from_secs(10);
 const RELOAD_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
@@ -115,11 +115,18 @@ impl Subscriber {
             let Some(record) = self.unread.pop_front() else { break };
             bookmark = Some(record.bookmark);
             // Every writer skips the same records.
-            for message in decode::<Envelope>(&record.bytes, LARGEST_RESPONSE).unwrap_or_default() {
+            let (envelope, Announcement { support, outdated }): (Envelope, _) =
+                decode(&record.bytes, LARGEST_RESPONSE).unwrap_or_default();
+            let arrived = record.at.map(|at| at.0);
+            for message in envelope {
                 match message {
                     StreamMessage::Batch(batch) => {
                         bytes += plain_size(&batch);
-                        messages.extend(unpack(&batch).map(StreamMessage::Batch));
+                        messages.extend(
+                            unpack(&batch).map(|batch| {
+                                StreamMessage::Batch(WriterBatch { arrived, ..batch })
+                            }),
+                        );
                     }
                     StreamMessage::Beat(beat) => {
                         let sent = lock(&self.sent)
@@ -132,7 +139,13 @@ impl Subscriber {
                             .into_iter()
                             .for_each(|(arrived, sent)| exchange.set_queue_clock(arrived, sent));
                         bytes += size_of_val(&beat);
-                        messages.push(StreamMessage::Beat(beat));
+                        let outdated = outdated.clone();
+                        messages.push(StreamMessage::Beat(WriterBeat {
+                            support,
+                            outdated,
+                            arrived,
+                            ..beat
+                        }));
                     }
                 }
             }

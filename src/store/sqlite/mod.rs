@@ -70,6 +70,7 @@ pub(crate) use connection::{in_memory, open_for_others};
 pub(crate) use expression::Evaluator;
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
+pub(crate) use schema::layout::layout_columns;
 pub(crate) use write::group::{Point, broken_key};
 pub(crate) use write::run::StatementFailure;
 pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};

@@ -1,5 +1,7 @@
 //! Many writers over real stores. `tests/merge` checks the rules themselves.
 
+mod migrations;
 mod outcomes;
+mod rules;
 mod schema;
 mod status;

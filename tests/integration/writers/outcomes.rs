@@ -16,8 +16,8 @@ const CUSTOMERS: &str = "SELECT id, name, mail FROM customers";
 #[rustfmt::skip]
 const CASES: [(&str, &str, &str, &str, u64); 12] = [
     ("UPDATE customers SET name = 'a', mail = 'z' WHERE id = 1", "UPDATE customers SET name = 'b' WHERE id = 1", CUSTOMERS, "1 b z, 2 two y", 0),
-    ("UPDATE customers SET name = 'a'", "DELETE FROM customers WHERE id = 2", CUSTOMERS, "1 a x", 1),
-    ("DELETE FROM customers WHERE id = 2", "REPLACE INTO customers (id, name, mail) VALUES (2, 'new', 'y')", CUSTOMERS, "1 one x, 2 new y", 0),
+    ("UPDATE customers SET name = 'a'", "DELETE FROM customers WHERE id = 2", CUSTOMERS, "1 one x", 1),
+    ("DELETE FROM customers WHERE id = 2", "REPLACE INTO customers (id, name, mail) VALUES (2, 'new', 'y')", CUSTOMERS, "1 one x, 2 new y", 1),
     ("DELETE FROM customers WHERE id = 1", "DELETE FROM customers WHERE id = 1", CUSTOMERS, "2 two y", 0),
     ("INSERT INTO customers (id, name, mail) VALUES (3, 'a', 'Z'), (5, 'a', 'w')", "INSERT INTO customers (id, name, mail) VALUES (4, 'b', 'z')", CUSTOMERS, "1 one x, 2 two y, 4 b z", 1),
     ("UPDATE customers SET mail = 'z' WHERE id = 1", "INSERT INTO customers (id, name, mail) VALUES (3, 'b', 'z')", CUSTOMERS, "1 one x, 2 two y, 3 b z", 1),

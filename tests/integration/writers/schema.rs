@@ -5,17 +5,22 @@ use crate::support::writers::{A, B, C, Writers};
 #[test]
 fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
     let writers = Writers::start();
-    writers[A].sql("CREATE TABLE hens (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs); CREATE UNIQUE INDEX one_each ON hens (egg)");
+    writers[A].sql("CREATE TABLE codes (code TEXT PRIMARY KEY); CREATE TABLE keyless (v)");
     for (sql, hint) in [
-        ("CREATE TABLE t (id INTEGER PRIMARY KEY)", "AUTOINCREMENT"),
-        ("CREATE TABLE t (code TEXT PRIMARY KEY)", "NOT NULL"),
+        ("INSERT INTO codes VALUES (NULL)", "NULL in its key"),
+        (
+            "BEGIN; INSERT INTO codes VALUES ('a'); UPDATE codes SET code = NULL; COMMIT",
+            "NULL in its key",
+        ),
+        ("INSERT INTO keyless VALUES (1)", "UNIQUE index"),
+        (
+            "BEGIN; CREATE UNIQUE INDEX i ON keyless (v); INSERT INTO keyless VALUES (1); COMMIT",
+            "NOT NULL",
+        ),
         ("CREATE TABLE t AS SELECT * FROM customers", "PRIMARY KEY"),
         ("CREATE VIRTUAL TABLE t USING fts5(body)", "another database"),
-        ("CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens)", "leave out one"),
         ("ALTER TABLE hits ADD due CHECK (due > (current_timestamp))", "in a trigger"),
         ("CREATE TABLE t (k INT NOT NULL PRIMARY KEY CHECK (\"Random\"() > k))", "in a trigger"),
-        ("ALTER TABLE hits RENAME TO visits", "copy the values"),
-        ("BEGIN; ALTER TABLE hits RENAME n TO count; COMMIT", "copy the values"),
         (
             "PRAGMA foreign_keys = OFF; BEGIN; INSERT INTO orders VALUES (7, 7); COMMIT",
             "FOREIGN KEY",
@@ -31,7 +36,7 @@ fn what_cannot_be_merged_is_refused_with_the_way_around_it() {
     writers.wait_equal();
     assert_eq!(
         writers.text(C, "SELECT name FROM sqlite_schema WHERE sql LIKE 'CREATE TABLE%' ORDER BY 1"),
-        "customers, hens, hits, orders, sqlite_sequence"
+        "codes, customers, hits, keyless, orders, sqlite_sequence"
     );
 }
 
@@ -42,25 +47,54 @@ fn schema_steps_run_at_their_place_and_columns_are_matched_by_name() {
         let create = "CREATE TABLE t (id INT NOT NULL PRIMARY KEY, old, kept); CREATE INDEX i ON t (kept); INSERT INTO t VALUES (1, 'o', 'k')";
         writers[A].sql(&format!("BEGIN; {create}; COMMIT"));
         writers.wait_merged();
-        let migrate = "ALTER TABLE t DROP old; BEGIN; ALTER TABLE t ADD new DEFAULT 7; UPDATE t SET new = 8; COMMIT; UPDATE t SET new = 9";
+        let migrate = "BEGIN; ALTER TABLE t ADD new DEFAULT 7; UPDATE t SET new = 8; COMMIT; UPDATE t SET new = 9";
         writers.race(
             late,
             &[(A, migrate), (B, "UPDATE t SET kept = 'b'; INSERT INTO t VALUES (2, 'o', 'k')")],
         );
-        assert_eq!(writers.text(C, "SELECT * FROM t INDEXED BY i ORDER BY kept"), "1 b 9, 2 k 7");
-        writers.race(late, &[(A, "DROP TABLE t"), (B, "UPDATE t SET kept = 'c'")]);
-        assert!(writers.text(B, "SELECT * FROM t").contains("no such table"));
-        assert_eq!(writers[C].status().held, u64::from(late == B));
+        assert_eq!(
+            writers.text(C, "SELECT * FROM t INDEXED BY i ORDER BY kept"),
+            "1 o b 9, 2 o k 7"
+        );
+        writers.race(
+            B,
+            &[(A, "ALTER TABLE t DROP old"), (B, "INSERT INTO t VALUES (3, NULL, 'l', 1)")],
+        );
+        assert_eq!(
+            writers.text(C, "SELECT * FROM t INDEXED BY i ORDER BY kept"),
+            "1 b 9, 2 k 7, 3 l 1"
+        );
+        assert_eq!(writers[C].status().held, 0);
+        writers[A].sql("DROP TABLE t");
     }
-    writers.race(
-        A,
-        &[
-            (A, "CREATE UNIQUE INDEX u ON hits (n)"),
-            (B, "INSERT INTO hits VALUES ('x', 1), ('y', 1)"),
-        ],
-    );
     writers.wait_equal();
-    assert_eq!((writers[C].status().held, writers.reloads()), (2, 0));
+    assert_eq!(writers.reloads(), 0);
+}
+
+#[test]
+fn ordinary_schemas_are_merged() {
+    let writers = Writers::start();
+    writers[A].sql(
+        "CREATE TABLE staff (id INTEGER PRIMARY KEY, store REFERENCES stores DEFERRABLE INITIALLY DEFERRED);
+        CREATE TABLE stores (code TEXT PRIMARY KEY, manager NOT NULL REFERENCES staff);
+        CREATE TABLE migrations (id SERIAL PRIMARY KEY, hash TEXT NOT NULL);
+        BEGIN; CREATE TABLE links (a NOT NULL, b NOT NULL, v); INSERT INTO links VALUES (1, 1, 'old');
+        CREATE UNIQUE INDEX pair ON links (a, b); COMMIT",
+    );
+    writers.wait_merged();
+    let open = |code: &str| {
+        format!(
+            "BEGIN; INSERT INTO staff (store) VALUES ('{code}'); INSERT INTO stores VALUES ('{code}', last_insert_rowid());
+            INSERT INTO migrations (hash) VALUES ('h'); INSERT INTO links VALUES (2, '{code}', 0);
+            UPDATE links SET v = '{code}' WHERE a = 1; COMMIT"
+        )
+    };
+    writers.race(A, &[(A, &open("a")), (B, &open("b"))]);
+    writers.wait_equal();
+    let joined = "SELECT code, (SELECT count(*) FROM migrations) FROM stores JOIN staff ON id = manager AND store = code ORDER BY 1";
+    assert_eq!(writers.text(C, joined), "a 2, b 2");
+    assert_eq!(writers.text(C, "SELECT * FROM links ORDER BY a, b"), "1 1 b, 2 a 0, 2 b 0");
+    assert_eq!((writers[C].status().held, writers.reloads()), (0, 0));
 }
 
 #[test]

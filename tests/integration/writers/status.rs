@@ -60,6 +60,7 @@ fn a_rule_without_a_column_is_a_finding() {
         let rules = &mut options.replication.writers.as_mut().unwrap().rules;
         rules.columns =
             [("Items.Stock".into(), "sum".into()), ("item.sold".into(), "sum".into())].into();
+        rules.together = vec!["items.*".into(), "items.stock,sold".into()];
     });
     wait_until("it is well without a schema", || findings(&writers, A).is_empty());
     writers[A].sql("CREATE TABLE items (id INT NOT NULL PRIMARY KEY, stock, sold)");
@@ -200,6 +201,8 @@ fn explain_lists_all_that_writers_would_refuse_in_a_file() {
         "CREATE TABLE log (line);
         CREATE TABLE plain (id INTEGER PRIMARY KEY, due CHECK (due > CURRENT_DATE));
         CREATE VIRTUAL TABLE search USING fts5(body);
+        CREATE TABLE search_history (words);
+        CREATE TABLE codes (code TEXT PRIMARY KEY); INSERT INTO codes VALUES (NULL);
         CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens);
         CREATE TABLE hens (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs);
         CREATE TABLE meals (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs)",
@@ -210,7 +213,7 @@ fn explain_lists_all_that_writers_would_refuse_in_a_file() {
     let tables = |line: &str| serde_json::from_str::<Json>(line).unwrap()["tables"].to_string();
     let mut tables: Vec<_> = said.lines().map(tables).collect();
     tables.sort();
-    let expected = json!([["eggs", "hens"], ["log"], ["plain"], ["plain"], ["search"]]);
+    let expected = json!([["codes"], ["log"], ["plain"], ["search"], ["search_history"]]);
     assert_eq!((exit, format!("[{}]", tables.join(","))), (1, expected.to_string()));
     assert!(std::fs::read(&path).unwrap() == before);
 

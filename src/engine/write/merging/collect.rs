@@ -1,16 +1,19 @@
 //! Turns clients' commits into the transactions that writers exchange.
 
 use crate::change::layout::is_system_table;
-use crate::change::{BodyReader, Change, Commit, Decoder, Timestamp, ValueRef, Version};
-use crate::engine::state::exchange::Exchange;
+use crate::change::{
+    BodyReader, Change, Commit, Decoder, Image, RowNote, Timestamp, Value, ValueRef, Version,
+};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::merge::Rules;
-use crate::merge::message::{Operation, TransactionId, WriterBatch, WriterTransaction};
+use crate::merge::message::{Evidence, Operation, TransactionId, WriterBatch, WriterTransaction};
+use crate::merge::migration::add_evidence_for_steps;
 use crate::merge::outbox::{LARGEST_TRANSACTION, OwnCursor};
+use crate::merge::progress::Progress;
 use crate::merge::state::broken;
 use crate::store::Source;
-use crate::store::sqlite::{Catalogue, SqliteStore};
+use crate::store::sqlite::{Catalogue, SqliteStore, layout_columns};
 
 /// A batch is undone as a whole, so it ends after about so many bytes.
 const BATCH: usize = 64 << 10;
@@ -20,51 +23,62 @@ pub(in crate::engine) fn rules(shared: &Shared) -> &Rules {
 }
 
 /// Reads a body that begins under the store's present schema.
-fn operations(
+fn read_body(
     store: &mut SqliteStore,
     rules: &Rules,
     batch: &mut WriterBatch,
     body: &[u8],
-) -> Result<Vec<Operation>> {
-    let (mut reader, mut decoder, mut before, mut after) =
-        (BodyReader::default(), Decoder(body), Vec::new(), Vec::new());
-    let (mut operations, mut altered) = (Vec::with_capacity(1), None::<Catalogue>);
-    let owned =
-        |values: &[ValueRef<'_>]| values.iter().map(|value| ValueRef::to_owned(*value)).collect();
+) -> Result<(Vec<Operation>, Evidence)> {
+    let mut reader = BodyReader::default();
+    let mut decoder = Decoder(body);
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut operations = Vec::with_capacity(1);
+    let mut evidence = Evidence::default();
+    let mut altered: Option<Catalogue> = None;
+    let owned = |image: Image<'_>, values: &[ValueRef<'_>]| {
+        let values = values.iter().map(|value| ValueRef::to_owned(*value));
+        image.rowid.map(Value::Integer).into_iter().chain(values).collect()
+    };
     while let Some(change) = reader.next(&mut decoder)? {
-        operations.push(match change {
+        match change {
             Change::Row(row) if !is_system_table(&reader.table(row.table).name) => {
                 let name = &reader.table(row.table).name;
                 let table = match altered.as_ref().and_then(|catalogue| catalogue.shape(name)) {
-                    Some(shape) => batch.declare(
-                        name,
-                        &shape.stored_columns().map(|(_, it)| it.name.clone()).collect::<Vec<_>>(),
-                        rules,
-                    ),
-                    None => batch.declare(
-                        name,
-                        &store.layout(name)?.ok_or_else(|| broken("a table is missing"))?.columns,
-                        rules,
-                    ),
+                    Some(shape) => batch.declare(name, &layout_columns(shape), rules),
+                    None => {
+                        let layout =
+                            store.layout(name)?.ok_or_else(|| broken("a table is missing"))?;
+                        batch.declare(name, &layout.columns, rules)
+                    }
                 };
                 row.values(&mut before, &mut after)?;
-                Operation::Row {
+                operations.push(Operation::Row {
                     table,
-                    before: row.before.map(|_| owned(&before)),
-                    after: row.after.map(|_| owned(&after)),
-                }
+                    before: row.before.map(|image| owned(image, &before)),
+                    after: row.after.map(|image| owned(image, &after)),
+                });
             }
             Change::Schema(step) => {
                 let catalogue =
                     altered.take().map_or_else(|| Catalogue::of(store.objects()), Ok)?;
                 altered.insert(catalogue).carry_out(&step)?;
-                Operation::Schema(step.into())
+                operations.push(Operation::Schema(step.into()));
             }
-            Change::Setting { name, before, after } => Operation::Setting { name, before, after },
-            Change::Row(_) | Change::Sequence { .. } | Change::Request { .. } => continue,
-        });
+            Change::Setting { name, before, after } => {
+                operations.push(Operation::Setting { name, before, after });
+            }
+            Change::Sequence { .. } => {
+                let last = operations.len().checked_sub(1);
+                match change.note() {
+                    Some(RowNote::Ignores) => evidence.ignoring.extend(last),
+                    Some(RowNote::Fired) => evidence.fired.extend(last),
+                    None => {}
+                }
+            }
+            Change::Row(_) | Change::Request { .. } => {}
+        }
     }
-    Ok(operations)
+    Ok((operations, evidence))
 }
 
 /// Visits the commits after a version, also those of the open group, with their bodies. False if the log lacks some.
@@ -122,7 +136,8 @@ pub(super) fn collect(
 ) -> Result<()> {
     let (mut batch, mut bytes) = (WriterBatch::default(), 0);
     let is_whole = each_commit(store, Version(collected), at_hand, |store, commit, body| {
-        let (header, operations) = (commit.header(), operations(store, rules, &mut batch, body)?);
+        let header = commit.header();
+        let (operations, evidence) = read_body(store, rules, &mut batch, body)?;
         if operations.iter().any(|operation| matches!(operation, Operation::Schema(_))) {
             return Err(broken("tables were replaced outside the stream"));
         }
@@ -131,6 +146,7 @@ pub(super) fn collect(
             id,
             at: header.at.0,
             operations,
+            evidence,
         }));
         bytes += body.len();
         if bytes < BATCH {
@@ -165,12 +181,17 @@ pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) ->
         .hint("write it in several transactions"));
     }
     exchange.ensure_may_write(wall)?;
+    exchange.ensure_not_paused(store.written_tables().map(|shape| shape.name.as_str()))?;
     exchange.wake.notify_one();
     let at = exchange.stamp(wall);
-    if store.has_savepoint() && store.unit().schema_changed {
-        Submitter::of(shared, exchange, at).remake_unit(store)?;
-    } else {
-        store.check_references_of_unit()?;
+    Submitter { rules: rules(shared), at }.finish_unit(store)?;
+    if store.unit().is_barrier
+        && let Some(problem) = &lock(&shared.queue).problem
+    {
+        let message = format!("a rename or rebuild needs the stream, which is away: {problem}");
+        return Err(Error::retry("STREAM_NEEDED", message).hint(
+            "nothing was changed; repeat it when `syncline status` shows the queue as connected",
+        ));
     }
     Ok(at)
 }
@@ -179,23 +200,25 @@ pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) ->
 /// be there.
 pub(in crate::engine) struct Submitter<'a> {
     pub rules: &'a Rules,
-    /// How many transactions of the stream this writer has merged.
-    pub seen: u64,
     pub at: Timestamp,
 }
 
-impl<'a> Submitter<'a> {
-    pub fn of(shared: &'a Shared, exchange: &Exchange, at: Timestamp) -> Submitter<'a> {
-        Submitter { rules: rules(shared), seen: lock(&exchange.view).summary.count, at }
-    }
-
-    /// Undoes what a client did in the open unit, which must have a savepoint, and submits it.
-    pub(super) fn remake_unit(&self, store: &mut SqliteStore) -> Result<()> {
-        let (body, mut batch) = (store.unit_body()?, WriterBatch::default());
+impl Submitter<'_> {
+    /// Checks what a client did in the open unit. If it changed the schema, it is undone and submitted.
+    pub(super) fn finish_unit(&self, store: &mut SqliteStore) -> Result<()> {
+        if !store.has_savepoint() || !store.unit().schema_changed {
+            store.check_written_keys()?;
+            return store.check_references_of_unit();
+        }
+        let body = store.unit_body()?;
         store.rollback_unit()?;
         store.begin_unit(true)?;
-        let operations = operations(store, self.rules, &mut batch, &body)?;
-        self.submit(store, batch, operations)
+        let mut batch = WriterBatch::default();
+        let (operations, mut evidence) = read_body(store, self.rules, &mut batch, &body)?;
+        evidence.spares_missing_parents = !store.db().enforces_keys();
+        let before = store.rowid_tables();
+        self.submit(store, batch, operations, evidence)?;
+        store.check_keys_since(&before)
     }
 
     /// Makes `operations`, whose tables `batch` declares, the open unit's transaction.
@@ -204,20 +227,28 @@ impl<'a> Submitter<'a> {
         store: &mut SqliteStore,
         mut batch: WriterBatch,
         operations: Vec<Operation>,
+        mut evidence: Evidence,
     ) -> Result<()> {
         let Some(mut cursor) = OwnCursor::load(store)?.filter(|_| !operations.is_empty()) else {
             return Ok(());
         };
+        let progress = Progress::load(store)?;
         collect(store, self.rules, cursor.collected, Vec::new(), |store, mut earlier| {
-            cursor.enqueue(store, &mut earlier, self.seen).map(drop)
+            cursor.enqueue(store, &mut earlier, &progress).map(drop)
         })?;
         cursor.collected = store.group().head.version.next().0;
         let id = TransactionId {
             tag: store.lineage().last().map_or(0, |epoch| epoch.tag.0),
             version: cursor.collected,
         };
-        batch.transactions = vec![WriterTransaction { id, at: self.at.0, operations }];
-        let submitted = cursor.submit(store, batch, self.seen);
+        add_evidence_for_steps(store, &operations, &mut evidence)?;
+        store.unit().is_barrier = evidence.schema.is_some();
+        batch.transactions = vec![WriterTransaction { id, at: self.at.0, operations, evidence }];
+
+        // `limits.commit` is for what the client has sent, and not for the rows that an undo may need.
+        let limit = store.replace_commit_limit(u64::MAX);
+        let submitted = cursor.submit(store, batch, &progress);
+        store.replace_commit_limit(limit);
         store.end_plain_writes().and(submitted)
     }
 }

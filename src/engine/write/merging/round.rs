@@ -72,10 +72,7 @@ pub(super) fn run_collected<T>(
         merger.enqueue(store, batch)
     })?;
     let result = work(merger, store)?;
-    if store.unit_moved()
-        || merger.cursor.collected < head
-        || merger.progress.has_unsaved_transactions()
-    {
+    if store.unit_moved() || merger.cursor.collected < head || merger.progress.must_be_saved() {
         merger.save(store, head + 1)?;
     }
     Ok(result)
@@ -117,6 +114,9 @@ fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &m
         merger.agreement.compare_rows(summary, rows);
     }
     lock(&shared.queue).resends += std::mem::take(&mut merger.resends);
+    if let Some(tables) = merger.pause.take().filter(|_| merger.agreement.returned > 0) {
+        exchange.pause(tables);
+    }
     let Merger { progress, cursor, agreement, unconfirmed, .. } = &*merger;
     let schema_writer = shared
         .options
@@ -125,8 +125,10 @@ fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &m
         .as_ref()
         .and_then(|it| it.schema_writer.clone())
         .filter(|it| *it != cursor.name);
-    store.writer_share = Some(WriterShare { slot: progress.slot_of(&cursor.name), schema_writer });
-    exchange.raise_clock(merger.clock());
+    let is_legacy = !progress.has_current_rules();
+    store.writer_share =
+        Some(WriterShare { slot: progress.slot_of(&cursor.name), schema_writer, is_legacy });
+    exchange.follow_clock(merger.clock(), shared.now());
     exchange
         .is_backlog_full
         .store(unconfirmed.iter().map(|own| own.bytes).sum::<usize>() > LARGEST_BACKLOG, Relaxed);
@@ -143,6 +145,8 @@ fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &m
         summary,
         rows,
         horizon: progress.horizon,
+        newest: progress.newest(),
+        is_legacy,
         unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
         held: store.row_count(REJECTED),
         namesake: agreement.namesake().map(str::to_owned),

@@ -12,7 +12,7 @@ use crate::change::layout::is_system_table;
 use crate::change::{ObjectKind, Timestamp, ValueRef, quoted};
 use crate::error::Result;
 use crate::merge::merger::Merger;
-use crate::merge::message::{StreamMessage, Summary};
+use crate::merge::message::{RuleSupport, StreamMessage, Summary};
 use crate::merge::packing::unpack;
 use crate::merge::{Rules, reload, state};
 use crate::store::sqlite::random::{self, Dice, Transcript};
@@ -38,8 +38,9 @@ const LINKED_TABLES: [Generator; 6] = [
     },
     |dice, _| {
         format!(
-            "CREATE TABLE d (id TEXT COLLATE NOCASE PRIMARY KEY, a, b, {}) WITHOUT ROWID",
-            dice.pick(&LINKS)
+            "CREATE TABLE d (id TEXT COLLATE NOCASE PRIMARY KEY, a, b, {}) {}",
+            dice.pick(&LINKS),
+            dice.pick(&["WITHOUT ROWID", ""])
         )
     },
     |_, _| "CREATE UNIQUE INDEX one ON d (a)".into(),
@@ -57,8 +58,23 @@ const LINKS: [&str; 5] = [
     "u, FOREIGN KEY (a) REFERENCES c ON DELETE RESTRICT",
     "u, FOREIGN KEY (b) REFERENCES p DEFERRABLE INITIALLY DEFERRED",
 ];
+const REBUILD: [Generator; 4] = [
+    |_, _| {
+        "CREATE TABLE new_p (id INTEGER PRIMARY KEY, u TEXT COLLATE NOCASE UNIQUE, a NUMERIC, b REAL, UNIQUE (a, b))".into()
+    },
+    |dice, _| {
+        format!(
+            "INSERT INTO new_p SELECT {} FROM p",
+            dice.pick(&["id, u, a, b", "4 - id, u, a, b", "id, u, a + 1, b"])
+        )
+    },
+    |_, _| "DROP TABLE p".into(),
+    |_, _| "ALTER TABLE new_p RENAME TO p".into(),
+];
 /// `#` becomes a number, and `$` a letter.
-const LINKED_WRITES: [&str; 18] = [
+const LINKED_WRITES: [&str; 20] = [
+    "INSERT OR IGNORE INTO d VALUES ($, NULL, NULL, NULL)",
+    "INSERT OR IGNORE INTO p (id) VALUES (#)",
     "INSERT INTO p VALUES (#, $, #, #)",
     "REPLACE INTO p VALUES (#, $, #, #)",
     "REPLACE INTO c VALUES (#, #, 1, 3)",
@@ -122,7 +138,7 @@ struct SimulatedWriter {
 impl SimulatedWriter {
     fn new(slot: u32, rules: &Rules) -> SimulatedWriter {
         let mut store = random::fresh(slot.into());
-        store.writer_share = Some(WriterShare { slot: Some(slot), schema_writer: None });
+        store.writer_share = Some(WriterShare { slot: Some(slot), ..WriterShare::default() });
         let merger = in_unit(&mut store, |store| {
             let mut merger = Merger::load(store)?;
             merger.cursor.name = format!("w{slot}");
@@ -142,17 +158,17 @@ impl SimulatedWriter {
         self.merging(|merger, store| {
             merger.round(store, messages).and_then(|()| merger.progress.save(store))
         });
+        let share = self.store.writer_share.as_mut().unwrap();
+        share.is_legacy = !self.merger.progress.has_current_rules();
         self.place += messages.len();
     }
 
     fn commit_client(&mut self, at: Timestamp) -> Result<()> {
         let store = &mut self.store;
-        if store.unit().schema_changed {
-            let (written, seen) = (contents(store), self.merger.progress.summary.count);
-            Submitter { rules: &self.rules, seen, at }.remake_unit(store)?;
+        let written = store.unit().schema_changed.then(|| contents(store));
+        Submitter { rules: &self.rules, at }.finish_unit(store)?;
+        if let Some(written) = written {
             assert_same(&contents(store), &written, "the remade transaction");
-        } else {
-            store.check_references_of_unit()?;
         }
         store.commit_unit(at, None)?;
         store.commit().map(drop)
@@ -174,6 +190,8 @@ struct Simulation {
     /// The witness's, by place.
     summaries: Vec<Summary>,
     now: u64,
+    /// Until then, the beats are those of version 0.2.0.
+    legacy_until: u64,
     dice: Dice,
     transcript: Transcript,
 }
@@ -188,6 +206,7 @@ impl Simulation {
             stream: Vec::new(),
             summaries: vec![Summary::default()],
             now: 0,
+            legacy_until: dice.pick(&[0, 0, 0, 60]),
             dice,
             transcript: Transcript { seed, lines: vec![format!("{:?}", rules.default)] },
         }
@@ -204,7 +223,7 @@ impl Simulation {
 
     /// One transaction of a client. Returns whether it has changed anything.
     fn write(&mut self, who: usize, generators: &[Generator]) -> bool {
-        let (at, has_keys) = (Timestamp(self.tick()), !self.dice.once_in(10));
+        let (at, has_keys) = (Timestamp(self.tick()), !self.dice.once_in(5));
         let (writer, lines) = (&mut self.writers[who], &mut self.transcript.lines);
         let (before, noted) = (writer.store.position(), lines.len());
         writer.store.db().execute_batch(&format!("PRAGMA foreign_keys = {has_keys}")).unwrap();
@@ -251,6 +270,9 @@ impl Simulation {
         self.publish(who, usize::MAX);
         let now = self.tick();
         let mut beat = self.writers[who].merger.beat(now, now);
+        if self.legacy_until > self.now {
+            beat.support = RuleSupport::Legacy;
+        }
         beat.removes.extend(self.dice.once_in(4).then(|| format!("w{}", (who + 1) % 3)));
         self.append(StreamMessage::Beat(beat));
     }
@@ -295,8 +317,9 @@ impl Simulation {
         (0..3).for_each(|who| self.merge(who, usize::MAX));
         assert!(self.writers.iter().all(|writer| writer.merger.unconfirmed.is_empty()));
         // SQLite cannot check a foreign key whose parent has no fitting key.
-        let orphans =
-            self.witness.store.db().query_i64("SELECT count(*) FROM pragma_foreign_key_check", &[]);
+        let sql = "SELECT count(*) FROM pragma_foreign_key_check \
+            WHERE parent COLLATE NOCASE IN (SELECT name FROM sqlite_schema WHERE type = 'table')";
+        let orphans = self.witness.store.db().query_i64(sql, &[]);
         assert!(!matches!(orphans, Ok(Some(1..))), "a foreign key is broken");
     }
 
@@ -313,6 +336,7 @@ impl Simulation {
             3 | 4 => self.beat(who),
             5..=10 => self.publish(who, 1),
             11..=17 => self.merge(who, count),
+            18 if step_every < 1000 => drop(self.write(who, &REBUILD)),
             _ => {
                 let generator = |_| {
                     if self.dice.once_in(step_every) { random::steps::statement } else { write }
@@ -327,13 +351,14 @@ impl Simulation {
 /// Returns how many transactions the stream had, and how many of them are held.
 fn simulate(seed: u64) -> (u64, u64) {
     let mut simulation = Simulation::new(seed);
+    simulation.settle();
     let write = if seed.is_multiple_of(2) {
         for _ in 0..1 + simulation.dice.below(3) {
             assert!((0..200).any(|_| simulation.write(0, &[random::tables::create])));
         }
         random::rows::statement
     } else {
-        assert!(simulation.write(0, &LINKED_TABLES));
+        assert!((0..20).any(|_| simulation.write(0, &LINKED_TABLES)));
         linked_write
     };
     simulation.settle();

@@ -6,6 +6,7 @@ use crate::change::layout::Layout;
 use crate::change::{Object, SchemaStep, Value};
 use crate::error::Result;
 use crate::merge::tables::{Tables, Values};
+use crate::store::sqlite::text::count_phrase;
 use crate::store::sqlite::{Catalogue, SqliteStore};
 
 impl Tables for SqliteStore {
@@ -15,6 +16,10 @@ impl Tables for SqliteStore {
 
     fn get(&mut self, table: &str, key: &[Value]) -> Result<Option<Values>> {
         self.get_row(table, key)
+    }
+
+    fn find(&mut self, table: &str, key: &[Value]) -> Result<Option<Values>> {
+        self.find_row(table, key)
     }
 
     fn scan(&mut self, table: &str, after: Option<&[Value]>, limit: usize) -> Result<Vec<Values>> {
@@ -28,6 +33,33 @@ impl Tables for SqliteStore {
         after: Option<&[Value]>,
     ) -> Result<()> {
         self.put_row(table, before, after)
+    }
+
+    fn put_back(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<()> {
+        self.put_row_unchecked(table, before, after)
+    }
+
+    fn table_with_orphans(
+        &mut self,
+        concerned: &[&str],
+        spares_missing: bool,
+    ) -> Result<Option<String>> {
+        SqliteStore::table_with_orphans(self, concerned, spares_missing)
+    }
+
+    fn rows_digest(&mut self, table: &str) -> Option<u128> {
+        self.present_digest(table).map(|it| it.digest.0 ^ it.fingerprint.0)
+    }
+
+    fn column_names(&mut self, table: &Object) -> Result<Vec<String>> {
+        let catalogue = Catalogue::of([table])?;
+        let columns = catalogue.shapes().flat_map(|shape| &shape.columns);
+        Ok(columns.map(|column| column.name.clone()).collect())
     }
 
     fn keeps_references(
@@ -51,28 +83,14 @@ impl Tables for SqliteStore {
         self.write_step(step)
     }
 
-    /// Tries the step and its inverse on a copy of the schema.
     fn appended_column(&mut self, was: &Object, is: &Object) -> Option<String> {
-        let altering = |from: &Object, to: &Object, dropped_column| SchemaStep::Alter {
-            objects: vec![(from.clone(), to.clone())],
-            dropped_column,
-        };
-        let adds = |word| {
-            is.sql.to_ascii_uppercase().matches(word).count()
-                > was.sql.to_ascii_uppercase().matches(word).count()
-        };
-        let mut catalogue = Catalogue::of(SqliteStore::objects(self)).ok()?;
-        let width = catalogue.shape(&was.name)?.columns.len();
-        catalogue.carry_out(&altering(was, is, None)).ok()?;
-        let shape = catalogue.shape(&is.name)?;
-        let column =
-            shape.columns.get(width).filter(|column| column.is_stored() && !adds("CHECK"))?.clone();
-        let fits_all_rows = match catalogue.default_of(shape, width).ok()? {
-            Value::Null => !column.notnull && (!adds("DEFAULT") || adds("DEFAULT NULL")),
-            _ => !adds("REFERENCES") && !shape.strict,
-        };
-        catalogue.carry_out(&altering(is, was, Some(column.name.clone()))).ok()?;
-        fits_all_rows.then_some(column.name)
+        appended_column(self, was, is, count_phrase)
+    }
+
+    fn appended_column_by_letters(&mut self, was: &Object, is: &Object) -> Option<String> {
+        appended_column(self, was, is, |sql, words| {
+            sql.to_ascii_uppercase().matches(&words.join(" ")).count()
+        })
     }
 
     fn replace_setting(&mut self, name: &str, value: i64) -> Result<i64> {
@@ -82,4 +100,30 @@ impl Tables for SqliteStore {
     fn evaluate(&mut self, expression: &str, older: &Value, newer: &Value) -> Result<Value> {
         self.evaluator()?.evaluate(expression, older, newer)
     }
+}
+
+/// Tries the step and its inverse on a copy of the schema. `count` finds keywords in a text.
+fn appended_column(
+    store: &SqliteStore,
+    was: &Object,
+    is: &Object,
+    count: fn(&str, &[&str]) -> usize,
+) -> Option<String> {
+    let altering = |from: &Object, to: &Object, dropped_column| SchemaStep::Alter {
+        objects: vec![(from.clone(), to.clone())],
+        dropped_column,
+    };
+    let adds = |words: &[&str]| count(&is.sql, words) > count(&was.sql, words);
+    let mut catalogue = Catalogue::of(store.objects()).ok()?;
+    let width = catalogue.shape(&was.name)?.columns.len();
+    catalogue.carry_out(&altering(was, is, None)).ok()?;
+    let shape = catalogue.shape(&is.name)?;
+    let column =
+        shape.columns.get(width).filter(|column| column.is_stored() && !adds(&["CHECK"]))?.clone();
+    let fits_all_rows = match catalogue.default_of(shape, width).ok()? {
+        Value::Null => !column.notnull && (!adds(&["DEFAULT"]) || adds(&["DEFAULT", "NULL"])),
+        _ => !adds(&["REFERENCES"]) && !shape.strict,
+    };
+    catalogue.carry_out(&altering(is, was, Some(column.name.clone()))).ok()?;
+    fits_all_rows.then_some(column.name)
 }

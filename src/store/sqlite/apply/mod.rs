@@ -132,6 +132,7 @@ impl SqliteStore {
                     self.apply_row(reader.table(row.table), &row, &before, &after, version)?;
                 }
                 Change::Schema(step) => self.apply_step(&step)?,
+                note if note.note().is_some() => {}
                 Change::Sequence { table, after, .. } => sequences::set(self.db, &table, after)?,
                 Change::Setting { name, after, .. } => self.set_setting(&name, after)?,
                 Change::Request { id, response } => {

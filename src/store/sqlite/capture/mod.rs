@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`spool`] | buffers the commit's body |
 //! | [`read_back`] | corrects rows that the hook reports inexactly |
+//! | [`notes`] | what many writers must know about a row |
 //! | [`decimals`] | rounds decimals for the backing database |
 //!
 //! Rows are shipped, never statements, so `random()`, `datetime('now')`, triggers and cascades are safe. The hook has
@@ -20,6 +21,7 @@
 //! never comes from the images that it received, which makes it a proof.
 
 mod decimals;
+pub(super) mod notes;
 mod read_back;
 pub(super) mod spool;
 
@@ -31,12 +33,15 @@ use std::{fmt, ptr};
 use rusqlite::ffi;
 
 use self::decimals::UnroundedRow;
+use self::notes::{StatementNotes, Triggers};
 use self::read_back::{UncertainRow, may_be_integer};
 use self::spool::BodySpool;
 use super::raw::{Db, invalid_utf8, value_of};
 use super::recount;
 use super::schema::keys::unique_keys;
+use super::schema::layout::nullable_key;
 use super::schema::{Schema, is_internal};
+use super::write::writer_share::null_key;
 use crate::change::{
     DeclaredTable, Digest, Fingerprint, ObjectKind, RowHasher, SchemaStep, TableDigest, TableShape,
     ValueRef,
@@ -50,6 +55,8 @@ pub(crate) struct CapturedTable {
     pub fingerprint: Fingerprint,
     /// Indexes of the stored columns, and whether each is REAL.
     stored: Vec<(c_int, bool)>,
+    /// The places among them of a [`nullable_key`].
+    nullable_key: Vec<usize>,
     /// Fails for what the backing database cannot hold.
     check: Option<RowCheck>,
     /// The backing database's decimal scale for each stored column; empty if none has one.
@@ -59,8 +66,14 @@ pub(crate) struct CapturedTable {
 impl CapturedTable {
     fn new(shape: &TableShape, check: Option<RowCheck>, scales: Vec<Option<u32>>) -> Self {
         let stored = shape.stored_columns().map(|(i, c)| (i as c_int, c.is_real())).collect();
-        let (shape, fingerprint) = (shape.clone(), shape.fingerprint());
-        CapturedTable { shape, fingerprint, stored, check, scales }
+        let place = |name: &String| shape.stored_columns().position(|(_, it)| it.name == *name);
+        let nullable_key = nullable_key(shape).iter().filter_map(place).collect();
+        let fingerprint = shape.fingerprint();
+        CapturedTable { shape: shape.clone(), fingerprint, stored, nullable_key, check, scales }
+    }
+
+    fn has_null_key(&self, row: &CapturedRow<'_>) -> bool {
+        self.nullable_key.iter().any(|place| row.values[*place] == ValueRef::Null)
     }
 
     /// Whether SQLite may have stored integers in place of some of an UPDATE's values.
@@ -133,6 +146,8 @@ pub(crate) struct Capture {
     failure: Option<Error>,
     /// Captured with rounded decimals, but still stored unrounded.
     pub unrounded: Vec<UnroundedRow>,
+    pub notes: Option<StatementNotes>,
+    triggers: Triggers,
 }
 
 impl Capture {
@@ -153,6 +168,7 @@ impl Capture {
             // A new index can change the check of a table whose shape is unchanged.
             self.tables.clear();
         }
+        self.triggers = Triggers::of(schema);
         self.tables.retain(|name, table| schema.shapes.get(name) == Some(&table.shape));
         for (name, shape) in &schema.shapes {
             if !self.tables.contains_key(name) {
@@ -354,6 +370,14 @@ impl Capture {
             .transpose()?;
         let is_noop = self.mode == CaptureMode::Record
             && self.round_decimals(&table, before.as_mut(), after.as_mut());
+        // SAFETY: plain getter, called from within the hook.
+        let depth = unsafe { ffi::sqlite3_preupdate_depth(db.0) };
+        if let Some(notes) = &self.notes {
+            if after.as_ref().is_some_and(|row| table.has_null_key(row)) {
+                return Err(null_key(name));
+            }
+            notes.before_row(&mut self.spool.tail, depth);
+        }
         if let (false, Some(stored)) = (self.uncertain_rows.is_empty(), &before) {
             self.resolve_uncertain(&table, stored)?;
         }
@@ -371,7 +395,11 @@ impl Capture {
         {
             self.mark_uncertain(&table, after);
         }
-        self.row(&table, before.as_ref(), after.as_ref())
+        self.row(&table, before.as_ref(), after.as_ref())?;
+        if let Some(notes) = &mut self.notes {
+            notes.after_row(&mut self.spool.tail, &self.triggers, name, depth, before.is_none());
+        }
+        Ok(())
     }
 }
 

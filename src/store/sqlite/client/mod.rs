@@ -126,6 +126,8 @@ pub(crate) struct Prepared {
     /// SQLite prepares it again after a schema change, so it is never stale.
     auto_reprepares: bool,
     reads: Vec<String>,
+    /// See [`ignoring_tables`](Self::ignoring_tables).
+    ignoring: Option<Arc<[String]>>,
     used: u64,
 }
 
@@ -136,7 +138,21 @@ impl Prepared {
         let tells_schema = stmt.is_explain() || sql.to_ascii_lowercase().contains("pragma");
         let auto_reprepares = readonly && stmt.columns() > 0 && !tells_schema;
         let stores_like = facts.is_schema() && text::has_word(sql, "LIKE");
-        Prepared { stmt, facts, readonly, stores_like, auto_reprepares, reads: Vec::new(), used: 0 }
+        Prepared {
+            stmt,
+            facts,
+            readonly,
+            stores_like,
+            auto_reprepares,
+            reads: Vec::new(),
+            ignoring: None,
+            used: 0,
+        }
+    }
+
+    /// The tables into which its text, `sql`, inserts with OR IGNORE or DO NOTHING.
+    pub fn ignoring_tables(&mut self, sql: &str) -> Arc<[String]> {
+        self.ignoring.get_or_insert_with(|| text::ignoring_tables(sql).into()).clone()
     }
 
     /// Whether it touches more than rows: schema objects, what is kept about them, or the database's header.

@@ -302,6 +302,36 @@ pub(crate) fn called_in_checks(sql: &str) -> Vec<&str> {
     called
 }
 
+/// The tables into which a statement, or a trigger's body, inserts with OR IGNORE or DO NOTHING.
+pub(crate) fn ignoring_tables(sql: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut target = None;
+    let mut previous: Option<SqlToken<'_>> = None;
+    let mut rest = tokens(sql).peekable();
+    while let Some(token) = rest.next() {
+        let follows = |word| previous.is_some_and(|it| it.is(word));
+        if token.is("INTO") {
+            target = rest.next();
+            if rest.next_if(|it| it.text == ".").is_some() {
+                target = rest.next();
+            }
+        }
+        if (token.is("INTO") && follows("IGNORE")) || (token.is("NOTHING") && follows("DO")) {
+            found.extend(target.and_then(|it| it.name()).map(str::to_owned));
+        }
+        previous = Some(token);
+    }
+    found
+}
+
+/// How often these bare words follow each other in the text.
+pub(crate) fn count_phrase(sql: &str, words: &[&str]) -> usize {
+    let all: Vec<_> = tokens(sql).collect();
+    all.windows(words.len())
+        .filter(|it| it.iter().zip(words).all(|(token, word)| token.is(word)))
+        .count()
+}
+
 /// Whether a bare word or a name stands somewhere in the text.
 pub(crate) fn has_word(sql: &str, word: &str) -> bool {
     tokens(sql).any(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(word)))

@@ -1,9 +1,7 @@
 //! The unique and foreign keys of a schema, for code that checks foreign keys itself.
 
 use super::Schema;
-use super::keys::{key_indexes, unique_keys};
 use crate::change::affinity::Affinity::{self, Blob, Integer, Numeric, Real, Text};
-use crate::change::layout::Layout;
 use crate::change::{TableShape, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::raw::Db;
@@ -11,21 +9,19 @@ use crate::store::sqlite::raw::Db;
 pub(crate) struct ForeignKey<'a> {
     pub child: &'a TableShape,
     pub from: Vec<String>,
+    pub parent_name: String,
     /// None if there is no such table.
     pub parent: Option<&'a TableShape>,
     pub to: Vec<String>,
 }
 
-pub(crate) fn stored_names(shape: &TableShape) -> Vec<String> {
-    shape.stored_columns().map(|(_, column)| column.name.clone()).collect()
-}
-
-/// None if one of the columns is not stored.
+/// The places of columns in a [`Layout`](crate::change::layout::Layout). None if one of them is not stored.
 pub(crate) fn places(shape: &TableShape, columns: &[String]) -> Option<Vec<usize>> {
-    columns
-        .iter()
-        .map(|name| shape.stored_columns().position(|(_, it)| it.name.eq_ignore_ascii_case(name)))
-        .collect()
+    let place = |name: &String| {
+        let stored = shape.stored_columns().position(|(_, it)| it.name.eq_ignore_ascii_case(name));
+        Some(stored? + usize::from(shape.keyed_by_rowid()))
+    };
+    columns.iter().map(place).collect()
 }
 
 pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>>> {
@@ -38,10 +34,12 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
         else {
             return Ok(());
         };
+        let parent_name = parent.to_owned();
         let parent = schema.shapes.values().find(|shape| shape.name.eq_ignore_ascii_case(parent));
         keys.extend((place == 0).then(|| ForeignKey {
             child,
             from: Vec::new(),
+            parent_name,
             parent,
             to: Vec::new(),
         }));
@@ -70,7 +68,7 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
 }
 
 /// A missing column converts nothing, and neither does ANY in a STRICT table.
-fn affinity(shape: &TableShape, column: &str) -> Affinity {
+pub(super) fn affinity(shape: &TableShape, column: &str) -> Affinity {
     let found = shape.columns.iter().find(|it| it.name.eq_ignore_ascii_case(column));
     found
         .filter(|it| !(shape.strict && it.decltype.eq_ignore_ascii_case("ANY")))
@@ -78,6 +76,30 @@ fn affinity(shape: &TableShape, column: &str) -> Affinity {
 }
 
 impl ForeignKey<'_> {
+    /// A query that has a row if any child lacks its parent.
+    pub fn orphans(&self) -> String {
+        let filled: Vec<_> =
+            self.from.iter().map(|it| format!("child.{} IS NOT NULL", quoted(it))).collect();
+        let mut sql = format!(
+            "SELECT 1 FROM main.{} AS child WHERE {}",
+            quoted(&self.child.name),
+            filled.join(" AND ")
+        );
+        if let Some(parent) = self.parent {
+            // The plus leaves affinity and collation to the parent.
+            let equal = |(to, from): (&String, &String)| {
+                format!("parent.{} = +child.{}", quoted(to), quoted(from))
+            };
+            let equal: Vec<_> = self.to.iter().zip(&self.from).map(equal).collect();
+            sql += &format!(
+                " AND NOT EXISTS (SELECT 1 FROM main.{} AS parent WHERE {})",
+                quoted(&parent.name),
+                equal.join(" AND ")
+            );
+        }
+        sql + " LIMIT 1"
+    }
+
     /// A query that has a row if a child has the bound values, and no parent does.
     pub fn violation(&self, db: Db) -> Result<String> {
         const COLLATION: &str = "SELECT c.coll FROM pragma_index_list(?1, 'main') AS i, pragma_index_xinfo(i.name, 'main') AS c \
@@ -112,39 +134,6 @@ impl ForeignKey<'_> {
             exists(&self.child.name, &of_child)
         ))
     }
-}
-
-pub(crate) fn layout(db: Db, shape: &TableShape, keys: &[ForeignKey<'_>]) -> Result<Layout> {
-    let stored =
-        |column: &usize| shape.columns[..*column].iter().filter(|it| it.is_stored()).count();
-    let unique: Vec<Vec<usize>> = unique_keys(db, shape)?
-        .iter()
-        .map(|columns| columns.iter().map(stored).collect())
-        .collect();
-    let all = db.query_i64(
-        "SELECT count(*) FROM pragma_index_list(?1, 'main') WHERE \"unique\" AND origin <> 'pk'",
-        &[ValueRef::Text(&shape.name)],
-    )?;
-    let parent = |key: &ForeignKey<'_>| {
-        let is_whole_key =
-            key.to.len() == 1 && places(key.parent?, &key.to) == Some(key_indexes(key.parent?));
-        Some((
-            key.parent?.name.clone(),
-            places(shape, &key.from).filter(|_| is_whole_key).map(|columns| columns[0]),
-        ))
-    };
-    Ok(Layout {
-        name: shape.name.clone(),
-        columns: stored_names(shape),
-        key: key_indexes(shape),
-        has_computed_unique: all != Some(unique.len() as i64),
-        unique,
-        parents: keys
-            .iter()
-            .filter(|key| key.child.name == shape.name)
-            .filter_map(parent)
-            .collect(),
-    })
 }
 
 #[cfg(test)]

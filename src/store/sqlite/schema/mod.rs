@@ -5,6 +5,7 @@
 //! | [`apply_schema`] | applies a schema step to a copy |
 //! | [`keys`] | how rows are addressed |
 //! | [`constraints`] | unique and foreign keys |
+//! | [`layout`] | a table as merging sees it |
 //! | [`sequences`] | AUTOINCREMENT counters |
 //! | `catalogue` | a schema without rows, for stores on other engines |
 //!
@@ -18,6 +19,7 @@ pub(super) mod apply_schema;
 pub(super) mod catalogue;
 pub(super) mod constraints;
 pub(super) mod keys;
+pub(super) mod layout;
 pub(super) mod sequences;
 
 use std::collections::{BTreeMap, HashMap};

@@ -46,6 +46,8 @@ pub(crate) struct OpenUnit {
     pub watch: UnhookedChanges,
     settings: [i64; 2],
     pub schema_changed: bool,
+    /// Among many writers, its client must wait until it is confirmed.
+    pub is_barrier: bool,
     /// The AUTOINCREMENT counters of the tables that merging has dropped.
     pub dropped_counters: BTreeMap<String, i64>,
 }
@@ -145,6 +147,7 @@ impl SqliteStore {
             watch: UnhookedChanges::default(),
             settings: [0; 2],
             schema_changed: false,
+            is_barrier: false,
             dropped_counters: BTreeMap::new(),
         });
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::change::identity::IdentityColumn;
 use crate::change::layout::Layout;
 use crate::change::{ObjectKind, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
@@ -10,8 +11,8 @@ use crate::store::sqlite::Evaluator;
 use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
-use crate::store::sqlite::schema::constraints::{self, foreign_keys, places};
-use crate::store::sqlite::schema::keys::{key_condition, key_names};
+use crate::store::sqlite::schema::constraints::{foreign_keys, places};
+use crate::store::sqlite::schema::layout::{layout, merge_key};
 
 #[derive(Default)]
 pub(crate) struct RowAccess {
@@ -34,12 +35,16 @@ pub(crate) struct KeyedTable {
     pub layout: Arc<Layout>,
     /// Prepared once triggers and foreign keys are off: those that name a missing table do not compile.
     pub writes: Option<TableStatements>,
+    /// The row with a key: byte for byte, and under the collations of the key.
     pub one: RawStatement,
+    pub equal: RawStatement,
     pub first: RawStatement,
     pub after: RawStatement,
     references: Vec<ReferenceCheck>,
     pub has_side_effects: bool,
     pub counts: bool,
+    /// It has nothing but its rowid to tell rows apart.
+    pub is_keyless: bool,
     pub defaults: Option<Vec<Value>>,
 }
 
@@ -65,22 +70,40 @@ impl KeyedTable {
                 }));
             }
         }
-        let layout = Arc::new(constraints::layout(db, shape, &keys)?);
-        let (columns, key) = (
-            layout.columns.iter().map(|name| quoted(name)).collect::<Vec<_>>().join(", "),
-            key_names(shape).join(", "),
-        );
+        let layout = Arc::new(layout(db, shape, &keys)?);
+        let mut names: Vec<String> = layout.columns.iter().map(|name| quoted(name)).collect();
+        if layout.has_rowid {
+            names[0] = shape.rowid_name().expect("checked when the shape was read").into();
+        }
+        let each_key_column = |separator: &str, text: &dyn Fn(&str, usize, &str) -> String| {
+            let of = |(column, n): (&IdentityColumn, usize)| {
+                text(&names[column.place], n, column.collation.name())
+            };
+            layout.identities[0].columns.iter().zip(1..).map(of).collect::<Vec<_>>().join(separator)
+        };
+        // The key's collation can differ from its column's, and only the key's tells all rows apart.
+        let equal = each_key_column(" AND ", &|name, n, collation| {
+            format!("{name} = ?{n} COLLATE {collation}")
+        });
+        let same = each_key_column(" AND ", &|name, n, _| format!("{name} = ?{n} COLLATE BINARY"));
+        let key = each_key_column(", ", &|name, _, _| name.into());
+        let given = each_key_column(", ", &|_, n, collation| format!("?{n} COLLATE {collation}"));
+        let order =
+            each_key_column(", ", &|name, _, collation| format!("{name} COLLATE {collation}"));
         let select = |rest: String| {
-            db.prepare(&format!("SELECT {columns} FROM main.{} {rest}", quoted(&shape.name)))
+            db.prepare(&format!(
+                "SELECT {} FROM main.{} {rest}",
+                names.join(", "),
+                quoted(&shape.name)
+            ))
         };
         Ok(KeyedTable {
             writes: None,
-            one: select(format!("WHERE {}", key_condition(shape, 1)))?,
-            first: select(format!("ORDER BY {key}"))?,
-            after: select(format!(
-                "WHERE ({key}) > ({}) ORDER BY {key}",
-                vec!["?"; layout.key.len()].join(", ")
-            ))?,
+            one: select(format!("WHERE {equal} AND {same}"))?,
+            equal: select(format!("WHERE {equal}"))?,
+            first: select(format!("ORDER BY {order}"))?,
+            after: select(format!("WHERE ({key}) > ({given}) ORDER BY {order}"))?,
+            is_keyless: merge_key(db, shape)?.is_none(),
             counts: shape.autoincrement,
             defaults: None,
             layout,

@@ -1,8 +1,10 @@
 //! What merging needs to know about a store's schema, and the AUTOINCREMENT counters of tables that it recreates.
 
-use super::writer_share::schema_refusals;
+use std::collections::BTreeMap;
+
+use super::writer_share::{SchemaRefusal, key_refusals, keyless, schema_refusals};
 use crate::change::layout::is_system_table;
-use crate::change::{Object, ObjectKind, SchemaStep};
+use crate::change::{Digest, Object, ObjectKind, SchemaStep, TableShape};
 use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::schema::sequences;
@@ -10,8 +12,49 @@ use crate::store::sqlite::schema::sequences;
 impl SqliteStore {
     /// Fails if many writers could not have created the tables that are there.
     pub(crate) fn check_for_many_writers(&self) -> Result<()> {
-        let first = schema_refusals(self.db, &self.schema)?.into_iter().next();
-        first.map_or(Ok(()), |refusal| Err(refusal.error))
+        let mut refusals = schema_refusals(self.db, &self.schema)?;
+        // An empty table may still get its UNIQUE index.
+        let has_rows = |it: &SchemaRefusal| it.tables.iter().any(|table| self.row_count(table) > 0);
+        refusals.extend(key_refusals(self.db, &self.schema)?.into_iter().filter(has_rows));
+        refusals.into_iter().next().map_or(Ok(()), |refusal| Err(refusal.error))
+    }
+
+    /// The tables that the open unit has written since its last schema step.
+    pub(crate) fn written_tables(&self) -> impl Iterator<Item = &TableShape> {
+        self.capture.declared_tables().iter().map(|table| &table.shape)
+    }
+
+    /// Fails if the open unit has written a table without a key. It must have no schema step.
+    pub(crate) fn check_written_keys(&mut self) -> Result<()> {
+        let by_rowid = self.written_tables().filter(|shape| shape.keyed_by_rowid());
+        for table in by_rowid.map(|shape| shape.name.clone()).collect::<Vec<_>>() {
+            if self.keyed(&table)?.is_keyless {
+                return Err(keyless(&table));
+            }
+        }
+        Ok(())
+    }
+
+    /// The digests of the tables that have rows and replicate their rowids, by name.
+    pub(crate) fn rowid_tables(&mut self) -> BTreeMap<String, Digest> {
+        self.capture.flush_digests(&mut self.ledger);
+        let by_rowid = self.schema.shapes.values().filter(|shape| shape.keyed_by_rowid());
+        let filled = |shape: &TableShape| {
+            let table = self.table_digest(&shape.name).filter(|it| it.rows > 0)?;
+            Some((shape.name.clone(), table.digest))
+        };
+        by_rowid.filter_map(filled).collect()
+    }
+
+    /// Fails if a table without a key has other rows than one of the [`rowid_tables`](Self::rowid_tables) had `before`.
+    /// So a transaction may fill a table, and give it its UNIQUE index afterwards.
+    pub(crate) fn check_keys_since(&mut self, before: &BTreeMap<String, Digest>) -> Result<()> {
+        for (table, digest) in self.rowid_tables() {
+            if before.values().all(|known| *known != digest) && self.keyed(&table)?.is_keyless {
+                return Err(keyless(&table));
+            }
+        }
+        Ok(())
     }
 
     /// The table and the name of each column that a merge rule can apply to.

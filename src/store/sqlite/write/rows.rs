@@ -21,6 +21,7 @@ use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::capture::CaptureMode;
 use crate::store::sqlite::client::text::has_word;
 use crate::store::sqlite::raw::RawStatement;
+use crate::store::sqlite::schema::constraints::foreign_keys;
 use crate::store::sqlite::schema::{SETTINGS, sequences, settings};
 use crate::store::sqlite::{Catalogue, Evaluator, SqliteStore};
 
@@ -64,9 +65,9 @@ fn missing(what: &str, table: &str) -> Error {
 }
 
 impl SqliteStore {
-    fn keyed(&mut self, table: &str) -> Result<&mut KeyedTable> {
+    pub(super) fn keyed(&mut self, table: &str) -> Result<&mut KeyedTable> {
         if !self.rows.tables.contains_key(table) {
-            let shape = self.schema.shapes.get(table).filter(|shape| !shape.keyed_by_rowid());
+            let shape = self.schema.shapes.get(table);
             let keyed = KeyedTable::new(
                 self.db,
                 &self.schema,
@@ -77,11 +78,17 @@ impl SqliteStore {
         Ok(self.rows.tables.get_mut(table).expect("it was just prepared"))
     }
 
-    /// None if there is no such table, or it has no usable key.
+    /// None if there is no such table.
     pub(crate) fn layout(&mut self, table: &str) -> Result<Option<Arc<Layout>>> {
-        let is_keyed = self.rows.tables.contains_key(table)
-            || self.schema.shapes.get(table).is_some_and(|it| !it.keyed_by_rowid());
-        is_keyed.then(|| Ok(self.keyed(table)?.layout.clone())).transpose()
+        if !self.schema.shapes.contains_key(table) {
+            return Ok(None);
+        }
+        Ok(Some(self.keyed(table)?.layout.clone()))
+    }
+
+    /// Unlike [`get_row`](Self::get_row), it compares under the key's collations.
+    pub(crate) fn find_row(&mut self, table: &str, key: &[Value]) -> Result<Option<Vec<Value>>> {
+        Ok(select(&mut self.keyed(table)?.equal, key, 1)?.pop())
     }
 
     pub(crate) fn get_row(&mut self, table: &str, key: &[Value]) -> Result<Option<Vec<Value>>> {
@@ -121,6 +128,24 @@ impl SqliteStore {
             self.capture.read_back_uncertain(self.db)
         } else {
             Err(missing("a row of", table))
+        }
+    }
+
+    /// Like [`put_row`](Self::put_row), but a CHECK does not refuse the row.
+    pub(crate) fn put_row_unchecked(
+        &mut self,
+        table: &str,
+        before: Option<&[Value]>,
+        after: Option<&[Value]>,
+    ) -> Result<()> {
+        match self.put_row(table, before, after) {
+            Err(error) if error.extended() == "SQLITE_CONSTRAINT_CHECK" => {
+                // Only on demand, because SQLite then prepares every statement anew.
+                self.db.execute_batch("PRAGMA ignore_check_constraints = ON")?;
+                let written = self.put_row(table, before, after);
+                self.db.execute_batch("PRAGMA ignore_check_constraints = OFF").and(written)
+            }
+            written => written,
         }
     }
 
@@ -179,12 +204,35 @@ impl SqliteStore {
         while let Some(change) = reader.next(&mut decoder)? {
             let Change::Row(row) = change else { continue };
             row.values(&mut before, &mut after)?;
+            for (image, values) in [(row.before, &mut before), (row.after, &mut after)] {
+                if let Some(rowid) = image.and_then(|image| image.rowid) {
+                    values.insert(0, ValueRef::Integer(rowid));
+                }
+            }
             let (old, new) = (row.before.map(|_| &before[..]), row.after.map(|_| &after[..]));
             if !self.keyed(&reader.table(row.table).name)?.keeps_references(old, new)? {
                 return Err(broken_key());
             }
         }
         Ok(())
+    }
+
+    /// A table with a row that refers to nothing, by a foreign key that has one of `concerned` as child or as parent.
+    pub(crate) fn table_with_orphans(
+        &self,
+        concerned: &[&str],
+        spares_missing: bool,
+    ) -> Result<Option<String>> {
+        let is_concerned = |table: &str| concerned.iter().any(|it| it.eq_ignore_ascii_case(table));
+        for key in foreign_keys(self.db, &self.schema)? {
+            if (is_concerned(&key.child.name) || is_concerned(&key.parent_name))
+                && (key.parent.is_some() || !spares_missing)
+                && self.db.query_i64(&key.orphans(), &[])?.is_some()
+            {
+                return Ok(Some(key.child.name.clone()));
+            }
+        }
+        Ok(None)
     }
 
     fn has_foreign_keys(&mut self) -> bool {
@@ -202,10 +250,10 @@ impl SqliteStore {
                 self.objects().filter(|it| it.kind == ObjectKind::Table && it.name == table),
             )?;
             let shape = &self.schema.shapes[table];
-            let defaults = shape
-                .stored_columns()
-                .map(|(column, _)| catalogue.default_of(shape, column))
-                .collect::<Result<_>>()?;
+            let rowid = shape.keyed_by_rowid().then_some(Ok(Value::Null));
+            let stored =
+                shape.stored_columns().map(|(column, _)| catalogue.default_of(shape, column));
+            let defaults = rowid.into_iter().chain(stored).collect::<Result<_>>()?;
             self.keyed(table)?.defaults = Some(defaults);
         }
         Ok(self.keyed(table)?.defaults.clone().unwrap_or_default())
@@ -295,6 +343,12 @@ impl SqliteStore {
     pub(crate) fn evaluator(&mut self) -> Result<&mut Evaluator> {
         let evaluator = self.rows.evaluator.take().map_or_else(Evaluator::new, Ok)?;
         Ok(self.rows.evaluator.insert(evaluator))
+    }
+
+    /// Includes what the open unit has written.
+    pub(crate) fn present_digest(&mut self, table: &str) -> Option<TableDigest> {
+        self.capture.flush_digests(&mut self.ledger);
+        self.table_digest(table)
     }
 
     /// As of the last unit.

@@ -7,6 +7,7 @@ use super::group::{Point, UnhookedChanges};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::capture::notes::StatementNotes;
 use crate::store::sqlite::capture::{CaptureMode, CapturedTable};
 use crate::store::sqlite::client::Budget;
 use crate::store::sqlite::client::authorizer::StatementEffects;
@@ -35,6 +36,7 @@ impl SqliteStore {
     ) -> Result<StatementResult, StatementFailure> {
         let prepared = self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?;
         let (facts, readonly) = (prepared.facts, prepared.readonly);
+        let ignoring = self.writer_share.as_ref().map(|_| prepared.ignoring_tables(&statement.sql));
         let stores_like = prepared.stores_like || self.schema.stores_like;
         let counts_rows = !readonly && !prepared.changes_schema();
         self.context.stream().changed_before = self.db.total_changes();
@@ -52,11 +54,13 @@ impl SqliteStore {
         // Rows of created tables are read back afterwards, and ALTER reports no rows.
         self.capture.mode =
             if facts.creates || facts.alters { CaptureMode::Off } else { CaptureMode::Record };
+        self.capture.notes = ignoring.map(StatementNotes::new);
         let run = || self.client.run(statement, budget, &self.deadline);
         let (ran, key_error) = match &self.writer_share {
             Some(share) => in_own_blocks(self.db, &self.schema, share.slot, run),
             None => (run(), None),
         };
+        self.capture.notes = None;
         self.capture.mode = CaptureMode::Record;
         if counts_rows {
             let mut stream = self.context.stream();

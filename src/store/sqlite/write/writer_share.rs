@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use rusqlite::Connection;
 
 use crate::change::layout::is_system_table;
-use crate::change::{KeyKind, Object, ObjectKind, SchemaStep, ValueRef};
+use crate::change::{KeyKind, Object, SchemaStep, TableShape, ValueRef, quoted};
 use crate::error::{Error, Result};
-use crate::store::sqlite::client::text::{called_in_checks, has_prefix, has_word};
+use crate::store::sqlite::client::text::called_in_checks;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::schema::constraints::{ForeignKey, foreign_keys, places};
+use crate::store::sqlite::schema::layout::{merge_key, nullable_key};
 use crate::store::sqlite::schema::{Schema, has_rows, is_virtual_sql};
 
 #[derive(Clone, Default)]
@@ -18,6 +19,8 @@ pub(crate) struct WriterShare {
     pub slot: Option<u32>,
     /// The writer that changes the schema, if that is another one.
     pub schema_writer: Option<String>,
+    /// Not every writer that counts is known to have the current rules, so the schema must suit version 0.2.0.
+    pub is_legacy: bool,
 }
 
 /// A part of a schema that many writers cannot merge.
@@ -35,6 +38,27 @@ impl SchemaRefusal {
 
 pub(super) fn refused(what: String, way_around: &str) -> Error {
     Error::invalid("WRITERS_REFUSED", format!("many writers cannot merge {what}")).hint(way_around)
+}
+
+pub(super) fn keyless(table: &str) -> Error {
+    refused(
+        format!("rows of {table}, which has no key"),
+        "give it a PRIMARY KEY, or a UNIQUE index over columns that are NOT NULL",
+    )
+}
+
+pub(crate) fn null_key(table: &str) -> Error {
+    refused(
+        format!("a row of {table} with NULL in its key"),
+        "give the key a value; only an INTEGER PRIMARY KEY is generated",
+    )
+}
+
+fn too_early(what: String) -> Error {
+    refused(
+        format!("{what} until all of them have the current rules"),
+        "let this writer reach the stream, and upgrade or remove the writers of version 0.2.0; `syncline status` names them",
+    )
 }
 
 impl WriterShare {
@@ -60,14 +84,11 @@ impl WriterShare {
                     changed.insert(&object.name);
                 }
                 SchemaStep::Alter { objects, .. } => {
-                    for (was, _) in objects {
-                        if is_renamed(was, before, after) {
-                            return Err(refused(
-                                format!("a rename of or in {}", was.name),
-                                "add the new table or column, copy the values, and drop the old one",
-                            ));
+                    for (was, is) in objects {
+                        if self.is_legacy && is_renamed(was, before, after) {
+                            return Err(too_early(format!("a rename of or in {}", was.name)));
                         }
-                        changed.insert(&was.name);
+                        changed.insert(&is.name);
                     }
                 }
                 SchemaStep::Drop(_) => {}
@@ -75,7 +96,12 @@ impl WriterShare {
         }
 
         // Steps of two writers can add up to a schema that each would have refused. That must not block all others.
-        for refusal in schema_refusals(db, after)? {
+        let mut refusals = schema_refusals(db, after)?;
+        if self.is_legacy {
+            refusals.extend(after.shapes.values().filter_map(legacy_key_refusal));
+            refusals.extend(circle_refusal(&foreign_keys(db, after)?));
+        }
+        for refusal in refusals {
             if refusal.tables.iter().any(|table| changed.contains(table)) {
                 return Err(refusal.error);
             }
@@ -105,48 +131,67 @@ fn is_renamed(table: &Object, before: &Schema, after: &Schema) -> bool {
 /// All that many writers would refuse in a database that no store has opened.
 pub(crate) fn refusals_of_file(file: &Connection) -> Result<Vec<SchemaRefusal>> {
     let db = Db::of(file);
-    schema_refusals(db, &Schema::load(db)?)
+    let schema = Schema::load(db)?;
+    let mut refusals = schema_refusals(db, &schema)?;
+    refusals.extend(key_refusals(db, &schema)?);
+    Ok(refusals)
+}
+
+/// The user's tables that have rows of their own, without the shadow tables of virtual ones.
+fn ordinary_tables(db: Db, schema: &Schema) -> Result<Vec<&Object>> {
+    let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'shadow'";
+    let shadows = db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
+    let objects = schema.entries.iter().map(|entry| &entry.object);
+    Ok(objects
+        .filter(|it| has_rows(it) && !is_system_table(&it.name) && !shadows.contains(&it.name))
+        .collect())
+}
+
+/// The tables that clients could not write, and those that have a NULL in their key.
+pub(super) fn key_refusals(db: Db, schema: &Schema) -> Result<Vec<SchemaRefusal>> {
+    let mut refusals = Vec::new();
+    for Object { name, .. } in ordinary_tables(db, schema)? {
+        let shape = &schema.shapes[name];
+        let nulls: Vec<_> =
+            nullable_key(shape).iter().map(|it| format!("{} IS NULL", quoted(it))).collect();
+        let with_null =
+            format!("SELECT 1 FROM main.{} WHERE {} LIMIT 1", quoted(name), nulls.join(" OR "));
+        if merge_key(db, shape)?.is_none() {
+            refusals.push(SchemaRefusal { tables: vec![name.clone()], error: keyless(name) });
+        } else if !nulls.is_empty() && db.query_i64(&with_null, &[])?.is_some() {
+            refusals.push(SchemaRefusal { tables: vec![name.clone()], error: null_key(name) });
+        }
+    }
+    Ok(refusals)
 }
 
 pub(super) fn schema_refusals(db: Db, schema: &Schema) -> Result<Vec<SchemaRefusal>> {
-    let objects = schema.entries.iter().map(|entry| &entry.object);
-    let tables = objects.filter(|it| it.kind == ObjectKind::Table && !is_system_table(&it.name));
-    let (virtual_tables, mut tables): (Vec<_>, Vec<_>) = tables.partition(|it| is_virtual_sql(it));
-
     let mut refusals = Vec::new();
-    for Object { name, .. } in virtual_tables {
+    let objects = schema.entries.iter().map(|entry| &entry.object);
+    for Object { name, .. } in objects.filter(|it| is_virtual_sql(it)) {
         refusals.push(SchemaRefusal::of(
             name,
             format!("the full-text or R-Tree table {name}"),
             "keep it in another database, and fill that from the change feed",
         ));
-        // Its shadow tables go with it.
-        tables.retain(|table| !has_prefix(&table.name, &format!("{name}_")));
     }
-    for table in tables {
-        refusals.extend(key_refusal(table, schema));
+    for table in ordinary_tables(db, schema)? {
         refusals.extend(check_refusal(db, table)?);
     }
-    let keys = foreign_keys(db, schema)?;
-    refusals.extend(keys.iter().filter_map(reference_refusal));
-    refusals.extend(circle_refusal(&keys));
+    refusals.extend(foreign_keys(db, schema)?.iter().filter_map(reference_refusal));
     Ok(refusals)
 }
 
-fn key_refusal(Object { name, sql, .. }: &Object, schema: &Schema) -> Option<SchemaRefusal> {
-    match schema.shapes[name].key {
-        KeyKind::Rowid => Some(SchemaRefusal::of(
-            name,
-            format!("{name}, which has no usable key"),
-            "give it a PRIMARY KEY whose columns are NOT NULL",
-        )),
-        KeyKind::Alias(_) if !has_word(sql, "AUTOINCREMENT") => Some(SchemaRefusal::of(
-            name,
-            format!("{name}, for which all would generate the same keys"),
-            "write INTEGER PRIMARY KEY AUTOINCREMENT, or WITHOUT ROWID if the application chooses all keys",
-        )),
-        _ => None,
-    }
+fn legacy_key_refusal(shape: &TableShape) -> Option<SchemaRefusal> {
+    let name = &shape.name;
+    let what = match shape.key {
+        KeyKind::Rowid => format!("{name}, whose PRIMARY KEY is missing or may be NULL,"),
+        KeyKind::Alias(_) if !shape.autoincrement => {
+            format!("{name}, whose INTEGER PRIMARY KEY lacks AUTOINCREMENT,")
+        }
+        _ => return None,
+    };
+    Some(SchemaRefusal { tables: vec![name.clone()], error: too_early(what) })
 }
 
 /// Every writer checks a row again, at another time, and once more if it has to put the row back.
@@ -201,8 +246,5 @@ fn circle_refusal(keys: &[ForeignKey<'_>]) -> Option<SchemaRefusal> {
         return None;
     }
     let what = format!("the circle of foreign keys at {}", tables.join(", "));
-    Some(SchemaRefusal {
-        tables,
-        error: refused(what, "leave out one REFERENCES clause of the circle"),
-    })
+    Some(SchemaRefusal { tables, error: too_early(what) })
 }
