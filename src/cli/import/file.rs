@@ -8,6 +8,9 @@
 //! PRAGMA user_version, application_id       where the database has none of its own
 //! ```
 //!
+//! Many writers need a table's key before its rows, and enforce foreign keys at each commit. For them UNIQUE indexes
+//! follow the tables at once, and [`order`](super::order) sorts the rows.
+//!
 //! The file is read in one read-only snapshot. Without write-ahead logging that would block writers, so a temporary
 //! copy is read instead. Implicit rowids are preserved, because they identify the rows of a table without a key. The
 //! node recomputes generated columns.
@@ -21,11 +24,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use rusqlite::backup::{Backup, StepResult};
 use rusqlite::types::ValueRef as ColumnConverter;
-use rusqlite::{Connection, Statement};
+use rusqlite::{Connection, OptionalExtension, Params, Statement, params_from_iter};
 
 use super::super::exit::{Exit, Failure};
 use super::dependents::broken_dependents;
 use super::items::{InsertTarget, Packer};
+use super::order::{CircleOrder, CircleRow, References};
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::endpoint::sqlite::open_to_read;
 
@@ -35,7 +39,11 @@ const COUNTED: u64 = 1 << 30;
 pub struct SqliteFile {
     connection: Connection,
     tables: Vec<SourceTable>,
-    /// Indexes, views and triggers.
+    /// The indexes that are created before the rows.
+    early_indexes: Vec<String>,
+    /// Whether each transaction must keep the foreign keys.
+    keeps_references: bool,
+    /// The other indexes, views and triggers.
     others: Vec<String>,
     versions: Vec<String>,
     /// Views and triggers that need a table that is left out, and are left out with it.
@@ -48,11 +56,15 @@ pub struct SqliteFile {
     pub locks: bool,
 }
 
-struct SourceTable {
-    name: String,
+pub(super) struct SourceTable {
+    pub name: String,
     sql: String,
     /// What is read and written, the rowid first where it is no column.
     columns: Vec<String>,
+    /// The columns that identify a row: the primary key, or the rowid if that is missing or may be NULL.
+    pub key: Vec<String>,
+    /// The first of `columns` is a rowid that is not the key.
+    has_spare_rowid: bool,
     /// The AUTOINCREMENT counter.
     counter: Option<i64>,
     /// The rowid is the only key, and columns shadow all of its names.
@@ -123,6 +135,8 @@ impl SqliteFile {
         let mut file = SqliteFile {
             broken,
             tables: Vec::new(),
+            early_indexes: Vec::new(),
+            keeps_references: false,
             others: Vec::new(),
             versions: own_versions(&connection, versions).map_err(|e| failed(&e))?,
             read: Arc::default(),
@@ -157,7 +171,13 @@ impl SqliteFile {
             columns.splice(0..0, rowid.map(str::to_owned));
         }
         let counter = counter(&self.connection, &name)?;
-        Ok(SourceTable { name, sql: entry.sql.clone(), columns, counter, shadowed })
+        let has_spare_rowid = key == RowIdentity::Either && rowid.is_some();
+        let key = match key {
+            RowIdentity::Rowid => rowid.map(str::to_owned).into_iter().collect(),
+            RowIdentity::Either | RowIdentity::Columns => primary_key(&self.connection, &name)?,
+        };
+        let sql = entry.sql.clone();
+        Ok(SourceTable { name, sql, columns, key, has_spare_rowid, counter, shadowed })
     }
 
     fn count(&self) -> rusqlite::Result<u64> {
@@ -172,10 +192,35 @@ impl SqliteFile {
         self.tables.iter().map(|table| table.name.as_str())
     }
 
+    /// Chooses the order that many writers accept. Fails if a row has no parent, since no order would help.
+    pub fn prepare_for_many_writers(&mut self) -> Result<(), Failure> {
+        for table in &mut self.tables {
+            check_references(&self.connection, &table.name)?;
+            // A merge may give such rows other rowids, which later rows of the file would collide with.
+            if table.has_spare_rowid {
+                table.columns.remove(0);
+            }
+        }
+        // SQLite stores the first words of a statement in this spelling.
+        let is_unique = |sql: &mut String| sql.starts_with("CREATE UNIQUE INDEX");
+        self.early_indexes = self.others.extract_if(.., is_unique).collect();
+        self.keeps_references = true;
+        Ok(())
+    }
+
+    /// The statements before the first row.
+    pub fn preamble(&self) -> impl Iterator<Item = &String> {
+        self.tables.iter().map(|table| &table.sql).chain(&self.early_indexes)
+    }
+
     /// Sends the schema and all rows to `packer`.
     pub fn feed(self, packer: &mut Packer) -> Result<(), Failure> {
-        self.tables.iter().try_for_each(|table| packer.statement(&table.sql))?;
-        self.tables.iter().try_for_each(|table| self.rows(table, packer))?;
+        self.preamble().try_for_each(|sql| packer.statement(sql))?;
+        if self.keeps_references {
+            self.rows_with_parents_first(packer)?;
+        } else {
+            self.tables.iter().try_for_each(|table| self.rows(table, packer))?;
+        }
         for table in &self.tables {
             if let Some(counter) = table.counter {
                 let name = table.name.replace('\'', "''");
@@ -189,25 +234,101 @@ impl SqliteFile {
     }
 
     fn rows(&self, table: &SourceTable, packer: &mut Packer) -> Result<(), Failure> {
-        let names: Vec<String> = table.columns.iter().map(|name| quoted(name)).collect();
-        let sql = format!("SELECT {} FROM {} NOT INDEXED", names.join(", "), quoted(&table.name));
+        let sql = format!("{} NOT INDEXED", table.select());
         let goal = InsertTarget::new(&table.name, &table.columns, "row");
         let mut statement = self.connection.prepare(&sql).map_err(|e| failed(&e))?;
-        each(&mut statement, |values, at| {
+        each(&mut statement, [], |values, at| {
             self.read.fetch_add(1, Ordering::Relaxed);
             let values = values.map_err(|column| not_text(table, column, at))?;
             packer.row(&goal, &values, at)
         })
     }
+
+    fn rows_with_parents_first(&self, packer: &mut Packer) -> Result<(), Failure> {
+        let references =
+            References::read(&self.connection, &self.tables).map_err(|e| failed(&e))?;
+        for group in references.table_groups() {
+            if references.is_circle(&group) {
+                let order = references.order_rows(&group).map_err(|e| failed(&e))?;
+                self.rows_of_circle(&order, packer)?;
+            } else {
+                self.rows(&self.tables[group[0]], packer)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn rows_of_circle(&self, order: &CircleOrder, packer: &mut Packer) -> Result<(), Failure> {
+        let goal = |table: &SourceTable| InsertTarget::new(&table.name, &table.columns, "row");
+        let goals: Vec<InsertTarget> = self.tables.iter().map(goal).collect();
+        let insert = |row: &CircleRow, packer: &mut Packer| {
+            self.read.fetch_add(1, Ordering::Relaxed);
+            self.with_row(row, |cells| {
+                let values = cells.iter().map(|(name, value)| {
+                    if row.postponed.iter().any(|it| it == name) { ValueRef::Null } else { *value }
+                });
+                packer.row(&goals[row.table], &values.collect::<Vec<_>>(), row.at)
+            })
+        };
+        for group in &order.groups {
+            packer.group(|packer| {
+                group.iter().try_for_each(|&row| insert(&order.rows[row], packer))
+            })?;
+        }
+        for row in order.rows.iter().filter(|row| !row.postponed.is_empty()) {
+            let table = &self.tables[row.table];
+            self.with_row(row, |cells| {
+                packer.update(&table.name, &named(cells, &row.postponed), &named(cells, &table.key))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Reads one row, and calls `take` with the name and value of each column.
+    fn with_row(
+        &self,
+        row: &CircleRow,
+        mut take: impl FnMut(&[Cell<'_>]) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let table = &self.tables[row.table];
+        let key: Vec<String> = table.key.iter().map(|it| format!("{} = ?", quoted(it))).collect();
+        let sql = format!("{} WHERE {}", table.select(), key.join(" AND "));
+        let mut statement = self.connection.prepare_cached(&sql).map_err(|e| failed(&e))?;
+        each(&mut statement, params_from_iter(&row.key), |values, _| {
+            let values = values.map_err(|column| not_text(table, column, row.at))?;
+            take(&table.columns.iter().map(String::as_str).zip(values).collect::<Vec<_>>())
+        })
+    }
+}
+
+impl SourceTable {
+    fn select(&self) -> String {
+        let names: Vec<String> = self.columns.iter().map(|name| quoted(name)).collect();
+        format!("SELECT {} FROM {}", names.join(", "), quoted(&self.name))
+    }
+}
+
+/// A column's name and value.
+type Cell<'a> = (&'a str, ValueRef<'a>);
+
+fn named<'a>(cells: &[Cell<'a>], names: &[String]) -> Vec<Cell<'a>> {
+    cells.iter().filter(|(name, _)| names.iter().any(|it| it == name)).copied().collect()
+}
+
+fn primary_key(connection: &Connection, table: &str) -> rusqlite::Result<Vec<String>> {
+    let mut statement =
+        connection.prepare("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
+    statement.query_map([table], |row| row.get(0))?.collect()
 }
 
 /// Runs a query; each row's values, or the column that is no UTF-8.
 fn each(
     statement: &mut Statement<'_>,
+    parameters: impl Params,
     mut row: impl FnMut(Result<Vec<ValueRef<'_>>, usize>, u64) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let columns = statement.column_count();
-    let mut rows = statement.query([]).map_err(|e| failed(&e))?;
+    let mut rows = statement.query(parameters).map_err(|e| failed(&e))?;
     let mut at = 0;
     while let Some(found) = rows.next().map_err(|e| failed(&e))? {
         at += 1;
@@ -387,4 +508,17 @@ fn not_text(table: &SourceTable, column: usize, at: u64) -> Failure {
             "mend it in the file, such as with UPDATE {table} SET {column} = CAST({column} AS BLOB)"
         ),
     )
+}
+
+/// Refuses a table with a row whose parent is missing.
+fn check_references(connection: &Connection, table: &str) -> Result<(), Failure> {
+    let sql = "SELECT parent FROM pragma_foreign_key_check(?1)";
+    let parent = connection.query_row(sql, [table], |row| row.get::<_, String>(0));
+    let Some(parent) = parent.optional().map_err(|e| failed(&e))? else { return Ok(()) };
+    Err(Failure::new(
+        Exit::No,
+        "IMPORT_MALFORMED",
+        &format!("a row of {table} refers to a missing row of {parent}, which many writers refuse"),
+        "correct or delete the rows that PRAGMA foreign_key_check lists in the file",
+    ))
 }

@@ -117,6 +117,8 @@ pub struct Packer {
     transaction: Transaction,
     about: Vec<StatementOrigin>,
     open: Option<PendingInsert>,
+    /// The transaction must not end at the next row, whatever its size.
+    is_in_group: bool,
 }
 
 impl Packer {
@@ -140,6 +142,7 @@ impl Packer {
             transaction: Transaction::new(before),
             about: Vec::new(),
             open: None,
+            is_in_group: false,
         }
     }
 
@@ -179,11 +182,57 @@ impl Packer {
         }
         let open = self.open.get_or_insert_with(|| PendingInsert::new(goal));
         open.add(values, at);
-        let waiting = open.arguments.size();
         if open.places.len() == goal.rows_at_once() {
             self.close();
         }
-        if self.transaction.size() + waiting >= self.limit { self.flush() } else { Ok(()) }
+        self.flush_if_full()
+    }
+
+    /// Keeps the rows that `add` adds in one transaction.
+    pub fn group(
+        &mut self,
+        add: impl FnOnce(&mut Packer) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.is_in_group = true;
+        add(self)?;
+        self.is_in_group = false;
+        self.flush_if_full()
+    }
+
+    /// Sets columns of a row that was added before.
+    pub fn update(
+        &mut self,
+        table: &str,
+        set: &[(&str, ValueRef<'_>)],
+        key: &[(&str, ValueRef<'_>)],
+    ) -> Result<(), Failure> {
+        let passed = self.passed();
+        self.scratch.clear();
+        let mut sql = format!("UPDATE {}", quoted(table));
+        let mut arguments = Arguments::default();
+        for (first, next, columns) in [(" SET ", ", ", set), (" WHERE ", " AND ", key)] {
+            for (i, (name, value)) in columns.iter().enumerate() {
+                sql.push_str(if i == 0 { first } else { next });
+                sql.push_str(&quoted(name));
+                sql.push_str(" = ");
+                push_value(&mut sql, &mut arguments, *value);
+                hash_value(&mut self.scratch, *value);
+            }
+        }
+        self.count(0)?;
+        if passed {
+            return Ok(());
+        }
+        self.close();
+        self.transaction.push(&sql, &arguments);
+        self.about.push(StatementOrigin::Statement(sql));
+        self.flush_if_full()
+    }
+
+    fn flush_if_full(&mut self) -> Result<(), Failure> {
+        let waiting = self.open.as_ref().map_or(0, |open| open.arguments.size());
+        let is_full = self.transaction.size() + waiting >= self.limit;
+        if is_full && !self.is_in_group { self.flush() } else { Ok(()) }
     }
 
     /// Sends the remaining items and returns the final checkpoint.
@@ -250,19 +299,23 @@ impl PendingInsert {
             if i > 0 {
                 self.sql.push(',');
             }
-            match value {
-                // The protocol's JSON has no number for these.
-                ValueRef::Real(x) if x.is_infinite() => {
-                    self.sql.push_str(if *x > 0.0 { "9e999" } else { "-9e999" });
-                }
-                value => {
-                    self.sql.push('?');
-                    self.arguments.push(*value);
-                }
-            }
+            push_value(&mut self.sql, &mut self.arguments, *value);
         }
         self.sql.push(')');
         self.places.push(at);
+    }
+}
+
+fn push_value(sql: &mut String, arguments: &mut Arguments, value: ValueRef<'_>) {
+    match value {
+        // The protocol's JSON has no number for these.
+        ValueRef::Real(x) if x.is_infinite() => {
+            sql.push_str(if x > 0.0 { "9e999" } else { "-9e999" });
+        }
+        value => {
+            sql.push('?');
+            arguments.push(value);
+        }
     }
 }
 

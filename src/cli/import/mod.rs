@@ -7,6 +7,7 @@
 //! guess     types     ├ sheet ─┐
 //! kinds     values    ┘        ├ items ──────────────── target ─────────── node
 //! file      a SQLite file ─────┘ transactions, each with its checkpoint
+//! order     its rows, parents first
 //! ```
 //!
 //! A separate thread reads the source and prepares up to two transactions ahead. Running the same command again resumes
@@ -26,6 +27,7 @@ mod file;
 mod guess;
 mod items;
 mod kinds;
+mod order;
 mod progress;
 mod records;
 mod refused;
@@ -64,6 +66,8 @@ struct ImportJob {
     resume: ImportCheckpoint,
     /// The tables that are made for it, before any row.
     made: Vec<String>,
+    /// How many statements come before the first row.
+    preamble: usize,
     /// What runs in front of each transaction.
     before: &'static [&'static str],
     feed: ReadSource,
@@ -120,7 +124,7 @@ async fn sheet_job(
     let table = table.to_owned();
     let made = if is_new { vec![table.clone()] } else { Vec::new() };
     let feed: ReadSource = Box::new(move |packer| sheet.feed(&table, &columns, packer));
-    Ok(ImportJob { target, resume, made, before: &[], feed, show })
+    Ok(ImportJob { target, resume, preamble: made.len(), made, before: &[], feed, show })
 }
 
 async fn file_job(
@@ -132,7 +136,10 @@ async fn file_job(
     let whole = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     let target = ImportTarget::new(client, format!("file {}", whole.display()));
     let versions = [target.pragma("user_version").await?, target.pragma("application_id").await?];
-    let file = file::SqliteFile::open(path, &arguments.exclude, versions)?;
+    let mut file = file::SqliteFile::open(path, &arguments.exclude, versions)?;
+    if target.has_many_writers().await? {
+        file.prepare_for_many_writers()?;
+    }
     if file.locks {
         note(format_args!(
             "note: other programs cannot write to {} until this import ends; after PRAGMA journal_mode = WAL in that \
@@ -170,17 +177,20 @@ async fn file_job(
     let part = move || Some(read.load(Ordering::Relaxed) as f64 / size?.max(1) as f64);
     let show = ImportProgress::new(arguments.json, Box::new(part), resume);
     let made = file.tables().map(str::to_owned).collect();
+    let preamble = file.preamble().count();
     let feed: ReadSource = Box::new(move |packer| file.feed(packer).map(|()| Vec::new()));
-    Ok(ImportJob { target, resume, made, before: &["PRAGMA foreign_keys = OFF"], feed, show })
+    let before = &["PRAGMA foreign_keys = OFF"];
+    Ok(ImportJob { target, resume, made, preamble, before, feed, show })
 }
 
 /// Runs an import, and cleans up if it fails before the first row.
 async fn run_job(mut job: ImportJob, batch: usize, stop: &AtomicBool) -> Outcome {
     let (target, made) = (job.target.clone(), std::mem::take(&mut job.made));
+    let preamble = job.preamble as u64;
     let mut reached = job.resume;
     let ended = transfer(job, batch, stop, &mut reached).await;
     // Views and triggers already imported from a file without rows stay, and the next run resumes after them.
-    if ended.is_err() && reached.rows == 0 && reached.items <= made.len() as u64 {
+    if ended.is_err() && reached.rows == 0 && reached.items <= preamble {
         target.forget_start(reached, &made).await;
     }
     ended

@@ -99,6 +99,15 @@ impl ImportTarget {
         Ok(rows.rows.into_iter().flatten().filter_map(text).collect())
     }
 
+    /// Whether the database has, or once had, many writers.
+    pub async fn has_many_writers(&self) -> Result<bool, Failure> {
+        match self.client.stream().execute("SELECT 1 FROM syncline_writer LIMIT 0", &[]).await? {
+            Ok(_) => Ok(true),
+            Err(error) if error.message.contains("no such table") => Ok(false),
+            Err(error) => Err(refused(&error, "the node's tables cannot be read")),
+        }
+    }
+
     /// A number that a PRAGMA gives.
     pub async fn pragma(&self, name: &str) -> Result<i64, Failure> {
         let rows = self.look(&format!("PRAGMA {name}")).await?;

@@ -2,6 +2,7 @@
 
 mod commands;
 mod import;
+mod import_writers;
 mod nodes;
 mod output;
 mod secrets;
