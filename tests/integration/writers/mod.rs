@@ -1,5 +1,6 @@
 //! Many writers over real stores. `tests/merge` checks the rules themselves.
 
+mod application;
 mod migrations;
 mod outcomes;
 mod rules;
