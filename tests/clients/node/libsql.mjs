@@ -4,7 +4,7 @@
 // extended code that the server sends.
 import assert from "node:assert/strict";
 import { createClient } from "@libsql/client";
-import { authToken, eventually, otherUrl, prefix, refused, restartNode, run, tokenTests, url } from "./harness.mjs";
+import { authToken, eventually, otherUrl, prefix, refused, restartNode, run, tokenTests, url, where } from "./harness.mjs";
 
 let lastAnswer = "";
 const listen = async (request) => {
@@ -39,10 +39,11 @@ const tests = {
         `DROP TABLE IF EXISTS ${prefix}`,
         `CREATE TABLE ${prefix} (id INTEGER PRIMARY KEY, name TEXT UNIQUE, body ANY, n INTEGER CHECK (n < 100), must TEXT NOT NULL DEFAULT 'x')`,
         `CREATE TABLE ${prefix}_child (id INTEGER PRIMARY KEY, parent INTEGER NOT NULL REFERENCES ${prefix}(id) ON DELETE CASCADE)`,
-        `CREATE TABLE ${prefix}_log (what TEXT)`,
+        // Many writers need a key.
+        `CREATE TABLE ${prefix}_log (what TEXT${where === "site" ? ", id INTEGER PRIMARY KEY" : ""})`,
         `CREATE INDEX ${prefix}_n ON ${prefix} (n)`,
         `CREATE VIEW ${prefix}_names AS SELECT name FROM ${prefix}`,
-        `CREATE TRIGGER ${prefix}_added AFTER INSERT ON ${prefix} BEGIN INSERT INTO ${prefix}_log VALUES (new.name); END`,
+        `CREATE TRIGGER ${prefix}_added AFTER INSERT ON ${prefix} BEGIN INSERT INTO ${prefix}_log (what) VALUES (new.name); END`,
       ],
       "write",
     );
@@ -113,8 +114,9 @@ const tests = {
   async errors() {
     const run = (sql) => () => client.execute(sql);
     await client.execute(`INSERT OR IGNORE INTO ${prefix} (id, name) VALUES (1, 'one')`);
+    const [[taken]] = await rows(`SELECT id FROM ${prefix} WHERE name = 'one'`);
     await fails(run(`INSERT INTO ${prefix} (name) VALUES ('one')`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_UNIQUE");
-    await fails(run(`INSERT INTO ${prefix} (id, name) VALUES (1, 'other')`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_PRIMARYKEY");
+    await fails(run(`INSERT INTO ${prefix} (id, name) VALUES (${taken}, 'other')`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_PRIMARYKEY");
     await fails(run(`INSERT INTO ${prefix} (name, must) VALUES ('nn', NULL)`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_NOTNULL");
     await fails(run(`INSERT INTO ${prefix} (name, n) VALUES ('ck', 100)`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_CHECK");
     await fails(run(`INSERT INTO ${prefix}_child (parent) VALUES (4711)`), "SQLITE_CONSTRAINT", "SQLITE_CONSTRAINT_FOREIGNKEY");

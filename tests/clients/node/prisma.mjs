@@ -45,7 +45,7 @@ PRAGMA defer_foreign_keys=OFF;`;
 await run({
   async schema() {
     await script(`DROP TABLE IF EXISTS prisma_thing; DROP TABLE IF EXISTS prisma_person; ${first}`);
-    await script(`INSERT INTO prisma_person (name) VALUES ('ada'); INSERT INTO prisma_thing ("ownerId") VALUES (1);`);
+    await script(`INSERT INTO prisma_person (name) VALUES ('ada'); INSERT INTO prisma_thing ("ownerId") SELECT id FROM prisma_person;`);
     const owners = await db.thing.findMany({ select: { owner: { select: { name: true } } } });
     assert.deepEqual(owners, [{ owner: { name: "ada" } }]);
   },

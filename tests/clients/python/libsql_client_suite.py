@@ -33,8 +33,9 @@ def schema():
         ]
     )
     inserted = db.execute(f"INSERT INTO {T} (name) VALUES (:name)", {"name": "ada"})
-    assert (inserted.rows_affected, inserted.last_insert_rowid) == (1, 1)
-    db.execute(f"INSERT INTO {T}_child (parent) VALUES (1)")
+    assert inserted.rows_affected == 1
+    assert rows(f"SELECT id FROM {T}") == [(inserted.last_insert_rowid,)]
+    db.execute(f"INSERT INTO {T}_child (parent) VALUES (?)", [inserted.last_insert_rowid])
     found = db.execute(f"SELECT id, name AS who FROM {T}")
     assert found.columns == ("id", "who") and found.rows[0]["who"] == "ada"
     assert not any(name.startswith("_syncline") for (name,) in rows("SELECT name FROM sqlite_master"))
@@ -53,7 +54,7 @@ def migration():
         ]
     )
     assert rows(f"SELECT name, age FROM {T}") == [("ada", 36)]
-    assert rows(f"SELECT parent, more FROM {T}_child") == [(1, "new")]
+    assert rows(f"SELECT name, more FROM {T}_child JOIN {T} ON {T}.id = parent") == [("ada", "new")]
 
 
 @check

@@ -90,8 +90,9 @@ impl Suite {
         );
         self.db.execute_batch(&sql).await?;
         assert_eq!(self.insert(&self.db, "ada").await?, 1);
-        assert_eq!(self.db.last_insert_rowid(), 1);
-        self.db.execute(&format!("INSERT INTO {t}_child (parent) VALUES (1)"), ()).await?;
+        let ada = self.db.last_insert_rowid();
+        assert_eq!(column(&self.db, &format!("SELECT id FROM {t}")).await?, [Value::Integer(ada)]);
+        self.db.execute(&format!("INSERT INTO {t}_child (parent) VALUES ({ada})"), ()).await?;
         let tables = column(&self.db, "SELECT name FROM sqlite_master").await?;
         let ours = |v: &Value| matches!(v, Value::Text(name) if name.starts_with("_syncline"));
         assert!(!tables.iter().any(ours), "internal tables do not show");
