@@ -2,9 +2,19 @@
 //!
 //! `./test --long` begins with the last release (`SYNCLINE_PREVIOUS`). Without that, these are rolling restarts.
 
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::thread::{self, JoinHandle};
+
+use serde_json::Value as Json;
+
 use super::assert_verified;
 use super::deployment::{A, B, C, Deployment};
 use crate::support::ports::Ports;
+use crate::support::process::execute;
+use crate::support::program::previous_version;
+use crate::support::{Random, back_off, wait_until};
 
 fn upgrade(preset: &'static str) {
     let mut deployment = Deployment::new(preset, [(); 3].map(|()| Ports::reserve(3)));
@@ -53,4 +63,164 @@ fn under_relay() {
 #[test]
 fn under_writers() {
     upgrade("writers");
+}
+
+/// Each `#` becomes a digit from 1 to 3.
+const COLLIDING: [&str; 6] = [
+    "INSERT INTO items VALUES (#, 'name #', 1, NULL, NULL)",
+    "INSERT OR IGNORE INTO items VALUES (#, NULL, 1, NULL, NULL)",
+    "REPLACE INTO items VALUES (#, 'name #', 1, NULL, NULL)",
+    "UPDATE items SET stock = stock + iif(id = #, 1, -1) WHERE id <= 3",
+    "UPDATE items SET note = #, data = randomblob(4) WHERE id = #",
+    "DELETE FROM items WHERE id = #",
+];
+
+/// A client that writes the same few rows at all writers, and goes on when one is down.
+struct Collisions {
+    acknowledged: Arc<AtomicUsize>,
+    is_stopped: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Collisions {
+    fn start(deployment: &Deployment, mut random: Random) -> Collisions {
+        let writers: Vec<SocketAddr> = deployment.nodes.iter().map(|node| node.listen).collect();
+        let acknowledged = Arc::new(AtomicUsize::new(0));
+        let is_stopped = Arc::new(AtomicBool::new(false));
+        let count = acknowledged.clone();
+        let stop = is_stopped.clone();
+        let thread = thread::spawn(move || {
+            while !stop.load(SeqCst) {
+                for writer in &writers {
+                    let template = random.pick(&COLLIDING).chars();
+                    let sql: String = template
+                        .map(|c| if c == '#' { random.pick(&['1', '2', '3']) } else { c })
+                        .collect();
+                    count.fetch_add(execute(*writer, &sql, &[]).is_ok().into(), SeqCst);
+                }
+                back_off();
+            }
+        });
+        Collisions { acknowledged, is_stopped, thread: Some(thread) }
+    }
+
+    fn wait_for_more(&self) {
+        let goal = self.acknowledged.load(SeqCst) + 20;
+        wait_until("more writes are acknowledged", || self.acknowledged.load(SeqCst) >= goal);
+    }
+}
+
+impl Drop for Collisions {
+    fn drop(&mut self) {
+        self.is_stopped.store(true, SeqCst);
+        self.thread.take().unwrap().join().unwrap();
+    }
+}
+
+/// A restart resets the count of reloads, so this checks it first.
+fn stop(deployment: &mut Deployment, node: usize) {
+    deployment.assert_never_copied(node);
+    deployment.nodes[node].stop();
+}
+
+fn start(deployment: &mut Deployment, node: usize) {
+    deployment.nodes[node].start();
+    deployment.nodes[node].wait_ready();
+}
+
+fn rules(deployment: &Deployment, node: usize) -> Json {
+    deployment.status(node)["writers"]["rules"].take()
+}
+
+fn query(deployment: &Deployment, node: usize, sql: &str) -> Json {
+    execute(deployment.nodes[node].listen, sql, &[]).unwrap()["rows"][0][0]["value"].take()
+}
+
+/// Stops `b` with unconfirmed writes that collide with those of `c`, and starts this version in its place.
+fn upgrade_with_unconfirmed_writes(deployment: &mut Deployment, collisions: &Collisions) {
+    // The stream is at `a`.
+    stop(deployment, A);
+    deployment.write(B, "INSERT INTO items VALUES (10, 'only at b', 1, NULL, NULL)");
+    deployment.write(B, "INSERT INTO items VALUES (11, 'at both', 1, NULL, NULL)");
+    deployment.write(C, "INSERT INTO items VALUES (12, 'at both', 1, NULL, NULL)");
+    collisions.wait_for_more();
+    assert_ne!(deployment.status(B)["writers"]["unconfirmed"], 0);
+    stop(deployment, B);
+    deployment.nodes[B].program = None;
+    start(deployment, B);
+    collisions.wait_for_more();
+    start(deployment, A);
+}
+
+/// `b` closes an account while `c`, which comes later in the stream, pays into it.
+fn assert_half_a_transfer_is_held_whole(deployment: &mut Deployment) {
+    deployment.write(A, "INSERT INTO items (id, stock) VALUES (20, 100), (21, 0)");
+    deployment.wait_equal();
+    let held = deployment.status(A)["held"].as_u64().unwrap();
+    stop(deployment, A);
+    deployment.write(B, "DELETE FROM items WHERE id = 21");
+    deployment.write(C, "UPDATE items SET stock = stock + iif(id = 21, 5, -5) WHERE id >= 20");
+    stop(deployment, C);
+    start(deployment, A);
+    let accounts = "SELECT group_concat(stock) FROM items WHERE id >= 20";
+    wait_until("the account is closed", || query(deployment, A, accounts) == "100");
+    start(deployment, C);
+    wait_until("the transfer is held", || deployment.status(A)["held"] == held + 1);
+    deployment.wait_equal();
+    assert_eq!(query(deployment, A, accounts), "100");
+}
+
+/// A verdict must be the same at every writer, so new rules of merging begin only when all writers have them.
+#[test]
+fn under_writers_whose_writes_collide() {
+    const PLAIN_KEY: &str = "CREATE TABLE plain (id INTEGER PRIMARY KEY)";
+    let mut random = Random::fresh();
+    let mut deployment = Deployment::new("writers", [(); 3].map(|()| Ports::reserve(3)));
+    deployment.create();
+    // Version 0.2.0 does not report its rules.
+    let begins_with_old_rules = previous_version().is_some() && rules(&deployment, A).is_null();
+
+    let mut upgraded = Vec::new();
+    for next in [B, A, C] {
+        let collisions = Collisions::start(&deployment, Random::new(random.number()));
+        collisions.wait_for_more();
+        if next == B {
+            upgrade_with_unconfirmed_writes(&mut deployment, &collisions);
+        } else {
+            stop(&mut deployment, next);
+            deployment.nodes[next].program = None;
+            collisions.wait_for_more();
+            start(&mut deployment, next);
+        }
+        upgraded.push(next);
+        collisions.wait_for_more();
+
+        if upgraded.len() == 3 {
+            // The rules change while writes collide.
+            wait_until("all use the current rules", || {
+                upgraded.iter().all(|node| rules(&deployment, *node) == "current")
+            });
+            collisions.wait_for_more();
+        }
+        drop(collisions);
+        deployment.wait_equal();
+        let names = "SELECT group_concat(name) FROM items WHERE id >= 10";
+        assert_eq!(query(&deployment, next, &format!("{names} AND id < 11")), "only at b");
+        assert_eq!(query(&deployment, next, &format!("{names} AND id > 10")), "at both");
+
+        if upgraded.len() < 3 && begins_with_old_rules {
+            for node in &upgraded {
+                assert_eq!(rules(&deployment, *node), "0.2.0");
+            }
+            let refusal = execute(deployment.nodes[A].listen, PLAIN_KEY, &[]).unwrap_err();
+            assert!(refusal.contains("WRITERS_REFUSED"), "{refusal}");
+        }
+    }
+
+    deployment.write(A, PLAIN_KEY);
+    assert_half_a_transfer_is_held_whole(&mut deployment);
+    for node in [A, B, C] {
+        deployment.assert_never_copied(node);
+        assert_verified(&deployment.nodes[node]);
+    }
 }
