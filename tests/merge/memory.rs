@@ -228,7 +228,7 @@ impl Tables for Memory {
         unreachable!("the schema is fixed")
     }
 
-    fn table_with_orphans(&mut self, _: &[&str]) -> Result<Option<String>> {
+    fn table_with_orphans(&mut self, _: &[&str], _: bool) -> Result<Option<String>> {
         unreachable!("the schema is fixed")
     }
 
