@@ -3,6 +3,7 @@
 //! Each rate includes the time until every writer has merged everything.
 
 use std::net::TcpStream;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OpenFlags};
@@ -24,8 +25,11 @@ const CLIENTS: usize = 64;
 #[derive(clap::Args)]
 pub struct Args {
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state"])]
+    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state", "previous"])]
     only: Vec<Part>,
+    /// The program of the last release, for `previous`.
+    #[arg(long)]
+    previous: Option<PathBuf>,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy)]
@@ -35,6 +39,7 @@ enum Part {
     Galera,
     Visible,
     State,
+    Previous,
 }
 
 /// The `writers` command.
@@ -46,6 +51,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
             Part::Galera => beside_galera(settings),
             Part::Visible => visible(settings),
             Part::State => state(settings),
+            Part::Previous => beside_previous(settings, args.previous.as_deref()),
         }?
         .publish(settings)
     })
@@ -132,6 +138,31 @@ impl Writers {
 fn with_tail(settings: &Settings, rate: f64, wait: impl FnOnce() -> Result<()>) -> Result<f64> {
     let ended = Instant::now();
     wait().map(|()| rate * settings.seconds / (settings.seconds + ended.elapsed().as_secs_f64()))
+}
+
+/// Three writers that all take inserts. Each program goes first in turn.
+fn beside_previous(settings: &Settings, previous: Option<&Path>) -> Result<Row> {
+    let what = "writers: three nodes, 64 connections each";
+    let Some(previous) = previous else {
+        let notes = "skipped: --previous is not given".into();
+        return Ok(Row {
+            what: format!("{what}, beside the last release"),
+            notes,
+            ..Row::default()
+        });
+    };
+    let theirs = Settings { syncline: previous.to_owned(), ..settings.clone() };
+    let rate = |of: &Settings| Writers::start(of, 3)?.rate(settings, 3, &[]);
+    let mut is_ours_first = false;
+    let rates = medians(settings, || {
+        is_ours_first = !is_ours_first;
+        if is_ours_first {
+            return Ok([rate(settings)?, rate(&theirs)?]);
+        }
+        let their_rate = rate(&theirs)?;
+        Ok([rate(settings)?, their_rate])
+    })?;
+    Ok(Row::rates(settings, what, rates, "the last release", "≥ 0.9"))
 }
 
 fn over_http(settings: &Settings) -> Result<Row> {
