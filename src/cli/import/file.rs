@@ -224,9 +224,13 @@ impl SqliteFile {
         for table in &self.tables {
             if let Some(counter) = table.counter {
                 let name = table.name.replace('\'', "''");
-                packer.statement(&format!("DELETE FROM sqlite_sequence WHERE name = '{name}'"))?;
+                // Each statement is right by itself: among many writers, a merge in between may write the entry.
                 packer.statement(&format!(
-                    "INSERT INTO sqlite_sequence (name, seq) VALUES ('{name}', {counter})"
+                    "INSERT INTO sqlite_sequence (name, seq) SELECT '{name}', 0 \
+                     WHERE NOT EXISTS (SELECT 1 FROM sqlite_sequence WHERE name = '{name}')"
+                ))?;
+                packer.statement(&format!(
+                    "UPDATE sqlite_sequence SET seq = {counter} WHERE name = '{name}'"
                 ))?;
             }
         }

@@ -26,6 +26,7 @@ const REFERENCES: &str = "
     CREATE TABLE list (id INTEGER PRIMARY KEY AUTOINCREMENT, before INT UNIQUE REFERENCES list, after INT REFERENCES list,
         head INT NOT NULL REFERENCES list);
     INSERT INTO list SELECT i, nullif(i - 1, 0), nullif(i + 1, 301), 300 FROM n;
+    UPDATE sqlite_sequence SET seq = seq + 7;
     CREATE TABLE ring (shelf TEXT, place INT, next INT NOT NULL, PRIMARY KEY (shelf, place),
         FOREIGN KEY (shelf, next) REFERENCES ring) WITHOUT ROWID;
     INSERT INTO ring SELECT 'top', i, i % 300 + 1 FROM n";
