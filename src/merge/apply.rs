@@ -51,6 +51,7 @@ impl<'a> Applier<'a> {
             place,
             view,
             links,
+            vacated_names: Default::default(),
         };
 
         let applied = match view {

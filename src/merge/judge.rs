@@ -116,7 +116,7 @@ impl<'a> Judge<'a> {
         )?;
         SchemaConflicts.hold_if(
             view.missed_drop(&marks.table),
-            format_args!("the table {table} was made anew meanwhile"),
+            format_args!("the table {table} was dropped meanwhile, and this is another"),
         )
     }
 
@@ -127,7 +127,9 @@ impl<'a> Judge<'a> {
             open.stamps.schema_marks().get(table).into_iter().flat_map(|it| it.columns.values());
         SchemaConflicts.hold_if(
             columns.any(|marks| view.missed_drop(marks)),
-            format_args!("it renames {table}, and a column of that was made anew meanwhile"),
+            format_args!(
+                "it renames {table}, and a column of that was dropped or rewritten meanwhile"
+            ),
         )
     }
 
@@ -158,7 +160,7 @@ impl<'a> Judge<'a> {
                 marks
                     .and_then(|all| all.get(column))
                     .is_some_and(|it| self.view.without_horizon().missed_drop(it)),
-                format_args!("the column {table}.{column} was made anew meanwhile"),
+                format_args!("the column {table}.{column} was dropped or rewritten meanwhile"),
             )?;
         }
         Ok(())

@@ -187,6 +187,8 @@ impl Migration {
             SchemaStep::Alter { objects, .. } => self.alter(open, judge, objects)?,
         }
         self.origins.follow(step);
+        let is_vacated = |name: &&String| self.origins.0.get(*name) != Some(*name);
+        open.vacated_names = self.former.keys().filter(is_vacated).cloned().collect();
         Ok(())
     }
 

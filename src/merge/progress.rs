@@ -46,6 +46,7 @@ pub(crate) struct WriterProgress {
 #[derive(Default, Serialize, Deserialize)]
 struct Annex {
     place_horizon: u64,
+    marks_since: u64,
     has_merged_current: bool,
     /// `seen` and `knows_rules` of each writer, in order.
     writers: Vec<(u64, bool)>,
@@ -62,6 +63,9 @@ pub(crate) struct Progress {
     /// Never falls.
     #[serde(skip)]
     place_horizon: u64,
+    /// So many transactions were merged by version 0.2.0, and have left no marks here.
+    #[serde(skip)]
+    pub(super) marks_since: u64,
     /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
     #[serde(skip)]
     pub has_merged_current: bool,
@@ -80,6 +84,9 @@ impl Progress {
         let (mut progress, annex): (Progress, Annex) =
             stored.as_deref().map(state::decode_with_annex).transpose()?.unwrap_or_default();
         progress.place_horizon = annex.place_horizon;
+        // Version 0.2.0 writes no annex.
+        progress.marks_since =
+            if annex.writers.is_empty() { progress.summary.count } else { annex.marks_since };
         progress.has_merged_current = annex.has_merged_current;
         for (writer, (seen, knows_rules)) in progress.writers.values_mut().zip(annex.writers) {
             writer.seen = seen;
@@ -100,6 +107,7 @@ impl Progress {
         self.has_unsaved_support = false;
         let annex = Annex {
             place_horizon: self.place_horizon,
+            marks_since: self.marks_since,
             has_merged_current: self.has_merged_current,
             writers: self.writers.values().map(|it| (it.seen, it.knows_rules)).collect(),
         };

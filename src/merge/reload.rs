@@ -142,14 +142,21 @@ fn make_equal(tables: &mut dyn Tables, source: &mut dyn Tables) -> Result<()> {
 
 /// Deletes first, so that no unique value is there twice.
 fn make_rows_equal(tables: &mut dyn Tables, source: &mut dyn Tables, table: &str) -> Result<()> {
-    let layout =
-        source.layout(table)?.ok_or_else(|| state::broken(format_args!("{table} has no key")))?;
-    each_row(tables, &layout, |tables, row| match source.get(table, &layout.key_of(&row))? {
-        Some(theirs) if theirs == row => Ok(()),
-        _ => tables.put(table, Some(&row), None),
+    let missing = || state::broken(format_args!("{table} is missing"));
+    let mine = tables.layout(table)?.ok_or_else(missing)?;
+    let theirs = source.layout(table)?.ok_or_else(missing)?;
+    // A UNIQUE index that serves as the key may not be here yet. Then no row can be matched.
+    let has_same_key = mine.key == theirs.key;
+    each_row(tables, &mine, |tables, row| {
+        if has_same_key && source.get(table, &mine.key_of(&row))?.is_some_and(|it| it == row) {
+            return Ok(());
+        }
+        tables.put(table, Some(&row), None)
     })?;
-    each_row(source, &layout, |_, row| match tables.get(table, &layout.key_of(&row))? {
-        Some(_) => Ok(()),
-        None => tables.put_back(table, None, Some(&row)),
+    each_row(source, &theirs, |_, row| {
+        if has_same_key && tables.get(table, &mine.key_of(&row))?.is_some() {
+            return Ok(());
+        }
+        tables.put_back(table, None, Some(&row))
     })
 }

@@ -54,6 +54,8 @@ pub(super) struct OpenTransaction<'a> {
     /// None under the rules of 0.2.0.
     pub view: Option<Viewpoint<'a>>,
     pub links: Links,
+    /// The names whose tables it has dropped or renamed. Their keys are marked at the end, where they have changed.
+    pub vacated_names: BTreeSet<String>,
 }
 
 /// The row that an operation addresses.
@@ -183,7 +185,8 @@ impl OpenTransaction<'_> {
         before: Option<&[Value]>,
         after: Option<&[Value]>,
     ) -> Result<()> {
-        for identity in &layout.identities {
+        let is_refilled = self.vacated_names.contains(&layout.name);
+        for identity in layout.identities.iter().filter(|_| !is_refilled) {
             if let (Some(before), Some(after)) = (before, after)
                 && identity.columns.iter().all(|it| before[it.place] == after[it.place])
             {

@@ -7,15 +7,17 @@ use serde::de::DeserializeOwned;
 use super::Database;
 use crate::acknowledge::Level;
 use crate::change::{Position, Value, ValueRef};
-use crate::dial::timer;
+use crate::dial::{beside, timer};
 use crate::engine::options::Role;
+use crate::engine::sql::program::ClassifiedProgram;
 use crate::engine::state::exchange::{Exchange, PAUSE};
 use crate::engine::state::lock;
-use crate::engine::write::merging::collect::{Submitter, rules};
+use crate::engine::write::merging::collect::{Submitter, rules, stream_needed};
 use crate::error::{Error, Kind, Result};
 use crate::merge::message::{Evidence, Operation, TransactionId, WriterBatch};
 use crate::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::merge::state::{self, DISCARDED, REJECTED, Rejected, WRITERS, rejected_id};
+use crate::queue::TopicKind;
 use crate::store::sqlite::SqliteStore;
 
 /// A list has no more rows of the state, and ends after so many bytes.
@@ -23,9 +25,13 @@ const LISTED: (usize, usize) = (10_000, 256 << 20);
 
 /// How long a client waits for its barrier, unless it names a timeout.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long schema changes wait for a new writer's first contact with the stream, all together.
+const FIRST_CONTACT: Duration = Duration::from_secs(5);
+/// How long the queue may take to show that it is there.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the answer to a held barrier waits for the other writers to pause, and how often it looks.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
-const PAUSE_POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Whether an acknowledged write stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,6 +143,34 @@ impl Database {
         .hint("read again and decide; `syncline held` shows, replays or discards it"))
     }
 
+    /// To be called before a program that changes the schema. Returns whether it has a barrier.
+    pub(super) async fn prepare_migration(&self, program: &ClassifiedProgram) -> Result<bool> {
+        let Some(exchange) = &self.shared().exchange else { return Ok(false) };
+        // Until a new writer has read the stream, it does not know which schemas the others accept.
+        while lock(&exchange.view).writers.is_empty()
+            && exchange.awaited_since.get_or_init(Instant::now).elapsed() < FIRST_CONTACT
+        {
+            timer(POLL_INTERVAL).await;
+        }
+        if !program.renames() {
+            return Ok(false);
+        }
+        self.ensure_stream_answers().await.map(|()| true)
+    }
+
+    /// A link that has just failed is not known to be down yet, and a barrier's client would wait for an outcome that
+    /// stays unknown.
+    async fn ensure_stream_answers(&self) -> Result<()> {
+        let Some(broker) = self.options().replication.queue.clone() else { return Ok(()) };
+        let topic = self.options().topic(TopicKind::Writes);
+        let probe = async move { broker.open(&topic).await?.offsets().await };
+        match beside(async { tokio::time::timeout(PROBE_TIMEOUT, probe).await }).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(stream_needed(error.message())),
+            Err(_) => Err(stream_needed("it does not answer")),
+        }
+    }
+
     /// Waits for the verdict on a rename or rebuild. Only its client can repeat one that is held. The other writers pause
     /// its tables when they read it, so that answer comes once their last writes are here.
     pub(super) async fn wait_for_barrier(
@@ -150,7 +184,7 @@ impl Database {
             (Err(error), Some(exchange)) if error.code() == "WRITE_HELD" => {
                 wait_for_pause(exchange).await;
                 let seconds = (PAUSE - PAUSE_TIMEOUT).as_secs();
-                Err(error.hint(format!("repeat it within {seconds} s, while the other writers leave its tables alone; then `syncline held discard` this try")))
+                Err(error.hint(format!("repeat it within {seconds} s, with a new Idempotency-Key if it had one, while the other writers leave its tables alone; then `syncline held discard` this try")))
             }
             (confirmed, _) => confirmed,
         }
@@ -192,7 +226,7 @@ async fn wait_for_pause(exchange: &Exchange) {
         connected.any(|(_, progress, _)| progress.seen < place)
     };
     while is_behind() && began.elapsed() < PAUSE_TIMEOUT {
-        timer(PAUSE_POLL).await;
+        timer(POLL_INTERVAL).await;
     }
 }
 

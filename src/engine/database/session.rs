@@ -336,6 +336,8 @@ impl Session {
             };
         };
         check_request(&program, options)?;
+        let has_barrier = program.kinds.contains(&StatementKind::Schema)
+            && Box::pin(self.database.prepare_migration(&program)).await?;
         let caller = self.stream.caller.as_deref();
         let request =
             options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
@@ -361,6 +363,7 @@ impl Session {
         if transaction.is_none() {
             self.began_at = asked;
         }
+        let may_repeat_barrier = has_barrier && request.is_some();
         let options = JobOptions {
             system: self.system.take(),
             level,
@@ -396,7 +399,10 @@ impl Session {
             TransactionAfter::Open(id) => Some(SessionTransaction::Writing(id)),
             TransactionAfter::Aborted => Some(SessionTransaction::Lost(transaction_aborted)),
         };
-        for barrier in std::mem::take(&mut self.stream.barriers) {
+        let mut barriers = std::mem::take(&mut self.stream.barriers);
+        // A stored answer is that of the local commit, which may have been held since.
+        barriers.extend(outcome.receipt.filter(|_| may_repeat_barrier));
+        for barrier in barriers {
             Box::pin(self.database.wait_for_barrier(barrier, answer_demand.timeout)).await?;
         }
         if let Some(receipt) = outcome.receipt {

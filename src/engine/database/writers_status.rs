@@ -129,7 +129,7 @@ impl Database {
         let is_confirmed = *exchange.confirmed.borrow() >= self.position().version;
         Some(WritersStatus {
             merged: me.summary.count,
-            unconfirmed: me.unconfirmed,
+            unconfirmed: me.unconfirmed + self.position().version.0.saturating_sub(me.collected.0),
             digest: Digest(me.rows).to_string(),
             equal: is_confirmed
                 && !is_cut_off

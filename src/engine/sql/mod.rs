@@ -3,6 +3,7 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `program` | statements with conditions, and their outcomes |
+//! | `rebuilds` | the renames and table rebuilds in a program |
 //! | `stream` | a client's settings and counters, apart from any connection |
 //! | `stream_state` | the same, serialized for forwarding |
 //! | `read_options` | the consistency that a read asks for |
@@ -11,6 +12,7 @@
 pub(super) mod fence;
 pub(super) mod program;
 pub(super) mod read_options;
+mod rebuilds;
 pub(super) mod rights;
 pub(super) mod snapshot;
 pub(super) mod stream;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
@@ -32,6 +32,8 @@ pub(crate) struct MergeView {
     /// Its transactions are judged by the rules of 0.2.0.
     pub is_legacy: bool,
     pub unconfirmed: u64,
+    /// The own log's later commits are clients', and not counted above.
+    pub collected: Version,
     /// Transactions that lost, and wait for an operator.
     pub held: u64,
     /// The address of another writer that runs under this one's name.
@@ -59,6 +61,8 @@ pub(crate) struct Exchange {
     pub confirmed: watch::Sender<Version>,
     /// Set from a start until this writer has read the stream to its end, or is tired of waiting for that.
     pub is_starting: watch::Sender<bool>,
+    /// When a schema change first had to wait for the first contact with the stream.
+    pub awaited_since: OnceLock<Instant>,
     pub is_backlog_full: AtomicBool,
     clock: AtomicU64,
     /// Tables that another writer wants to rebuild, and when that began.

@@ -143,7 +143,15 @@ impl<'a> Runner<'a> {
             };
         }
         let mut outcomes: Vec<StepOutcome> = Vec::with_capacity(program.steps.len());
-        for (step, kind) in program.iter() {
+        let is_one_of_many = self.leader.shared().exchange.is_some() && self.request.is_none();
+        let rebuilds = if is_one_of_many { program.rebuilds() } else { Vec::new() };
+        let mut open_rebuild = None;
+        for (place, (step, kind)) in program.iter().enumerate() {
+            if let Some(rebuild) = rebuilds.iter().find(|steps| *steps.start() == place)
+                && self.begin_rebuild()?
+            {
+                open_rebuild = Some(rebuild);
+            }
             let mut outcome = self.conditional(step, kind, &outcomes)?;
             if let Err(error) = self.stream.leave(&context) {
                 outcome = StepOutcome::Failed(error);
@@ -152,8 +160,47 @@ impl<'a> Runner<'a> {
                 self.answers.push(&outcome);
             }
             outcomes.push(outcome);
+            if let Some(rebuild) = open_rebuild.take_if(|steps| *steps.end() == place) {
+                self.end_rebuild(&mut outcomes[rebuild.clone()])?;
+            }
         }
         Ok(outcomes)
+    }
+
+    /// Opens a transaction for one of the program's [rebuilds](ClassifiedProgram::rebuilds), unless the client has one.
+    fn begin_rebuild(&mut self) -> Result<bool, GroupAbort> {
+        if self.transaction.is_some() || self.is_aborted {
+            return Ok(false);
+        }
+        match self.control(&Control::Begin(Begin::Immediate)) {
+            Ok(_) => Ok(true),
+            // The first statement meets the same refusal.
+            Err(Stop::Step(_)) => Ok(false),
+            Err(Stop::Group(abort)) => Err(abort),
+        }
+    }
+
+    /// Commits the steps that have succeeded. If that is refused, or they were rolled back, all of them fail.
+    fn end_rebuild(&mut self, outcomes: &mut [StepOutcome]) -> Result<(), GroupAbort> {
+        let mut failure = None;
+        if self.transaction.is_some() {
+            let Err(stop) = self.commit_transaction() else { return Ok(()) };
+            let undone =
+                if self.transaction.take().is_some() { self.undo_for(stop) } else { Err(stop) };
+            match undone {
+                Err(Stop::Group(abort)) => return Err(abort),
+                Err(Stop::Step(error)) => failure = Some(error),
+                Ok(_) => unreachable!("it returns the reason"),
+            }
+        }
+        self.is_aborted = false;
+        for outcome in outcomes.iter_mut() {
+            if let StepOutcome::Failed(error) = std::mem::replace(outcome, StepOutcome::Skipped) {
+                failure.get_or_insert(error);
+            }
+        }
+        outcomes[0] = StepOutcome::Failed(failure.unwrap_or_else(transaction_aborted));
+        Ok(())
     }
 
     fn system_write(&mut self, system: &SystemWrite) -> Stepped {

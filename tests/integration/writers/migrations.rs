@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 
+use syncline::change::RequestId;
 use syncline::engine::RequestOptions;
 
 use crate::support::brokers::finish;
@@ -21,6 +22,11 @@ fn rebuild(select: &str) -> String {
         "PRAGMA foreign_keys = OFF; BEGIN; CREATE TABLE new_people (id INTEGER PRIMARY KEY, mail NOT NULL, age);
         INSERT INTO new_people SELECT {select} FROM people; DROP TABLE people; ALTER TABLE new_people RENAME TO people; COMMIT"
     )
+}
+
+/// The same steps without a transaction.
+fn as_prisma(rebuild: &str) -> String {
+    rebuild.replace("BEGIN;", "").replace("; COMMIT", "")
 }
 
 fn begin_case(writers: &Writers) {
@@ -56,6 +62,8 @@ fn a_write_that_comes_after_a_step_applies_only_where_its_names_mean_the_same() 
     let writers = Writers::start();
     let anew = "ALTER TABLE people DROP mail; ALTER TABLE people ADD mail";
     let recreate = "BEGIN; DROP TABLE pets; DROP TABLE people; CREATE TABLE people (id INTEGER PRIMARY KEY, mail, age); COMMIT";
+    let copy_back = "PRAGMA foreign_keys = OFF; BEGIN; CREATE TABLE copy AS SELECT * FROM people; DROP TABLE people;
+        CREATE TABLE people (id INTEGER PRIMARY KEY, mail, age); INSERT INTO people SELECT * FROM copy; DROP TABLE copy; COMMIT";
     let set_mail = "UPDATE people SET mail = 'x' WHERE id = 2";
     let set_age = "UPDATE people SET age = 41 WHERE id = 2";
     let insert = "INSERT INTO people VALUES (3, 'o', 50)";
@@ -74,6 +82,8 @@ fn a_write_that_comes_after_a_step_applies_only_where_its_names_mean_the_same() 
         (rebuild("*"), set_mail, ALL, "1 m 30, 2 x 40", 0),
         (rebuild("*"), insert, ALL, "1 m 30, 2 n 40, 3 o 50", 0),
         (rebuild("*"), adopt, pets, "2", 0),
+        (as_prisma(&rebuild("*")), insert, ALL, "1 m 30, 2 n 40, 3 o 50", 0),
+        (copy_back.into(), set_mail, ALL, "1 m 30, 2 x 40", 0),
         (rebuild("id, mail, age * 12"), insert, ALL, "1 m 360, 2 n 480", 1),
         (rebuild("3 - id, mail, age"), adopt, pets, "1", 1),
         (rebuild("id * id, mail, age"), "DELETE FROM people WHERE id = 2", ALL, "1 m 30, 4 n 40", 1),
@@ -94,18 +104,19 @@ fn a_rename_needs_the_stream_and_a_rebuild_keeps_the_foreign_keys() {
     let writers = Writers::start();
     begin_case(&writers);
     assert!(writers.refusal(A, &rebuild("id + 2, mail, age")).contains("FOREIGN KEY"));
-    // Prisma sends the same steps without a transaction.
-    let loose = |select| rebuild(select).replace("BEGIN;", "").replace("; COMMIT", "");
-    writers[A].sql(&loose("*"));
-    assert!(writers.refusal(A, &loose("id + 2, mail, age")).contains("FOREIGN KEY"));
+    assert!(writers.refusal(A, &as_prisma(&rebuild("id + 2, mail, age"))).contains("FOREIGN KEY"));
+
+    // Statement by statement, the rows are checked when their parent is back.
+    writers[A].sql("CREATE TABLE new_people (id INTEGER PRIMARY KEY, mail, age); INSERT INTO new_people SELECT id + 2, mail, age FROM people");
+    writers[A].sql("PRAGMA foreign_keys = OFF; DROP TABLE people");
+    assert!(writers.refusal(A, "ALTER TABLE new_people RENAME TO people").contains("FOREIGN KEY"));
     writers[A].sql("UPDATE new_people SET id = id - 2; ALTER TABLE new_people RENAME TO people");
     writers.wait_merged();
 
     writers.queue.lies().cut_off = vec!["a"];
-    wait_until("it misses the stream", || {
-        writers[A].status().queue.is_some_and(|it| it.problem.is_some())
-    });
     assert!(writers.refusal(A, "ALTER TABLE people RENAME TO folk").contains("STREAM_NEEDED"));
+    assert!(writers.refusal(A, &as_prisma(&rebuild("*"))).contains("STREAM_NEEDED"));
+    assert!(writers.text(A, "SELECT * FROM new_people").contains("no such table"));
     assert_eq!(writers.text(A, ALL), "1 m 30, 2 n 40");
 }
 
@@ -127,10 +138,15 @@ fn a_rebuild_of_a_busy_table_succeeds_at_the_second_try_and_loses_no_row() {
             inserted
         });
         // The first try may be lucky.
-        let failed = (0..50).find_map(|_| writers[A].try_sql(&rebuild("*"), &options).err());
-        let second = writers[A].try_sql(&rebuild("*"), &options);
+        let with_key = |sequence| {
+            let request = Some(RequestId { client: "migrate".into(), sequence });
+            writers[A].try_sql(&rebuild("*"), &RequestOptions { request, ..options.clone() })
+        };
+        let failed = (0..50).find(|key| with_key(*key).is_err_and(|it| it.code() == "WRITE_HELD"));
+        let second = writers[A].try_sql(&as_prisma(&rebuild("*")), &options);
         is_over.store(true, SeqCst);
-        assert_eq!(failed.expect("no try met an insert").code(), "WRITE_HELD");
+        let repeated = with_key(failed.expect("no try met an insert"));
+        assert_eq!(repeated.unwrap_err().code(), "WRITE_HELD");
         second.unwrap();
         inserting.join().unwrap()
     });

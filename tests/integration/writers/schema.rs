@@ -72,8 +72,8 @@ fn schema_steps_run_at_their_place_and_columns_are_matched_by_name() {
 }
 
 #[test]
-fn ordinary_schemas_are_merged() {
-    let writers = Writers::start();
+fn ordinary_schemas_are_merged_and_copied() {
+    let mut writers = Writers::start();
     writers[A].sql(
         "CREATE TABLE staff (id INTEGER PRIMARY KEY, store REFERENCES stores DEFERRABLE INITIALLY DEFERRED);
         CREATE TABLE stores (code TEXT PRIMARY KEY, manager NOT NULL REFERENCES staff);
@@ -95,6 +95,13 @@ fn ordinary_schemas_are_merged() {
     assert_eq!(writers.text(C, joined), "a 2, b 2");
     assert_eq!(writers.text(C, "SELECT * FROM links ORDER BY a, b"), "1 1 b, 2 a 0, 2 b 0");
     assert_eq!((writers[C].status().held, writers.reloads()), (0, 0));
+
+    // A new writer finds nothing of this in the stream.
+    let end = writers.queue.end();
+    writers.queue.lies().oldest = end;
+    writers.add(|_| ());
+    writers.wait_equal();
+    assert_eq!(writers.reloads(), 1);
 }
 
 #[test]

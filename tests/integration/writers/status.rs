@@ -205,7 +205,8 @@ fn explain_lists_all_that_writers_would_refuse_in_a_file() {
         CREATE TABLE codes (code TEXT PRIMARY KEY); INSERT INTO codes VALUES (NULL);
         CREATE TABLE eggs (id INT NOT NULL PRIMARY KEY, hen REFERENCES hens);
         CREATE TABLE hens (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs);
-        CREATE TABLE meals (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs)",
+        CREATE TABLE meals (id INT NOT NULL PRIMARY KEY, egg REFERENCES eggs);
+        PRAGMA foreign_keys = OFF; INSERT INTO meals VALUES (1, 7)",
     )
     .unwrap();
     let before = std::fs::read(&path).unwrap();
@@ -213,7 +214,8 @@ fn explain_lists_all_that_writers_would_refuse_in_a_file() {
     let tables = |line: &str| serde_json::from_str::<Json>(line).unwrap()["tables"].to_string();
     let mut tables: Vec<_> = said.lines().map(tables).collect();
     tables.sort();
-    let expected = json!([["codes"], ["log"], ["plain"], ["search"], ["search_history"]]);
+    let expected =
+        json!([["codes"], ["log"], ["meals"], ["plain"], ["search"], ["search_history"]]);
     assert_eq!((exit, format!("[{}]", tables.join(","))), (1, expected.to_string()));
     assert!(std::fs::read(&path).unwrap() == before);
 

@@ -188,12 +188,17 @@ pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) ->
     if store.unit().is_barrier
         && let Some(problem) = &lock(&shared.queue).problem
     {
-        let message = format!("a rename or rebuild needs the stream, which is away: {problem}");
-        return Err(Error::retry("STREAM_NEEDED", message).hint(
-            "nothing was changed; repeat it when `syncline status` shows the queue as connected",
-        ));
+        return Err(stream_needed(problem));
     }
     Ok(at)
+}
+
+pub(in crate::engine) fn stream_needed(why: &str) -> Error {
+    Error::retry(
+        "STREAM_NEEDED",
+        format!("a rename or rebuild needs the stream, which is away: {why}"),
+    )
+    .hint("nothing was renamed; repeat it when `syncline status` shows the queue as connected")
 }
 
 /// Makes an own transaction as any other writer will make it. Then it can be undone, and it is refused here if it would

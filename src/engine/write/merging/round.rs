@@ -148,6 +148,7 @@ fn announce(shared: &Shared, exchange: &Exchange, merger: &mut Merger, store: &m
         newest: progress.newest(),
         is_legacy,
         unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
+        collected: store.position().version,
         held: store.row_count(REJECTED),
         namesake: agreement.namesake().map(str::to_owned),
         unmatched_rules: rules(shared).unmatched(|| store.mergeable_columns()),

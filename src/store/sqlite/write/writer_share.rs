@@ -134,6 +134,19 @@ pub(crate) fn refusals_of_file(file: &Connection) -> Result<Vec<SchemaRefusal>> 
     let schema = Schema::load(db)?;
     let mut refusals = schema_refusals(db, &schema)?;
     refusals.extend(key_refusals(db, &schema)?);
+    for key in foreign_keys(db, &schema)?.iter().filter(|key| reference_refusal(key).is_none()) {
+        if db.query_i64(&key.orphans(), &[])?.is_some() {
+            let what = format!(
+                "rows of {} that refer to missing rows of {}",
+                key.child.name, key.parent_name
+            );
+            refusals.push(SchemaRefusal::of(
+                &key.child.name,
+                what,
+                "`PRAGMA foreign_key_check` lists them",
+            ));
+        }
+    }
     Ok(refusals)
 }
 
