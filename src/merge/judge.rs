@@ -201,7 +201,7 @@ impl<'a> Judge<'a> {
         )
     }
 
-    /// An insert meets a row. Where it cannot join it, the database refuses it and names the constraint.
+    /// An insert meets a row.
     fn join(
         &mut self,
         open: &mut OpenTransaction<'_>,
@@ -214,7 +214,10 @@ impl<'a> Judge<'a> {
         let adds = row.is_counter() && !self.is_unsure(open, &row.layout.name);
         let repeats = evidence.ignores(index) && is_same(new, current);
         if !adds && !repeats {
-            return open.insert(row.layout, None, new);
+            let Layout { name, columns, key, .. } = row.layout;
+            let key: Vec<_> =
+                key.iter().map(|column| format!("{name}.{}", columns[*column])).collect();
+            return Err(refusal(format_args!("UNIQUE constraint failed: {}", key.join(", "))));
         }
 
         // The trigger, or the application, has counted this row as a new one.
