@@ -45,8 +45,11 @@ fn waiters_are_served_in_order_and_one_that_comes_back_goes_last() {
     let (database, served) =
         (&Database::open(options(dir.path())).unwrap(), &Mutex::new(Vec::new()));
     let first = take(database, "job", "first", LONG);
+    // A waiter may learn of its release so late that the next one is back in the line before it.
+    let asked = &Mutex::new(Vec::new());
     let waiter = |n: usize| async move {
         for _ in 0..3 {
+            asked.lock().unwrap().push(n);
             let LockOutcome::Acquired(lock) =
                 database.acquire_lock("job", &n.to_string(), LONG, LONG).await.unwrap()
             else {
@@ -70,7 +73,8 @@ fn waiters_are_served_in_order_and_one_that_comes_back_goes_last() {
     };
     wait(futures_util::future::join(join_all((0..12).map(waiter)), holder));
     let (owners, tokens): (Vec<_>, Vec<_>) = served.lock().unwrap().iter().copied().unzip();
-    assert_eq!(owners, (0..36).map(|n| n % 12).collect::<Vec<_>>());
+    assert_eq!(owners[..12], (0..12).collect::<Vec<_>>());
+    assert_eq!(owners, *asked.lock().unwrap());
     assert!(tokens.is_sorted_by(|a, b| a < b));
 }
 
