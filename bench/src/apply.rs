@@ -71,7 +71,6 @@ fn backlog(settings: &Settings, backlog: Backlog, copy: Copy) -> Result<()> {
         ours: format!("{} rows", per_second(our_rate)),
         baseline: format!("{} plain rows in 1,000s ({copy})", per_second(base_rate)),
         ratio: Some(our_rate / base_rate),
-        asked: if size == 1 { "≥ 124,000/s" } else { "≥ 0.60" }.into(),
         notes: format!("backlog of {rows} rows; {:.2} of plain in a file", our_rate / file_rate),
     };
     row.publish(settings)

@@ -96,7 +96,6 @@ fn concurrent(settings: &Settings, groups: &GroupSizes, clients: usize) -> Resul
         ours: per_second(our_rate),
         baseline: format!("{} plain groups", per_second(base_rate)),
         ratio: Some(our_rate / base_rate),
-        asked: "≥ 0.50".into(),
         notes: format!(
             "mean group {:.0} (baseline {:.0}); {}; plain {}; PostgreSQL {}",
             size(&ours),
@@ -146,7 +145,6 @@ fn bulk(settings: &Settings, rows: usize) -> Result<()> {
         ours: format!("{} rows", per_second(arrays)),
         baseline: format!("{} rows COPY (binary)", per_second(copy)),
         ratio: Some(arrays / copy),
-        asked: "report".into(),
         notes: "both plain tokio-postgres, in one transaction".into(),
     };
     row.publish(settings)

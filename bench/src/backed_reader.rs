@@ -58,7 +58,6 @@ pub fn reads(settings: &Settings) -> Result<()> {
         ours: per_second(ours),
         baseline: format!("{} prepared, over TCP", per_second(base)),
         ratio: Some(ours / base),
-        asked: "no query for a read".into(),
         notes: format!(
             "in {} s the server had {} statements of a reader that looked every 0.5 s and served \
              nothing, {} of one that served {} reads",
@@ -123,7 +122,6 @@ pub fn start(settings: &Settings, rows: usize) -> Result<()> {
         ours: format!("{ours:.2} s"),
         baseline: format!("{base:.2} s COPY … TO STDOUT"),
         ratio: Some(base / ours),
-        asked: "report".into(),
         notes: format!("{:.1} times as long as COPY alone", ours / base),
     };
     row.publish(settings)?;
@@ -134,8 +132,7 @@ pub fn start(settings: &Settings, rows: usize) -> Result<()> {
         ),
         ours: format!("{rebuilt:.0} MiB"),
         baseline: format!("{data:.0} MiB data (SQLite's pages)"),
-        ratio: Some(rebuilt / data),
-        asked: "at most twice the data and 64 MiB".into(),
+        ratio: Some(data / rebuilt),
         notes: format!(
             "{loaded:.0} MiB after the start, {empty:.0} MiB on an empty table; beyond twice the data: \
              {:.0} MiB",

@@ -47,7 +47,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         ours: format!("{} rows", per_second(ours)),
         baseline: format!("{} rows rusqlite, reading", per_second(base)),
         ratio: Some(ours / base),
-        asked: "bounded memory".into(),
         notes: format!(
             "peak memory of the node {peak:.0} MiB, {before:.0} MiB before; {:.0} MiB of JSON",
             bytes as f64 / f64::from(1 << 20)

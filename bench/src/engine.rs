@@ -110,7 +110,7 @@ fn alone(settings: &Settings, groups: &GroupSizes) -> Result<()> {
         taken.logged.push(plain_loop(settings, true)?);
     }
     let what = format!("engine: 1 writer, {}", settings.sync_label());
-    publish(settings, what, "plain loop", taken, "≥ 0.90")
+    publish(settings, what, "plain loop", taken)
 }
 
 /// Many writers against the dumb group committer.
@@ -128,21 +128,14 @@ fn concurrent(
     }
     let label = settings.sync_label();
     let what = format!("engine: {clients} writers ({}), {label}", drive.as_str());
-    publish(settings, what, "plain groups", taken, "≥ 0.75")
+    publish(settings, what, "plain groups", taken)
 }
 
-fn publish(
-    settings: &Settings,
-    what: String,
-    baseline: &str,
-    mut taken: Taken,
-    asked: &str,
-) -> Result<()> {
+fn publish(settings: &Settings, what: String, baseline: &str, mut taken: Taken) -> Result<()> {
     let rate = |samples: &[Sample]| median(&samples.iter().map(|s| s.rate).collect::<Vec<_>>());
     let Taken { ours, base, logged } = &mut taken;
     let (our_rate, base_rate, logged_rate) = (rate(ours), rate(base), rate(logged));
     let mut latencies = pooled(ours);
-    let tail = latencies.quantile(0.999) / latencies.quantile(0.5).max(1e-9);
     println!("{what}: groups of ours {}", histogram(ours));
     println!("{what}: groups of {baseline} {}", histogram(base));
     println!("{what}: latency of {baseline} {}", pooled(base).summary());
@@ -151,14 +144,12 @@ fn publish(
         ours: per_second(our_rate),
         baseline: format!("{} {baseline}", per_second(base_rate)),
         ratio: Some(our_rate / base_rate),
-        asked: asked.into(),
         notes: format!(
-            "groups {} (baseline {}); {}; p99.9/p50 {tail:.1}; baseline with a log {}, {:.2} of it",
+            "groups {} (baseline {}); {}; the baseline with a log {}",
             typical_group(ours),
             typical_group(base),
             latencies.summary(),
             per_second(logged_rate),
-            logged_rate / base_rate,
         ),
     };
     row.publish(settings)

@@ -48,7 +48,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         ours: format!("{} rows", per_second(ours)),
         baseline: format!("{} rows, plain SQLite", per_second(base)),
         ratio: Some(ours / base),
-        asked: String::new(),
         notes: format!(
             "gunzip and CSV in both; transactions of {} rows in the baseline",
             args.batch

@@ -10,9 +10,10 @@
 //! | `apply` | a reader with a backlog of commits of one row, and of a thousand | plain SQLite in transactions of 1,000 rows |
 //! | `postgres` | a writer and a reader over PostgreSQL | plain tokio-postgres; `COPY … TO STDOUT` |
 //! | `leader` | a leader and a follower with disks of their own | PostgreSQL and MariaDB with a synchronous replica; copying the file |
-//! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members; the last release |
+//! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
+//! | `previous` | `quorum`, `relay` and `writers` | another version of Syncline |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
@@ -51,8 +52,10 @@ mod load;
 mod mariadb;
 mod node;
 mod paced;
+mod page;
 mod plain;
 mod postgres;
+mod previous;
 mod read;
 mod reader;
 mod relay;
@@ -156,6 +159,8 @@ enum Bench {
     Relay(relay::Args),
     /// Many writers.
     Writers(writers::Args),
+    /// This program beside another version of it.
+    Previous(previous::Args),
     /// Comparing and syncing two databases.
     Sync(sync::Args),
     /// A CSV file into a node.
@@ -164,6 +169,8 @@ enum Bench {
     Report(report::Args),
     /// Machine facts, for the head of the table.
     Facts,
+    /// Prints the page of results, from the rows that the other commands wrote.
+    Page(page::Args),
     /// Part: sends requests over keep-alive connections and counts the answers.
     Load(load::Args),
     /// Part: answers every pipeline with the same bytes.
@@ -203,10 +210,12 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Cluster(args) => cluster::run(settings, &args),
         Bench::Relay(args) => relay::run(settings, &args),
         Bench::Writers(args) => writers::run(settings, &args),
+        Bench::Previous(args) => previous::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),
         Bench::Facts => facts::run(settings),
+        Bench::Page(args) => page::run(settings, &args),
         Bench::Load(args) => load::run(&args),
         Bench::Constant(args) => constant::run(&args),
         Bench::Reader(args) => reader::run(&args),

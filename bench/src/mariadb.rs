@@ -1,7 +1,8 @@
 //! A private MariaDB with one semi-synchronous replica, or three under Galera, and mariadb-slap against it.
 //!
-//! The primary syncs its redo log and its binary log at each commit. The replica applies without a
-//! sync, and [`RELAY_SYNCS`] says whether it syncs before it confirms.
+//! The primary syncs its redo log and its binary log at each commit. The replica confirms and applies
+//! without a sync, as by default. With `sync_relay_log = 1` it syncs each event singly, which is too
+//! slow to be a fair baseline.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -11,10 +12,6 @@ use crate::node::{Process, free_address, wait_until};
 use crate::postgres::{checked, is_root, number_after};
 use crate::workload::BODY;
 use crate::{Result, Settings};
-
-/// Values of `sync_relay_log`, with their labels. Only the first has a confirmed commit on both
-/// disks, but it syncs each event singly, which is very slow. The second is MariaDB's default.
-pub const RELAY_SYNCS: [(u32, &str); 2] = [(1, "replica syncs"), (10_000, "replica does not sync")];
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -67,11 +64,6 @@ impl MariaDb {
         primary.sql(CREATE)?;
         let version = primary.sql("SELECT substring_index(version(), '-', 1)")?;
         Ok(MariaDb { primary, replica, version })
-    }
-
-    /// Makes the replica sync its relay log after so many events.
-    pub fn sync_relay_log(&self, events: u32) -> Result<()> {
-        self.replica.sql(&format!("SET GLOBAL sync_relay_log = {events}")).map(drop)
     }
 
     /// Inserts about `rows` rows, each in a transaction of its own, and returns rows a second.

@@ -35,7 +35,6 @@ pub fn run(settings: &Settings) -> Result<()> {
         ours: per_second(ours),
         baseline: format!("{} prepared rusqlite", per_second(base)),
         ratio: Some(ours / base),
-        asked: "≥ 0.67 (at most 1.5 times the time)".into(),
         notes: format!("{:.2} µs against {:.2} µs", 1e6 / ours, 1e6 / base),
     };
     row.publish(settings)

@@ -1,15 +1,16 @@
 //! A leader and a destination, joined by a NATS server with its defaults.
 //!
-//! The backlog is written while NATS is away, and is timed from its first commit at the destination to its last. The
-//! baseline stores one row's bytes as each message, without waiting for acknowledgements, and does not read them.
+//! The backlog is written while NATS is away. Both nodes then stop, so that no pause before a reconnection is measured,
+//! and the time runs from their start until the destination has the last commit. The baseline
+//! stores one row's bytes as each message, without waiting for acknowledgements, and does not read them.
 
 #[path = "../../tests/brokers/process.rs"]
 mod process;
 
 use std::io::{BufWriter, Write};
 use std::net::TcpStream;
-use std::path::PathBuf;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use syncline::queue::{Queue, Topic, TopicKind, broker};
 
@@ -17,7 +18,7 @@ use crate::leader::member::{Files, LONG, Member, SHORT};
 use crate::leader::traffic::Traffic;
 use crate::leader::visible::probe;
 use crate::node::{Process, free_address, wait_until};
-use crate::table::{Row, count, medians, per_second};
+use crate::table::{Latencies, Row, count, medians, per_second};
 use crate::workload::BODY;
 use crate::{Result, Settings};
 
@@ -32,20 +33,34 @@ pub struct Args {
     brokers: PathBuf,
 }
 
-struct Relay {
+pub struct Relay {
     east: Member,
     west: Member,
-    nats: Option<Process>,
+    nats: Process,
     port: u16,
     dir: tempfile::TempDir,
 }
 
+/// How soon commits show at the destination.
+pub struct Visible {
+    /// From the leader's answer to the first read that shows the commit.
+    pub delays: Latencies,
+    /// The same read again.
+    reads: Latencies,
+    /// Commits a second meanwhile.
+    load: f64,
+}
+
+fn start_nats(args: &Args, dir: &Path, port: u16) -> Result<Process> {
+    let nats = Process(process::command("nats", &args.brokers, dir, [port, 0], "").spawn()?);
+    wait_until("NATS", SHORT, || Ok(TcpStream::connect(("127.0.0.1", port)).is_ok()))?;
+    Ok(nats)
+}
+
 impl Relay {
-    fn start(settings: &Settings, args: &Args) -> Result<Relay> {
+    pub fn start(settings: &Settings, args: &Args) -> Result<Relay> {
         let (dir, port) = (settings.fresh_dir()?, free_address()?.port());
-        let nats = Some(Process(
-            process::command("nats", &args.brokers, dir.path(), [port, 0], "").spawn()?,
-        ));
+        let nats = start_nats(args, dir.path(), port)?;
         let database = format!("preset = 'relay'\nqueue = 'nats://127.0.0.1:{port}'\n");
         let east = Files::new(settings, "", &database)?.start(settings)?;
         let west = Files::new(
@@ -59,22 +74,37 @@ impl Relay {
         Ok(Relay { east, west, nats, port, dir })
     }
 
-    /// Commits a second.
-    fn backlog(&mut self, args: &Args) -> Result<f64> {
-        self.nats.take().map(Process::terminate).transpose()?;
-        let before = self.west.version()?;
-        Traffic::start(&self.east, 256, None)?.stop_at(args.backlog)?;
-        if self.west.version()? != before {
-            return Err("commits arrived without the queue".into());
+    /// Probes for so long, under a load of 2,000 commits a second.
+    pub fn visible(&self, duration: Duration) -> Result<Visible> {
+        let traffic = Traffic::start(&self.east, 16, Some(2000.0))?;
+        let [delays, reads] = probe(&self.east, &self.west, duration)?;
+        Ok(Visible { delays, reads, load: traffic.stop()? })
+    }
+
+    /// Returns the restarted relay, and commits a second.
+    pub fn backlog(self, settings: &Settings, args: &Args) -> Result<(Relay, f64)> {
+        let Relay { east, west, nats, port, dir } = self;
+        west.catch_up_with(&east)?;
+        let before = west.version()?;
+        let west = west.stop()?;
+        nats.terminate()?;
+        Traffic::start(&east, 256, None)?.stop_at(args.backlog)?;
+        let address = east.node.address;
+        let east = east.stop()?;
+        let nats = start_nats(args, dir.path(), port)?;
+
+        let started = Instant::now();
+        let east = east.start_at(settings, address)?;
+        let west = west.start(settings)?;
+        west.catch_up_with(&east)?;
+        let rate = (west.version()? - before) as f64 / started.elapsed().as_secs_f64();
+
+        west.ensure_equals(&east)?;
+        let rungs = west.rungs()?;
+        if !["", "incremental"].contains(&rungs.as_str()) {
+            return Err(format!("the backlog went past the queue, by {rungs}").into());
         }
-        self.nats = Some(Process(
-            process::command("nats", &args.brokers, self.dir.path(), [self.port, 0], "").spawn()?,
-        ));
-        wait_until("the first commits", SHORT, || Ok(self.west.version()? > before))?;
-        let (first, started) = (self.west.version()?, Instant::now());
-        self.west.catch_up_with(&self.east)?;
-        let rate = (self.west.version()? - first) as f64 / started.elapsed().as_secs_f64();
-        self.west.ensure_equals(&self.east).map(|()| rate)
+        Ok((Relay { east, west, nats, port, dir }, rate))
     }
 
     async fn queue(&self, database: &str) -> Result<Box<dyn Queue>> {
@@ -103,7 +133,7 @@ impl Relay {
             })?;
             raw.flush()?;
             while queue.offsets().await?.end - first < sent && started.elapsed() < SHORT {
-                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+                tokio::time::sleep(Duration::from_millis(1)).await;
             }
         }
         Ok((queue.offsets().await?.end - first) as f64 / started.elapsed().as_secs_f64())
@@ -128,13 +158,12 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     visible(settings, &Relay::start(settings, args)?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let [ours, single, packed, bytes] = medians(settings, || {
-        let mut relay = Relay::start(settings, args)?;
-        let (ours, [packed, bytes]) =
-            (relay.backlog(args)?, runtime.block_on(relay.same_messages(relay.east.version()?))?);
+        let (relay, ours) = Relay::start(settings, args)?.backlog(settings, args)?;
+        let [packed, bytes] = runtime.block_on(relay.same_messages(relay.east.version()?))?;
         Ok([ours, runtime.block_on(relay.one_message_each(args.backlog))?, packed, bytes])
     })?;
     let notes = format!(
-        "{bytes:.0} bytes a commit in the queue; NATS alone moves our packed messages at {} commits",
+        "{bytes:.0} bytes a commit in the queue; NATS alone moves these packed messages at {} commits",
         per_second(packed)
     );
     Row {
@@ -144,25 +173,23 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
             "relay: backlog of one-row commits through NATS",
             [ours, single],
             "NATS storing a message for each row",
-            "≥ 100,000/s, ≥ 0.6",
         )
     }
     .publish(settings)
 }
 
-fn visible(settings: &Settings, Relay { east, west, .. }: &Relay) -> Result<()> {
-    let traffic = Traffic::start(east, 16, Some(2000.0))?;
-    let [mut first, mut again] = probe(east, west, settings.duration() * settings.runs as u32)?;
+fn visible(settings: &Settings, relay: &Relay) -> Result<()> {
+    let Visible { mut delays, mut reads, load } =
+        relay.visible(settings.duration() * settings.runs as u32)?;
     let row = Row {
         what: format!("relay: visible at a destination through NATS, {}", settings.sync_label()),
-        ours: format!("p50 {:.2} p99 {:.2} ms", first.quantile(0.5), first.quantile(0.99)),
-        baseline: format!("p50 {:.2} ms the HTTP read alone", again.quantile(0.5)),
+        ours: format!("p50 {:.2} p99 {:.2} ms", delays.quantile(0.5), delays.quantile(0.99)),
+        baseline: format!("p50 {:.2} ms the HTTP read alone", reads.quantile(0.5)),
         ratio: None,
-        asked: "p50 < 5 ms, p99 < 25 ms".into(),
         notes: format!(
             "includes the read; {} probes; load {}",
-            count(first.len() as f64),
-            per_second(traffic.stop()?)
+            count(delays.len() as f64),
+            per_second(load)
         ),
     };
     row.publish(settings)

@@ -121,7 +121,6 @@ fn publish(settings: &Settings, what: &str, figure: String, notes: &str) -> Resu
     let row = Row {
         what: format!("report: {what}"),
         ours: figure,
-        asked: "report".into(),
         notes: notes.into(),
         ..Row::default()
     };

@@ -82,7 +82,6 @@ fn through_gateway(
     let row = Row {
         what: format!("diff through a gateway, {} rows, {differences} differ", args.rows),
         ours: format!("{bytes} bytes"),
-        asked: if differences == 0 { "< 4,096" } else { "< 131,072" }.into(),
         notes: format!("{trips} round trips"),
         ..Row::default()
     };
@@ -127,7 +126,7 @@ fn equal(settings: &Settings, args: &Args, a: &Path, b: &Path) -> Result<()> {
         what: format!("diff: SQLite–SQLite, {} rows, equal", args.rows),
         ours: format!("{ours:.2} s"),
         baseline: format!("{scan:.2} s one full scan"),
-        ratio: Some(ours / scan),
+        ratio: Some(scan / ours),
         ..Row::default()
     };
     row.publish(settings)
@@ -160,17 +159,16 @@ fn different(settings: &Settings, args: &Args, a: &Path, b: &Path) -> Result<()>
         }
     }
     let ours = median(&ours);
-    let mut baselines = vec![("EXCEPT both ways", median(&except), "≤ 0.33")];
+    let mut baselines = vec![("EXCEPT both ways", median(&except))];
     if !sqldiff.is_empty() {
-        baselines.push(("sqldiff --primarykey", median(&sqldiff), "< 1"));
+        baselines.push(("sqldiff --primarykey", median(&sqldiff)));
     }
-    for (name, seconds, asked) in baselines {
+    for (name, seconds) in baselines {
         let row = Row {
             what: format!("diff: SQLite–SQLite, {} rows, {} differ", args.rows, args.differences),
             ours: format!("{ours:.2} s"),
             baseline: format!("{seconds:.2} s {name}"),
-            ratio: Some(ours / seconds),
-            asked: asked.into(),
+            ratio: Some(seconds / ours),
             notes: format!(
                 "peak {:.0} MiB; what differs is looked at again 0.05 s after the first look",
                 median(&memory)
@@ -212,23 +210,21 @@ fn servers(settings: &Settings, args: &Args, a: &Path) -> Result<()> {
     }
     let most = memory.iter().copied().fold(0.0, f64::max);
     let rows = [
-        ("sync: SQLite to PostgreSQL, an empty table", &load, &copy_in, "COPY FROM STDIN", "≤ 2"),
+        ("sync: SQLite to PostgreSQL, an empty table", &load, &copy_in, "COPY FROM STDIN"),
         (
             "diff: PostgreSQL–PostgreSQL, equal",
             &compare,
             &copy_out,
             "COPY TO STDOUT of both at once",
-            "report",
         ),
     ];
-    for (what, ours, base, name, asked) in rows {
+    for (what, ours, base, name) in rows {
         let (ours, base) = (median(ours), median(base));
         let row = Row {
             what: format!("{what}, {} rows", args.rows),
             ours: format!("{ours:.2} s"),
             baseline: format!("{base:.2} s {name}"),
-            ratio: Some(ours / base),
-            asked: asked.into(),
+            ratio: Some(base / ours),
             notes: format!("peak {most:.0} MiB; a sync proves at its end that B equals A"),
         };
         row.publish(settings)?;

@@ -15,29 +15,20 @@ pub struct Row {
     pub ours: String,
     /// The baseline's.
     pub baseline: String,
-    /// Ours over the baseline's.
+    /// Above 1 where Syncline is better: the rate over the baseline's, or the baseline's time over ours.
     pub ratio: Option<f64>,
-    /// What was asked for.
-    pub asked: String,
     /// Anything else worth knowing.
     pub notes: String,
 }
 
 impl Row {
     /// Two rates and their ratio.
-    pub fn rates(
-        settings: &Settings,
-        what: &str,
-        [ours, base]: [f64; 2],
-        baseline: &str,
-        asked: &str,
-    ) -> Row {
+    pub fn rates(settings: &Settings, what: &str, [ours, base]: [f64; 2], baseline: &str) -> Row {
         Row {
             what: format!("{what}, {}", settings.sync_label()),
             ours: per_second(ours),
-            baseline: format!("{} {baseline}", per_second(base)),
+            baseline: format!("{} {baseline}", per_second(base)).trim_end().into(),
             ratio: Some(ours / base),
-            asked: asked.into(),
             notes: String::new(),
         }
     }
@@ -45,8 +36,8 @@ impl Row {
     /// Prints the row, and appends it to the results.
     pub fn publish(&self, settings: &Settings) -> Result<()> {
         let ratio = self.ratio.map(|r| format!("{r:.2}")).unwrap_or_default();
-        let Row { what, ours, baseline, asked, notes, .. } = self;
-        let line = format!("| {what} | {ours} | {baseline} | {ratio} | {asked} | {notes} |");
+        let Row { what, ours, baseline, notes, .. } = self;
+        let line = format!("| {what} | {ours} | {baseline} | {ratio} | {notes} |");
         println!("{line}");
         if let Some(path) = &settings.out {
             writeln!(OpenOptions::new().create(true).append(true).open(path)?, "{line}")?;
@@ -61,7 +52,12 @@ pub fn medians<const N: usize>(
     mut take: impl FnMut() -> Result<[f64; N]>,
 ) -> Result<[f64; N]> {
     let runs = (0..settings.runs).map(|_| take()).collect::<Result<Vec<_>>>()?;
-    Ok(std::array::from_fn(|i| median(&runs.iter().map(|run| run[i]).collect::<Vec<_>>())))
+    Ok(std::array::from_fn(|figure| median_of(&runs, figure)))
+}
+
+/// The median of one figure of all runs.
+pub fn median_of<const N: usize>(runs: &[[f64; N]], figure: usize) -> f64 {
+    median(&runs.iter().map(|run| run[figure]).collect::<Vec<_>>())
 }
 
 /// The median; the lower one of an even number.

@@ -73,8 +73,7 @@ pub fn run(settings: &Settings) -> Result<()> {
     for place in [Place::Process, Place::Beside] {
         for rate in [2_000.0, 10_000.0] {
             let what = format!("visible: reader (memory, {})", place.as_str());
-            let asked = "p50 < 1 ms, p99 < 4 ms (native)";
-            at_rate(settings, rate, place, (what, asked), &|dir| {
+            at_rate(settings, rate, place, &what, &|dir| {
                 Ok(Writing::File(Served::start(dir)?, dir.join("main.db")))
             })?;
         }
@@ -87,7 +86,7 @@ pub fn over_postgres(settings: &Settings) -> Result<()> {
     let postgres = Postgres::start(settings)?;
     for place in [Place::Process, Place::Beside] {
         let what = format!("postgres: visible by NOTIFY at a reader (memory, {})", place.as_str());
-        at_rate(settings, 1_000.0, place, (what, "report"), &|dir| {
+        at_rate(settings, 1_000.0, place, &what, &|dir| {
             let url = postgres.database()?;
             Ok(Writing::Postgres(backed::open_writer(&url, &dir.join("w"))?, url))
         })?;
@@ -99,7 +98,7 @@ fn at_rate(
     settings: &Settings,
     rate: f64,
     place: Place,
-    (what, asked): (String, &str),
+    what: &str,
     open: &dyn Fn(&Path) -> Result<Writing>,
 ) -> Result<()> {
     let (mut p50, mut p99, mut max, mut rates) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -120,7 +119,6 @@ fn at_rate(
     let row = Row {
         what: format!("{what}, {} writes, {}", per_second(rate), settings.sync_label()),
         ours: format!("p50 {:.2} p99 {:.2} max {:.1} ms", median(&p50), median(&p99), median(&max)),
-        asked: asked.into(),
         notes: format!("{} reached", per_second(median(&rates))),
         ..Row::default()
     };

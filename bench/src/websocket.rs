@@ -41,7 +41,6 @@ fn compare(settings: &Settings, connections: usize, kind: Kind, what: &str) -> R
         ours: per_second(ours.rate),
         baseline: format!("{} HTTP, one-shot pipelines", per_second(theirs.rate)),
         ratio: Some(ours.rate / theirs.rate),
-        asked: "report".into(),
         notes: format!(
             "p50 {:.2} p99 {:.2} ms; HTTP p50 {:.2} p99 {:.2} ms",
             ours.p50, ours.p99, theirs.p50, theirs.p99

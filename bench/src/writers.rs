@@ -3,7 +3,6 @@
 //! Each rate includes the time until every writer has merged everything.
 
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, OpenFlags};
@@ -25,11 +24,8 @@ const CLIENTS: usize = 64;
 #[derive(clap::Args)]
 pub struct Args {
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state", "previous"])]
+    #[arg(long, value_delimiter = ',', default_values = ["http", "engine", "galera", "visible", "state"])]
     only: Vec<Part>,
-    /// The program of the last release, for `previous`.
-    #[arg(long)]
-    previous: Option<PathBuf>,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy)]
@@ -39,7 +35,6 @@ enum Part {
     Galera,
     Visible,
     State,
-    Previous,
 }
 
 /// The `writers` command.
@@ -51,7 +46,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
             Part::Galera => beside_galera(settings),
             Part::Visible => visible(settings),
             Part::State => state(settings),
-            Part::Previous => beside_previous(settings, args.previous.as_deref()),
         }?
         .publish(settings)
     })
@@ -140,29 +134,9 @@ fn with_tail(settings: &Settings, rate: f64, wait: impl FnOnce() -> Result<()>) 
     wait().map(|()| rate * settings.seconds / (settings.seconds + ended.elapsed().as_secs_f64()))
 }
 
-/// Three writers that all take inserts. Each program goes first in turn.
-fn beside_previous(settings: &Settings, previous: Option<&Path>) -> Result<Row> {
-    let what = "writers: three nodes, 64 connections each";
-    let Some(previous) = previous else {
-        let notes = "skipped: --previous is not given".into();
-        return Ok(Row {
-            what: format!("{what}, beside the last release"),
-            notes,
-            ..Row::default()
-        });
-    };
-    let theirs = Settings { syncline: previous.to_owned(), ..settings.clone() };
-    let rate = |of: &Settings| Writers::start(of, 3)?.rate(settings, 3, &[]);
-    let mut is_ours_first = false;
-    let rates = medians(settings, || {
-        is_ours_first = !is_ours_first;
-        if is_ours_first {
-            return Ok([rate(settings)?, rate(&theirs)?]);
-        }
-        let their_rate = rate(&theirs)?;
-        Ok([rate(settings)?, their_rate])
-    })?;
-    Ok(Row::rates(settings, what, rates, "the last release", "≥ 0.9"))
+/// Inserts a second at three writers together.
+pub fn rate_of_three(settings: &Settings) -> Result<f64> {
+    Writers::start(settings, 3)?.rate(settings, 3, &[])
 }
 
 fn over_http(settings: &Settings) -> Result<Row> {
@@ -173,10 +147,9 @@ fn over_http(settings: &Settings) -> Result<Row> {
         notes,
         ..Row::rates(
             settings,
-            "writers: one node with its stream, 64 connections",
+            "writers: one node with its shared log, 64 connections",
             [ours, base],
             "as the only writer",
-            "≥ 0.8",
         )
     })
 }
@@ -212,25 +185,15 @@ fn in_process(settings: &Settings) -> Result<Row> {
         "writers: 64 tasks in one process",
         medians(settings, || Ok([rate(true)?, rate(false)?]))?,
         "as the only writer",
-        "≥ 0.6",
     ))
 }
 
 fn beside_galera(settings: &Settings) -> Result<Row> {
     let galera = Galera::start(settings)?;
     let rows = (galera.rate(CLIENTS, 10 * CLIENTS)? * settings.seconds / 3.0) as usize;
-    let rates = medians(settings, || {
-        let ours = Writers::start(settings, 3)?.rate(settings, 3, &[])?;
-        Ok([ours, galera.rate(CLIENTS, rows)?])
-    })?;
-    let row = Row::rates(
-        settings,
-        "writers: three nodes, 64 connections each",
-        rates,
-        "Galera",
-        if settings.delay_us == 0 { "≥ 3" } else { "≥ 10" },
-    );
-    Ok(Row { notes: "Galera syncs each commit and has 4 appliers; it certifies before it answers, and we do not".into(), ..row })
+    let rates = medians(settings, || Ok([rate_of_three(settings)?, galera.rate(CLIENTS, rows)?]))?;
+    let row = Row::rates(settings, "writers: three nodes, 64 connections each", rates, "Galera");
+    Ok(Row { notes: "Galera syncs each commit and has 4 appliers; it certifies before it answers, and Syncline does not".into(), ..row })
 }
 
 /// Between the two writers that do not keep the stream.
@@ -250,7 +213,6 @@ fn visible(settings: &Settings) -> Result<Row> {
         ours: format!("p50 {:.2} p99 {:.2} ms", busy.quantile(0.5), busy.quantile(0.99)),
         baseline: format!("p50 {:.2} ms without load", idle.quantile(0.5)),
         ratio: None,
-        asked: "p50 < 10 ms".into(),
         notes: "polled over HTTP every 0.3 ms".into(),
     })
 }
@@ -316,8 +278,7 @@ fn state(settings: &Settings) -> Result<Row> {
         what: "writers: 10,000 rows and their state, rewritten 100 times at three writers".into(),
         ours: kib(after),
         baseline: format!("{} before", kib(before)),
-        ratio: Some(after / before),
-        asked: "≤ 2".into(),
+        ratio: Some(before / after),
         notes: format!("without the log; at most {} before the horizon passed", kib(peak)),
     })
 }

@@ -75,10 +75,9 @@ pub fn locks(settings: &Settings) -> Result<()> {
         })?;
         Row::rates(
             settings,
-            &format!("quorum: acquire and release, {who}"),
+            &format!("cluster: acquire and release a lock, {who}"),
             rates,
             &format!("etcd {}", etcd.version),
-            "≥ 1",
         )
         .publish(settings)?;
     }
@@ -123,10 +122,9 @@ pub fn spanning(settings: &Settings) -> Result<()> {
         })?;
         let row = Row::rates(
             settings,
-            &format!("quorum: transaction over two databases, {who}"),
+            &format!("cluster: transaction over two databases, {who}"),
             rates,
             "both rows in one database",
-            "≥ 0.33",
         );
         Row { notes: format!("costs {:.2} plain ones", rates[1] / rates[0]), ..row }
             .publish(settings)?;

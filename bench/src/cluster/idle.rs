@@ -32,7 +32,6 @@ pub fn run(settings: &Settings, databases: usize) -> Result<()> {
             "{mib:.0} MiB, {:.1} % of a core",
             100.0 * used.fold(0.0, f64::max) / window.as_secs_f64()
         ),
-        asked: "< 200 MB, < 2 %".into(),
         notes: format!(
             "over {} s; all had a leader {formed:.0} s after the first start",
             window.as_secs()

@@ -4,10 +4,9 @@ mod coordination;
 mod etcd;
 mod hiqlite;
 mod idle;
-mod pauses;
-mod previous;
+pub mod pauses;
 mod throughput;
-mod trio;
+pub mod trio;
 
 use std::path::PathBuf;
 
@@ -28,9 +27,6 @@ pub struct Args {
     /// The program of `bench/hiqlite`.
     #[arg(long, default_value = "target/release/examples/hiqlite-member")]
     hiqlite: PathBuf,
-    /// The release build of the last release: `tests/releases/build --release`.
-    #[arg(long)]
-    previous: Option<PathBuf>,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq)]
@@ -40,7 +36,6 @@ enum Part {
     Idle,
     Locks,
     Spanning,
-    Previous,
 }
 
 /// The `cluster` command.
@@ -52,7 +47,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Pauses => pauses::run(settings, args.changes),
         Part::Locks => coordination::locks(settings),
         Part::Spanning => coordination::spanning(settings),
-        Part::Previous => previous::run(settings, args.previous.as_deref(), args.changes),
         Part::Idle => idle::run(settings, args.databases),
     })
 }

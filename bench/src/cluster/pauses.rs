@@ -20,22 +20,17 @@ pub fn run(settings: &Settings, changes: usize) -> Result<()> {
         hand_overs.record(hand_over(&trio)?);
         failovers.record(fail_over(settings, &mut trio)?);
     }
-    let publish = |what: &str, mut pauses: Latencies, asked: &str| {
+    let publish = |what: &str, mut pauses: Latencies| {
         let row = Row {
             what: format!("cluster: {what}, {}", settings.sync_label()),
             ours: format!("p50 {:.0} max {:.0} ms", pauses.quantile(0.5), pauses.quantile(1.0)),
-            asked: asked.into(),
             notes: format!("{changes} times"),
             ..Row::default()
         };
         row.publish(settings)
     };
-    publish(
-        "from SIGKILL of the leader to an acknowledged write",
-        failovers,
-        "p50 < 2 s, max < 5 s",
-    )?;
-    publish("longest write at any node during a hand-over", hand_overs, "< 200 ms")
+    publish("from SIGKILL of the leader to an acknowledged write", failovers)?;
+    publish("longest write at any node during a hand-over", hand_overs)
 }
 
 fn insert(stream: &mut TcpStream) -> Result<()> {

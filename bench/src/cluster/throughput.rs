@@ -15,7 +15,7 @@ const CLIENTS: usize = 64;
 pub fn run(settings: &Settings, hiqlite: &Path) -> Result<()> {
     let trio = Trio::start(settings, 1)?;
     trio.nodes[trio.leader()?].sql(&[workload::CREATE, &workload::series(http::ROWS)])?;
-    let beside = |kind, name: &str, asked: &str, baseline: &mut dyn FnMut() -> Result<f64>| {
+    let beside = |kind, name: &str, baseline: &mut dyn FnMut() -> Result<f64>| {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..settings.runs {
             ours.push(http::load(
@@ -37,7 +37,6 @@ pub fn run(settings: &Settings, hiqlite: &Path) -> Result<()> {
             ours: per_second(ours.rate),
             baseline: format!("{} {name}", per_second(theirs)),
             ratio: Some(ours.rate / theirs),
-            asked: asked.into(),
             notes: format!("p50 {:.2} p99 {:.2} ms", ours.p50, ours.p99),
         };
         row.publish(settings)
@@ -50,13 +49,10 @@ pub fn run(settings: &Settings, hiqlite: &Path) -> Result<()> {
         }
         .publish(settings)
     };
-    let asked = if settings.delay_us == 0 { "≥ 3" } else { "≥ 10" };
     match Hiqlite::start(settings, hiqlite)? {
-        Some(mut hiqlite) => {
-            beside(Kind::Insert, "hiqlite 0.15.3, immediate sync", asked, &mut || {
-                hiqlite.rate(settings, CLIENTS)
-            })?
-        }
+        Some(mut hiqlite) => beside(Kind::Insert, "hiqlite 0.15.3, immediate sync", &mut || {
+            hiqlite.rate(settings, CLIENTS)
+        })?,
         None => skip("hiqlite")?,
     }
     // Go makes its system calls itself, so the shim cannot delay etcd's syncs.
@@ -65,6 +61,6 @@ pub fn run(settings: &Settings, hiqlite: &Path) -> Result<()> {
     }
     let Some(etcd) = Etcd::start(settings)? else { return skip("etcd") };
     let name = format!("etcd {}", etcd.version);
-    beside(Kind::Insert, &name, "≥ 2", &mut || etcd.rate(settings, CLIENTS, true))?;
-    beside(Kind::Linearizable, &name, "≥ 1", &mut || etcd.rate(settings, CLIENTS, false))
+    beside(Kind::Insert, &name, &mut || etcd.rate(settings, CLIENTS, true))?;
+    beside(Kind::Linearizable, &name, &mut || etcd.rate(settings, CLIENTS, false))
 }

@@ -33,7 +33,6 @@ pub fn run(settings: &Settings, rows: u64, rate: f64) -> Result<()> {
         ours: format!("{seconds:.2} s"),
         baseline: format!("{copied:.2} s copying and syncing {} MiB", count(mib)),
         ratio: Some(copied / seconds),
-        asked: "≥ 0.50, memory bounded".into(),
         notes: format!(
             "one run; load {}; peak memory: follower {:.0} MiB, leader {:.0} MiB ({before:.0} before)",
             per_second(reached),

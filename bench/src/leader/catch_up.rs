@@ -38,7 +38,6 @@ pub fn run(settings: &Settings, backlog: u64) -> Result<()> {
         ours: per_second(median(&rates)),
         baseline: format!("{} the leader writing them", per_second(written)),
         ratio: Some(median(&rates) / written),
-        asked: "≥ 200,000/s".into(),
         notes: format!("includes the follower's start; rungs: {rungs}"),
     };
     row.publish(settings)

@@ -45,7 +45,6 @@ pub fn run(settings: &Settings, rows: u64, differences: u64) -> Result<()> {
         ours: format!("{:.1} KiB", bytes as f64 / 1024.0),
         baseline: format!("{} KiB the first copy", count(whole as f64 / 1024.0)),
         ratio: None,
-        asked: "< 128 KiB".into(),
         notes: format!("one run; {seconds:.2} s; rungs: {rungs}"),
     };
     row.publish(settings)

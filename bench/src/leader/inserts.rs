@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use super::member::{CONFIRMED, DISK, Member};
 use crate::http::{self, Load, typical};
 use crate::load::{self, Kind};
-use crate::mariadb::{MariaDb, RELAY_SYNCS};
+use crate::mariadb::MariaDb;
 use crate::node::exchange_on;
 use crate::postgres::{DEFAULT, Postgres};
 use crate::table::{Row, median, per_second};
@@ -26,7 +26,7 @@ struct Runs {
     ours: Vec<Load>,
     alone: Vec<f64>,
     postgres: Vec<f64>,
-    mariadb: [Vec<f64>; RELAY_SYNCS.len()],
+    mariadb: Vec<f64>,
 }
 
 pub fn run(settings: &Settings, connections: &[usize]) -> Result<()> {
@@ -72,13 +72,10 @@ fn measure(settings: &Settings, servers: &Servers, clients: usize) -> Result<Run
         runs.alone.push(insert(&servers.alone)?.rate);
         runs.postgres.push(servers.postgres.pgbench(clients, settings.seconds)?.rate);
         let Some(mariadb) = &servers.mariadb else { continue };
-        for ((events, _), rates) in RELAY_SYNCS.into_iter().zip(&mut runs.mariadb) {
-            mariadb.sync_relay_log(events)?;
-            // mariadb-slap takes a number of rows, not a time, so it needs an estimate.
-            let trial = || mariadb.slap(clients, clients + 32);
-            let rate = rates.last().copied().map_or_else(trial, Ok)?;
-            rates.push(mariadb.slap(clients, (rate * settings.seconds) as usize)?);
-        }
+        // mariadb-slap takes a number of rows, not a time, so it needs an estimate.
+        let trial = || mariadb.slap(clients, clients + 32);
+        let rate = runs.mariadb.last().copied().map_or_else(trial, Ok)?;
+        runs.mariadb.push(mariadb.slap(clients, (rate * settings.seconds) as usize)?);
     }
     Ok(runs)
 }
@@ -86,7 +83,7 @@ fn measure(settings: &Settings, servers: &Servers, clients: usize) -> Result<Run
 fn publish(settings: &Settings, servers: &Servers, clients: usize, runs: Runs) -> Result<()> {
     let (ours, sync) = (typical(runs.ours), settings.sync_label());
     let plural = if clients == 1 { "" } else { "s" };
-    let beside = |baseline: &str, rates: &[f64], asked: &str| {
+    let beside = |baseline: &str, rates: &[f64]| {
         let row = Row {
             what: format!(
                 "leader: inserts, one confirmed follower, {clients} client{plural}, {sync}"
@@ -94,22 +91,15 @@ fn publish(settings: &Settings, servers: &Servers, clients: usize, runs: Runs) -
             ours: per_second(ours.rate),
             baseline: format!("{} {baseline}", per_second(median(rates))),
             ratio: Some(ours.rate / median(rates)),
-            asked: asked.into(),
             notes: format!("p50 {:.2} p99 {:.2} ms", ours.p50, ours.p99),
         };
         row.publish(settings)
     };
-    let asked = match (clients, settings.delay_us) {
-        (64, _) => "≥ 1.30",
-        (1, 3000) => "≥ 1.70",
-        _ => "report",
-    };
     let postgres = format!("PostgreSQL {}, synchronous standby", servers.postgres.version);
-    beside(&postgres, &runs.postgres, asked)?;
+    beside(&postgres, &runs.postgres)?;
     if let Some(MariaDb { version, .. }) = &servers.mariadb {
-        for ((_, label), rates) in RELAY_SYNCS.into_iter().zip(&runs.mariadb) {
-            beside(&format!("MariaDB {version}, semi-synchronous, {label}"), rates, "report")?;
-        }
+        let name = format!("MariaDB {version}, semi-synchronous, whose replica does not sync");
+        beside(&name, &runs.mariadb)?;
     }
-    beside("Syncline without followers", &runs.alone, "goal 0.70")
+    beside("Syncline without followers", &runs.alone)
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::node::{Node, exchange, get, wait_until};
+use crate::node::{Node, exchange, free_address, get, wait_until};
 use crate::{Result, Settings, workload};
 
 /// The leader acknowledges without waiting for a follower.
@@ -46,7 +46,12 @@ impl Files {
 
     /// Starts the node and waits until it is ready. If the node exits, the error has its log.
     pub fn start(self, settings: &Settings) -> Result<Member> {
-        let mut node = Node::spawn(settings, self.dir.path(), Some(&self.config))?;
+        self.start_at(settings, free_address()?)
+    }
+
+    /// The same at an address that other nodes know already.
+    pub fn start_at(self, settings: &Settings, address: SocketAddr) -> Result<Member> {
+        let mut node = Node::spawn_at(address, settings, self.dir.path(), Some(&self.config))?;
         let (child, ready) = (&mut node.process.0, get(node.address, "/ready"));
         wait_until("a node to be ready", LONG, || match child.try_wait()? {
             Some(_) => Ok(true),

@@ -42,7 +42,6 @@ fn at_level(settings: &Settings, level: &str, acknowledge: &str) -> Result<()> {
         ours: quantiles(&mut first),
         baseline: format!("{} the HTTP read alone", quantiles(&mut again)),
         ratio: None,
-        asked: "p50 < 1 ms, p99 < 4 ms".into(),
         notes: format!(
             "includes the read; {} probes, max {:.1} ms; load {} of {}",
             count(first.len() as f64),
