@@ -74,6 +74,7 @@ fn real_data_arrives_whole_while_nodes_are_killed() {
 
 #[cfg(feature = "postgres")]
 #[test]
+#[ignore = "it is a slow variant of its neighbour: ./test --all"]
 fn real_data_arrives_whole_in_postgres_while_nodes_are_killed() {
     let Some(server) = postgres::Server::get() else { return };
     let (dir, url) = (tempfile::tempdir().unwrap(), server.database());

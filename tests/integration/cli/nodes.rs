@@ -321,6 +321,7 @@ fn the_demo_ends_with_equal_copies_and_leaves_nothing_behind() {
 }
 
 #[test]
+#[ignore = "it is a slow variant of its neighbour: ./test --all"]
 fn the_leader_demo_replaces_its_leader_and_ends_with_equal_copies() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "leader", "--port", &ports.port(0).to_string(), "--for", "1s"]);
@@ -345,6 +346,7 @@ fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
 }
 
 #[test]
+#[ignore = "it is a slow variant of its neighbour: ./test --all"]
 fn the_relay_and_writers_demos_end_equal() {
     for preset in ["relay", "writers"] {
         let ports = Ports::reserve(DEMO_PORTS);

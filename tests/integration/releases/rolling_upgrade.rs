@@ -172,6 +172,7 @@ fn assert_half_a_transfer_is_held_whole(deployment: &mut Deployment) {
 
 /// A verdict must be the same at every writer, so new rules of merging begin only when all writers have them.
 #[test]
+#[ignore = "it is a slow variant of its neighbour: ./test --all"]
 fn under_writers_whose_writes_collide() {
     const PLAIN_KEY: &str = "CREATE TABLE plain (id INTEGER PRIMARY KEY)";
     let mut random = Random::fresh();

@@ -58,6 +58,7 @@ fn a_step_destroys_only_what_its_writer_saw() {
 }
 
 #[test]
+#[ignore = "its size is the point: ./test --all"]
 fn a_write_that_comes_after_a_step_applies_only_where_its_names_mean_the_same() {
     let writers = Writers::start();
     let anew = "ALTER TABLE people DROP mail; ALTER TABLE people ADD mail";
@@ -158,6 +159,7 @@ fn a_rebuild_of_a_busy_table_succeeds_at_the_second_try_and_loses_no_row() {
 }
 
 #[test]
+#[ignore = "its size is the point: ./test --all"]
 fn a_table_larger_than_a_transaction_is_altered_and_dropped() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE files (id INTEGER PRIMARY KEY, body, spare)");

@@ -450,6 +450,7 @@ fn between_two_postgresql() {
 
 #[cfg(feature = "mysql")]
 #[test]
+#[ignore = "it is a slow variant of its neighbour: ./test --all"]
 fn between_mariadb_and_the_others() {
     let Some(server) = mariadb::Server::get() else { return };
     let mysql = types_of_mysql();
