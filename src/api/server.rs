@@ -139,7 +139,7 @@ impl Server {
     }
 
     /// Says that a proxy in front may terminate TLS. Its clients are not sent to a plain or a loopback address.
-    pub fn behind_proxy(mut self, behind_proxy: bool) -> Self {
+    pub(crate) fn behind_proxy(mut self, behind_proxy: bool) -> Self {
         self.behind_proxy = behind_proxy;
         self
     }

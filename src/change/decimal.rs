@@ -27,6 +27,7 @@ pub(crate) fn meant(real: f64, scale: u32) -> Option<ValueRef<'static>> {
 }
 
 /// The shortest text that gives a number back, as `numeric` takes it.
+#[cfg(feature = "postgres")]
 pub(crate) fn text(value: ValueRef<'_>) -> String {
     match value {
         ValueRef::Integer(n) => n.to_string(),
