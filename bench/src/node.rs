@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::{Result, Settings};
@@ -122,9 +123,19 @@ impl Node {
     }
 }
 
-/// An address that was free a moment ago.
+/// A free address. The kernel's own choice could be returned twice, or go to an outgoing connection before the server
+/// binds it, so ports are taken in turn from below the kernel's range.
 pub fn free_address() -> Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+    const FIRST: u16 = 20_000;
+    const COUNT: u16 = 8_192;
+    static TAKEN: AtomicU16 = AtomicU16::new(0);
+    for _ in 0..COUNT {
+        let port = FIRST + TAKEN.fetch_add(1, Ordering::Relaxed) % COUNT;
+        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
+            return Ok(listener.local_addr()?);
+        }
+    }
+    Err("no port is free".into())
 }
 
 /// Sends one request and reads the body of its answer.

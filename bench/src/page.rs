@@ -138,8 +138,8 @@ const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Beside the last release",
-        introduction: "The baseline is the last release of Syncline. The two programs take turns in going first, for three\n\
-            times as many measurements.",
+        introduction: "The baseline is the last release of Syncline. The two programs take turns in going first, for 11\n\
+            measurements each.",
         prefixes: &["previous"],
     },
 ];
