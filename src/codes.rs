@@ -158,6 +158,33 @@ codes! {
     BACKING_UNREADABLE, retry: No,
         "the backing file cannot be read",
         "stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy";
+    BACKUP_DAMAGED, retry: No,
+        "an object of a backup is not as it was written",
+        "moments before it can be restored; move it away, and a running backup stores its rows again";
+    BACKUP_EMPTY, retry: No,
+        "the place holds no backup that can be restored",
+        "check the place; under `[backup]` each database lies below its name";
+    BACKUP_FOREIGN, retry: No,
+        "the place holds the backup of another database",
+        "choose an empty place; each of many writers needs one of its own";
+    BACKUP_INTERRUPTED, retry: Yes,
+        "a snapshot was given up, because the leader changed or the backup stopped",
+        "try again";
+    BACKUP_KEY, retry: No,
+        "the key file cannot be used, or is not the one with which the backup began",
+        "use that key; a new key needs a new place";
+    BACKUP_MISSING, retry: No,
+        "a backup lacks an object, or commits between two objects",
+        "`syncline backup list` shows what can be restored without it";
+    BACKUP_PLACE_INVALID, retry: No,
+        "the text is no place for a backup, or the file is no database",
+        "write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH";
+    BACKUP_SUPERSEDED, retry: No,
+        "the backup is ahead of the database that would continue it",
+        "a deposed leader needs nothing; a database that was put back from an older file needs a new place";
+    BACKUP_UNAVAILABLE, retry: Yes,
+        "the backup's folder or bucket cannot be used",
+        "check the place, its free space, and the credentials";
     BEHIND, retry: Yes,
         "this copy has not reached the requested position yet",
         "try again in a moment, or ask the writer";
@@ -380,9 +407,15 @@ codes! {
     EXCLUDE_UNKNOWN, retry: No,
         "the table to exclude is not in the first schema of the search_path",
         "names are as PostgreSQL has them, without quotes and without the schema";
+    EXPORT_FAILED, retry: Yes,
+        "an export did not arrive whole",
+        "try again; the node's log may say more";
     FENCED, retry: No,
         "the position in the backing database is not as this writer left it",
         "another writer took over, or the database was put back from a backup: see `syncline status`";
+    FILE_EXISTS, retry: No,
+        "the file that is to be written exists, or a journal of it does",
+        "choose another name";
     FOLLOWER_UNKNOWN, retry: No,
         "no such follower is listed",
         "`syncline cluster status` shows the list";
@@ -590,6 +623,9 @@ codes! {
     MISSING_TABLE, retry: No,
         "one side lacks a table",
         "name tables that A has; --create makes one that B lacks, and --exclude leaves it out";
+    MOMENT_UNAVAILABLE, retry: No,
+        "the backup does not have that moment, or a failover has undone it",
+        "`syncline backup list` shows what can be restored";
     MYSQL_URL_INVALID, retry: No,
         "the MySQL URL cannot be read",
         "it reads mysql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE";
@@ -787,6 +823,12 @@ codes! {
     RESTORED, retry: No,
         "the backing database was restored or replaced, and writing has stopped",
         "decide with `syncline resolve --keep node` or `--keep backing`; reads go on";
+    RESTORE_REFUSED, retry: No,
+        "the restore was not confirmed, names an unknown table, or would break a foreign key",
+        "nothing was restored; the message has the way on";
+    RESTORE_STALE, retry: Yes,
+        "the tables or their leader have changed since the preview of a restore",
+        "nothing was restored; pause their writers, and run it again";
     ROLE_CHANGING, retry: Yes,
         "this node is changing its role",
         "try again in a moment";
@@ -811,6 +853,9 @@ codes! {
     SCHEMA_UNREADABLE, retry: No,
         "a table's definition cannot be read",
         "stop using this copy";
+    SCRATCH_FAILED, retry: Yes,
+        "a copy of the database cannot be written to a local folder",
+        "check the folder, and that its disk has room";
     SCRIPT_ENCODING, retry: No,
         "a line of the script is not UTF-8",
         "bytes are written as x'...'";

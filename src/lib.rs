@@ -63,6 +63,7 @@
 //!      client    config               HTTP to a node; a file, as written and as meant
 //!             api                     HTTP: SQL for clients, feed, status, administration
 //!           engine                    one node's databases, with a folder for each preset
+//!           backup                    snapshots and commits in a folder or a bucket; restores
 //!  protocol   transport   sync        the presets' decisions, pure; messages between nodes; diff and sync
 //!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
 //!             net                     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS
@@ -72,7 +73,7 @@
 //!     error   wire_error              errors, sorted by what the caller does next; errors between nodes
 //! ```
 //!
-//! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`protocol`], [`transport`], [`sync`], [`store`],
+//! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
 //! [`endpoint`], [`queue`], [`net`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
 //! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose nouns all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
@@ -83,6 +84,7 @@
 pub mod api;
 mod background;
 mod backoff;
+mod backup;
 pub mod buffers;
 pub mod change;
 pub mod cli;

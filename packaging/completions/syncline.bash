@@ -19,6 +19,9 @@ _syncline() {
             syncline,adopt)
                 cmd="syncline__subcmd__adopt"
                 ;;
+            syncline,backup)
+                cmd="syncline__subcmd__backup"
+                ;;
             syncline,cluster)
                 cmd="syncline__subcmd__cluster"
                 ;;
@@ -39,6 +42,9 @@ _syncline() {
                 ;;
             syncline,explain)
                 cmd="syncline__subcmd__explain"
+                ;;
+            syncline,export)
+                cmd="syncline__subcmd__export"
                 ;;
             syncline,forward)
                 cmd="syncline__subcmd__forward"
@@ -70,6 +76,9 @@ _syncline() {
             syncline,resolve)
                 cmd="syncline__subcmd__resolve"
                 ;;
+            syncline,restore)
+                cmd="syncline__subcmd__restore"
+                ;;
             syncline,serve)
                 cmd="syncline__subcmd__serve"
                 ;;
@@ -87,6 +96,24 @@ _syncline() {
                 ;;
             syncline,verify)
                 cmd="syncline__subcmd__verify"
+                ;;
+            syncline__subcmd__backup,help)
+                cmd="syncline__subcmd__backup__subcmd__help"
+                ;;
+            syncline__subcmd__backup,list)
+                cmd="syncline__subcmd__backup__subcmd__list"
+                ;;
+            syncline__subcmd__backup,verify)
+                cmd="syncline__subcmd__backup__subcmd__verify"
+                ;;
+            syncline__subcmd__backup__subcmd__help,help)
+                cmd="syncline__subcmd__backup__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__backup__subcmd__help,list)
+                cmd="syncline__subcmd__backup__subcmd__help__subcmd__list"
+                ;;
+            syncline__subcmd__backup__subcmd__help,verify)
+                cmd="syncline__subcmd__backup__subcmd__help__subcmd__verify"
                 ;;
             syncline__subcmd__cluster,add)
                 cmd="syncline__subcmd__cluster__subcmd__add"
@@ -217,6 +244,9 @@ _syncline() {
             syncline__subcmd__help,adopt)
                 cmd="syncline__subcmd__help__subcmd__adopt"
                 ;;
+            syncline__subcmd__help,backup)
+                cmd="syncline__subcmd__help__subcmd__backup"
+                ;;
             syncline__subcmd__help,cluster)
                 cmd="syncline__subcmd__help__subcmd__cluster"
                 ;;
@@ -237,6 +267,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help,explain)
                 cmd="syncline__subcmd__help__subcmd__explain"
+                ;;
+            syncline__subcmd__help,export)
+                cmd="syncline__subcmd__help__subcmd__export"
                 ;;
             syncline__subcmd__help,forward)
                 cmd="syncline__subcmd__help__subcmd__forward"
@@ -268,6 +301,9 @@ _syncline() {
             syncline__subcmd__help,resolve)
                 cmd="syncline__subcmd__help__subcmd__resolve"
                 ;;
+            syncline__subcmd__help,restore)
+                cmd="syncline__subcmd__help__subcmd__restore"
+                ;;
             syncline__subcmd__help,serve)
                 cmd="syncline__subcmd__help__subcmd__serve"
                 ;;
@@ -285,6 +321,12 @@ _syncline() {
                 ;;
             syncline__subcmd__help,verify)
                 cmd="syncline__subcmd__help__subcmd__verify"
+                ;;
+            syncline__subcmd__help__subcmd__backup,list)
+                cmd="syncline__subcmd__help__subcmd__backup__subcmd__list"
+                ;;
+            syncline__subcmd__help__subcmd__backup,verify)
+                cmd="syncline__subcmd__help__subcmd__backup__subcmd__verify"
                 ;;
             syncline__subcmd__help__subcmd__cluster,add)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__add"
@@ -374,7 +416,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -395,6 +437,128 @@ _syncline() {
             fi
             case "${prev}" in
                 --exclude)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup)
+            opts="-h --to --follow --every --keep-for --key-file --json --help list verify help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --every)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --keep-for)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__help)
+            opts="list verify help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__help__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__help__subcmd__verify)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__list)
+            opts="-h --key-file --json --schema --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__verify)
+            opts="-h --key-file --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --key-file)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1067,6 +1231,24 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__export)
+            opts="-h --to --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__forward)
             opts="-h --database --name --heartbeat --log-format --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -1320,7 +1502,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end help"
+            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1336,6 +1518,48 @@ _syncline() {
         syncline__subcmd__help__subcmd__adopt)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__backup)
+            opts="list verify"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__backup__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__backup__subcmd__verify)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -1613,6 +1837,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__export)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__forward)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -1796,6 +2034,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__resolve)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__restore)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2068,6 +2320,44 @@ _syncline() {
                     ;;
                 --keep)
                     COMPREPLY=($(compgen -W "node backing peer" -- "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__restore)
+            opts="-h --key-file --json --at --position --to --into --tables --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --at)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --position)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --into)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --tables)
+                    COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
                 *)

@@ -210,6 +210,14 @@ groups:
           summary: "{{ $labels.database }} keeps changing its epoch"
           description: "Nodes stall or lose each other for longer than cluster.lease. Find the cause, or raise the lease."
           runbook: docs/runbook.md#a-cluster-needs-attention
+      - alert: SynclineBackupBehind
+        expr: syncline_backup_age_seconds > 300 or syncline_backup_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.database }} is behind, or fails"
+          description: "The leader keeps its log for it, up to log.keep_size. `syncline status` there has the cause."
+          runbook: docs/backups.md#watch-it
       - alert: SynclineQueueDown
         expr: syncline_queue_up == 0
         for: 2m

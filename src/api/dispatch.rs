@@ -32,7 +32,9 @@ use super::http::reply::{self, ApiResult, Body, Response};
 use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
 use super::node::Node;
 use super::request_log::RequestLog;
-use super::{admin, cluster, console, feed, health, hrana, locks, metrics, replicate, wake};
+use super::{
+    admin, backup, cluster, console, feed, health, hrana, locks, metrics, replicate, wake,
+};
 use crate::codes;
 use crate::error::{Error, Result};
 
@@ -228,6 +230,10 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Receipt => health::receipt(database()?, item).await,
         Route::Changes => feed::changes(node, database()?, &call).await,
         Route::Snapshot => feed::snapshot(node, database()?, &call).await,
+        Route::Export => backup::export(node, database()?, &call),
+        Route::Backup => backup::read_log(node, database()?, call).await,
+        Route::RestoreUpload => backup::upload(node, database()?, call).await,
+        Route::Restore => backup::restore(node, database()?, call).await,
         Route::Wake => wake::wake(node, database()?, &call.principal),
         Route::Readers => wake::register(node, database()?, call).await,
         Route::Replicate => replicate::answer(node, database()?, call).await,

@@ -177,6 +177,7 @@ mod tests {
 
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
+            backup: None,
             replication: None,
             queue: None,
             writers: None,

@@ -36,6 +36,7 @@
 mod accept;
 mod admin;
 mod auth;
+mod backup;
 mod cluster;
 mod console;
 mod dispatch;
@@ -57,6 +58,7 @@ mod request_log;
 mod server;
 mod topics;
 mod trace;
+mod uploads;
 mod wake;
 
 pub use auth::audit::Audit;

@@ -20,6 +20,7 @@ use super::http::connection::{Connections, ServerStage};
 use super::http::limits::HttpLimits;
 use super::http::tls::Tls;
 use super::topics::QueueDatabase;
+use super::uploads::Uploads;
 use crate::codes;
 use crate::engine::{Cluster, Coordinator, Database};
 use crate::error::{Error, Result};
@@ -45,6 +46,7 @@ pub(super) struct Node {
     pub coordinator: Coordinator,
     /// Limits concurrent snapshots.
     pub snapshots: Arc<Semaphore>,
+    pub uploads: Uploads,
     /// Limits concurrent reads for change feeds.
     pub feeds: FeedPermits,
     /// How the databases did lately.
@@ -110,6 +112,14 @@ impl Node {
         names.join(", ")
     }
 
+    /// A snapshot or an export holds a read transaction open, so only a few run at a time.
+    pub fn snapshot_permit(&self) -> Result<tokio::sync::OwnedSemaphorePermit> {
+        self.snapshots.clone().try_acquire_owned().map_err(|_| {
+            Error::retry(codes::SNAPSHOTS_FULL, "this node sends several snapshots already")
+                .hint("try again when one of them is done")
+        })
+    }
+
     /// Everything that `diff` and `sync` reach here.
     pub fn gateways(&self) -> impl Iterator<Item = &Gateway> {
         self.gateway.iter().chain(self.endpoints.values())
@@ -126,6 +136,7 @@ impl Node {
             tokio::select! {
                 now = tick.tick() => {
                     self.streams.expire(now.into_std());
+                    self.uploads.expire();
                     self.gateways().for_each(|gateway| gateway.expire(now.into_std()));
                 }
                 _ = second.tick() => self.histories.sample(&self.databases),

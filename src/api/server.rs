@@ -216,6 +216,7 @@ impl Server {
             opening: self.opening,
             connections: Connections::new(self.limits.connections.min(fit)),
             streams: Arc::new(Streams::new(self.limits.streams, self.limits.stream_idle)),
+            uploads: Default::default(),
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
             feeds: FeedPermits::default(),
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),

@@ -3,7 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, cluster, conflicts, diff, end, forward, gateway, help, import, lock, sync, token,
+    arguments, backup, cluster, conflicts, diff, end, forward, gateway, help, import, lock, sync,
+    token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -68,6 +69,12 @@ pub enum Command {
     Lock(lock::LockArgs),
     /// Ends a lock or a prepared transaction.
     End(end::EndArgs),
+    /// Writes the database of this moment to a plain SQLite file.
+    Export(backup::ExportArgs),
+    /// Backs a database up to a folder or a bucket, or lists or verifies a backup.
+    Backup(backup::BackupArgs),
+    /// Brings back any moment of a backup, as a file or in a running database.
+    Restore(backup::RestoreArgs),
 }
 
 #[cfg(test)]

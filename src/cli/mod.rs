@@ -8,6 +8,7 @@
 mod admin;
 mod adopt;
 mod arguments;
+mod backup;
 mod cluster;
 mod command;
 mod comparison;
@@ -72,6 +73,9 @@ pub fn run(command: Command) -> Outcome {
         Command::Forward(arguments) => forward::run(&arguments),
         Command::Conflicts(arguments) => conflicts::run(&arguments),
         Command::Lock(arguments) => lock::run(&arguments),
+        Command::Export(arguments) => backup::export(&arguments),
+        Command::Backup(arguments) => backup::backup(&arguments),
+        Command::Restore(arguments) => backup::restore(&arguments),
         Command::End(arguments) => end::run(&arguments),
     }
 }

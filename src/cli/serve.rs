@@ -38,6 +38,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long requests wait for the databases to open before they are refused.
 const STARTUP_WAIT: Duration = Duration::from_secs(1);
 
+/// How long a node that stops waits for its backups to store the last commits.
+const BACKUP_WAIT: Duration = Duration::from_secs(5);
+
 /// The accept backlog, capped by the system. A connection beyond it retries only after a second, so with 128, ten
 /// thousand clients need a minute to reconnect.
 const BACKLOG: u32 = 4096;
@@ -133,12 +136,19 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     if let Some(cluster) = &cluster {
         cluster.stop().await;
     }
-    let closed =
-        tokio::task::spawn_blocking(move || databases.iter().for_each(Database::close)).await;
+    let closed = tokio::task::spawn_blocking(move || close(&databases)).await;
     // Last, because closing a database can write audit events.
     security.close().await;
     closed.map_err(|e| Failure::new(Exit::Storage, codes::CLOSE_FAILED, &e.to_string(), ""))?;
     outcome
+}
+
+fn close(databases: &[Database]) {
+    let deadline = std::time::Instant::now() + BACKUP_WAIT;
+    for database in databases {
+        database.finish_backup(deadline);
+        database.close();
+    }
 }
 
 pub(super) async fn bind(address: &Address, flag: &str) -> Result<TcpListener, Failure> {

@@ -14,7 +14,7 @@ use super::{followers, watch};
 use crate::client::{Asked, DatabaseStatus, Endpoint, LocalProbe, NodeStatus};
 use crate::codes;
 use crate::endpoint::http::Login;
-use crate::engine::Finding;
+use crate::engine::{BackupStatus, Finding};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -168,6 +168,19 @@ fn findings(database: &DatabaseStatus) -> String {
     out
 }
 
+fn backup(database: &DatabaseStatus) -> String {
+    let Some(BackupStatus { to, version, behind, age_ms, .. }) = &database.backup else {
+        return String::new();
+    };
+    let seconds = *age_ms as f64 / 1000.0;
+    let state = match (version, behind) {
+        (Some(version), Some(0)) => format!("has all commits, up to version {version}"),
+        (Some(version), _) => format!("has version {version}, a moment that is {seconds:.1} s old"),
+        (None, _) => format!("has had no known moment for {seconds:.0} s"),
+    };
+    format!("{}: the backup at {} {state}\n", database.name, printable(to))
+}
+
 /// The details printed below the table.
 pub fn notes(database: &DatabaseStatus) -> String {
     let mut out = String::new();
@@ -181,6 +194,7 @@ pub fn notes(database: &DatabaseStatus) -> String {
     out.push_str(&followers::describe(database));
     out.push_str(&super::queues::describe(database));
     out.push_str(&super::end::describe(database));
+    out.push_str(&backup(database));
     let destinations = || database.queue.iter().flat_map(|queue| &queue.destinations);
     let listed = || database.replication.iter().flat_map(|replication| &replication.followers);
     let is_listed = |name: &str| {

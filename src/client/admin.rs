@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::{Client, Result, TablePosition};
 use crate::engine::{
-    ClusterStatus, Grade, Lock, PreparedTransaction, QueueStatus, ReplicationStatus, Verdict,
-    WritersStatus,
+    BackupStatus, ClusterStatus, Grade, Lock, PreparedTransaction, QueueStatus, ReplicationStatus,
+    Verdict, WritersStatus,
 };
 
 /// `GET /v1/status`.
@@ -94,6 +94,8 @@ pub struct DatabaseStatus {
     pub writers: Option<WritersStatus>,
     /// Under the preset `writers`, also at a follower: the digest of the user's tables. Version 0.2.0 gives none.
     pub writers_digest: Option<String>,
+    /// Its continuous backup, if this node leads.
+    pub backup: Option<BackupStatus>,
     /// The locks that are held.
     #[serde(default)]
     pub locks: Vec<Lock>,

@@ -114,6 +114,12 @@ declare_keys! {
         [JWT_ALGORITHM] key("auth.jwt_algorithm", Choice(&["EdDSA", "ES256", "RS256", "HS256"]), Some("EdDSA"), "The one algorithm that is accepted (with `jwt`)."),
         [JWT_AUDIENCE] key("auth.jwt_audience", Text, None, "Signed tokens must be for this audience (`aud`, with `jwt`). Default: not checked."),
         [NODE_TOKEN] secret("auth.node_token", Text, "The token that this node sends to other nodes. It needs the scope `replicate`."),
+
+        // `resolved` copies these to each database.
+        [NODE_BACKUP_TO] key("backup.to", Text, None, "Backs up every database of this node, each under its name below this folder or bucket."),
+        [] key("backup.every", Duration, None, "The default of each database's `backup.every`."),
+        [] key("backup.keep_for", Duration, None, "The default of each database's `backup.keep_for`."),
+        [] key("backup.key_file", Path, None, "The default of each database's `backup.key_file`."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn cluster(read) -> ClusterSection {
@@ -182,7 +188,12 @@ declare_keys! {
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
         [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back. Under `relay` the default is 30d. Under `writers` it is 24h, and a writer that is silent for so long is removed."),
+        [BACKUP_TO] key("databases.*.backup.to", Text, None, "Where the leader keeps a continuous backup: a folder, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. Default: the database's name below `backup.to`."),
+        [BACKUP_EVERY] key("databases.*.backup.every", Duration, Some("1s"), "How far the backup may be behind. Each interval with a commit costs one request."),
+        [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "How long a moment can be restored."),
+        [BACKUP_KEY_FILE] key("databases.*.backup.key_file", Path, None, "Encrypts the backup with the key in this file, of 32 bytes or more. It cannot be restored without that key."),
     } with {
+        backup: read.get(BACKUP_TO),
         name: read.database.into(),
         writers: (read.written.text(&PRESET.replace('*', read.database)) == Some("writers")).then(|| read.get(MERGE)),
         own_disk: read.get::<String>(PRESET) != "readers",

@@ -201,6 +201,13 @@ impl RawConfig {
         self.settings.entry(key).or_insert(setting);
     }
 
+    /// Gives `key` the setting at `from`, with its origin, unless it is already set.
+    pub(super) fn inherit(&mut self, key: String, from: &str) {
+        if let Some(setting) = self.get(from).cloned() {
+            self.settings.entry(key).or_insert(setting);
+        }
+    }
+
     fn put(&mut self, key: String, setting: Setting) {
         if let Some(name) = key.strip_prefix("databases.").and_then(|rest| rest.split('.').next())
             && !self.databases.iter().any(|known| known == name)

@@ -7,6 +7,7 @@ use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Tls}
 use super::typed::SettingReader;
 use super::{keys, units};
 use crate::api::Jwt;
+use crate::backup::Place;
 use crate::engine::{ClusterOptions, DatabaseOptions, Replication, Role, Ship};
 use crate::error::Error;
 use crate::net::Peers;
@@ -106,6 +107,7 @@ impl Database {
             lease: self.lease,
             take_over,
             replication: self.replication(),
+            backup: self.backup.clone(),
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),
@@ -120,6 +122,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     for name in &names {
         fill_writers_defaults(written, name);
         fill_leader_defaults(written, name, host);
+        fill_backup_defaults(written, name);
     }
     if written.has_cluster() {
         // A forwarded write outlasts a failover.
@@ -136,6 +139,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     for (key, path) in keys::expand(&names) {
         if let Some(default) = key.default.filter(|_| {
             key.path != keys::MERGE_DEFAULT
+                && !key.path.starts_with("databases.*.backup.")
                 && (key.path != keys::CLUSTER_LEASE || written.has_cluster())
         }) {
             written.set_default(path, default.into());
@@ -147,6 +151,23 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         written.set_default(path(keys::DEFAULT), (names.len() == 1).to_string());
         if matches!(written.text(&path(keys::ROLE)), Some("writer" | "leader")) {
             written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
+        }
+    }
+}
+
+/// A database takes from `[backup]` what its own section leaves out.
+fn fill_backup_defaults(written: &mut RawConfig, name: &str) {
+    let path = |key: &str| key.replace('*', name);
+    if let Some(place) = written.text(keys::NODE_BACKUP_TO) {
+        written.set_default(path(keys::BACKUP_TO), Place::below(place, name));
+    }
+    if written.get(&path(keys::BACKUP_TO)).is_none() {
+        return;
+    }
+    for key in [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE] {
+        written.inherit(path(key), key.trim_start_matches("databases.*."));
+        if let Some(default) = keys::find(key).and_then(|key| key.default) {
+            written.set_default(path(key), default.into());
         }
     }
 }

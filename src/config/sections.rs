@@ -200,4 +200,6 @@ pub struct Database {
     pub trusted_nodes: Vec<String>,
     /// `[merge]`, under the preset `writers`.
     pub writers: Option<engine::WritersOptions>,
+    /// `[backup]`, if it names a place.
+    pub backup: Option<engine::BackupOptions>,
 }

@@ -10,10 +10,12 @@ use super::raw::{Raw, RawConfig, Setting};
 use super::sections::Address;
 use super::server::server_place_from;
 use super::units;
+use crate::backup::Place;
 use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{
-    BackingPlace, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy, WritersOptions,
+    BackingPlace, BackupOptions, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy,
+    WritersOptions,
 };
 use crate::error::Error;
 use crate::net::discreet;
@@ -101,6 +103,27 @@ impl FromSetting for PathBuf {
 impl FromSetting for Option<PathBuf> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         read.written.text(key).filter(|path| !path.is_empty()).map(PathBuf::from)
+    }
+}
+
+impl FromSetting for Option<BackupOptions> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if read.written.get(key).is_none() {
+            // A section without a place would look like a backup, and be none.
+            let others = [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE];
+            let is_set = |other: &str| read.written.is_explicit(&other.replace('*', read.database));
+            if others.into_iter().any(is_set) {
+                read.missing(key, "name the backup's folder or bucket");
+            }
+            return None;
+        }
+        let to: String = read.get(key);
+        read.problems.extend(Place::parse(&to).err());
+        let key_path = keys::BACKUP_KEY_FILE.replace('*', read.database);
+        // A key that is given in a wrong form must not mean "no encryption".
+        let key_file = read.written.is_explicit(&key_path).then(|| read.file(&key_path));
+        let every = read.get(keys::BACKUP_EVERY);
+        Some(BackupOptions { to, every, keep_for: read.get(keys::BACKUP_KEEP_FOR), key_file })
     }
 }
 

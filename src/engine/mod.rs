@@ -5,6 +5,7 @@
 //! ```text
 //!            cluster               `quorum`: the manager, elections, and all databases of a node
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
+//!            backup                the leader's side of backups and restores, under every preset
 //!       relay     writers          `relay`; `writers`
 //! readers   leader   coordination  `readers`; `leader`, on which the three above build; locks, spanning transactions
 //! ───────────────────────────────
@@ -40,6 +41,7 @@
 //! | `introduce` | a node with a queue and a token | learns the addresses that it may dial | `leader/introductions.rs` |
 //! | `forward`, `reports` | a node of a relay | publishes the log; reads or sends reports | `relay/threads.rs` |
 //! | `collect`, `publish`, `merge` | one of many writers | fills, sends and reads the shared log | `writers/mod.rs` |
+//! | `backup`, `snapshot` | a leader with a backup | stores new commits; takes snapshots, merges and expires | `backup/thread.rs`, `crate::backup` |
 //! | `idle` | a cluster's node, once | lets idle databases sleep | `cluster/node.rs` |
 //!
 //! | task | runs at | does | starts in |
@@ -51,6 +53,7 @@
 //!
 //! A promotion hands the replica from the follower's thread to a writer's, and a demotion hands it back.
 
+mod backup;
 pub(crate) mod cluster;
 mod coordination;
 mod database;
@@ -73,6 +76,7 @@ pub use crate::protocol::heal::recount::VerifyReport;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
+pub use backup::status::BackupStatus;
 pub(crate) use cluster::ClusterCommand;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
@@ -91,8 +95,8 @@ pub use database::{Database, Keep};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use options::{
-    BackingPlace, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout, Replication, Role, Ship,
-    WorkingCopy, WritersOptions,
+    BackingPlace, BackupOptions, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout,
+    Replication, Role, Ship, WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};

@@ -209,6 +209,19 @@ impl Default for Limits {
     }
 }
 
+/// A continuous backup, which runs while this node leads.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupOptions {
+    /// A folder, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`.
+    pub to: String,
+    /// How far it may be behind.
+    pub every: Duration,
+    /// How long a moment can be restored.
+    pub keep_for: Duration,
+    /// The file with the key that encrypts it.
+    pub key_file: Option<PathBuf>,
+}
+
 /// Everything a database is opened with.
 #[derive(Clone)]
 pub struct DatabaseOptions {
@@ -258,6 +271,8 @@ pub struct DatabaseOptions {
     pub mark_every: Duration,
     /// Followers and whom to follow.
     pub replication: Replication,
+    /// Its continuous backup.
+    pub backup: Option<BackupOptions>,
     /// Limits on clients.
     pub limits: Limits,
     /// This node's token for other nodes, and the certificates that it trusts.
@@ -297,6 +312,7 @@ impl DatabaseOptions {
             checkpoint_at: 32 << 20,
             mark_every: Duration::from_secs(1),
             replication: Replication::default(),
+            backup: None,
             limits: Limits::default(),
             peers: Peers::default(),
             disk: Arc::new(NativeDisk),

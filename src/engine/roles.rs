@@ -18,7 +18,7 @@ use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
 use super::state::write_rules::OneWriter;
-use super::{leader, readers, writers};
+use super::{backup, leader, readers, writers};
 use crate::change::Position;
 use crate::engine::state::registry::Registry;
 use crate::error::Result;
@@ -61,6 +61,7 @@ impl Database {
             returned.inspect_err(|_| database.close())?;
         }
         relay::load_hints(shared);
+        backup::remove_leftovers(&options);
         let started = match options.role {
             _ if shared.membership.is_managed() => leader::open_as_member(&database),
             _ if shared.membership.has_own_disk() => leader::open(&database),
@@ -78,6 +79,9 @@ impl Database {
 
     fn start_threads(&self) -> Result<()> {
         leader::start_threads(self)?;
+        if let Some(options) = &self.options().backup {
+            backup::start(self, options)?;
+        }
         if self.options().replication.writers.is_some() {
             return writers::start(self);
         }

@@ -39,6 +39,7 @@ use crate::change::{
 use crate::error::Result;
 use adoption::{Adoption, Traces};
 use answers::StoredResponse;
+pub(crate) use history::each_part;
 pub use trim::Trimmed;
 
 /// The writer that holds the epoch of a backing database.

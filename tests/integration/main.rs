@@ -1,5 +1,6 @@
 //! One scenario a test, through the library, HTTP or the program. `tests/README.md` has the map.
 
+mod backup;
 mod change;
 mod cli;
 mod cluster;

@@ -90,6 +90,7 @@ fn database_json(status: &Status) -> Value {
         "queue": status.queue,
         "writers": status.writers,
         "writers_digest": status.writers_digest.map(|digest| digest.to_string()),
+        "backup": status.backup,
         "locks": status.locks,
         "prepared": status.prepared,
         "healed": healed,

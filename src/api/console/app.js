@@ -7,6 +7,7 @@ import { showCopies } from "./copies.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
 import { showLocks } from "./locks.js";
+import { showBackup } from "./backup.js";
 import { showQueue } from "./queue.js";
 import { lookAtConflicts, showWriters } from "./writers.js";
 import { queryBox } from "./query.js";
@@ -175,6 +176,7 @@ function showAll() {
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
   showQueue(current);
+  showBackup(current);
   showWriters(current);
   showLocks(current);
   showTables(current, comparison);

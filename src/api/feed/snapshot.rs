@@ -25,9 +25,8 @@ use crate::api::http::handler::{ApiRequest, blocking, client_gone};
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
 use crate::change::SchemaStep;
-use crate::codes;
 use crate::engine::{Database, SnapshotItem};
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// Chunks that may wait for the client; then a slow client slows the snapshot down.
 const QUEUED_CHUNKS: usize = 4;
@@ -37,10 +36,7 @@ pub(in crate::api) async fn snapshot(
     database: &Database,
     call: &ApiRequest,
 ) -> ApiResult {
-    let permit = node.snapshots.clone().try_acquire_owned().map_err(|_| {
-        Error::retry(codes::SNAPSHOTS_FULL, "this node sends several snapshots already")
-            .hint("try again when one of them is done")
-    })?;
+    let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
     let (database, tables) = (database.clone(), TableFilter::of(&call.head.uri));

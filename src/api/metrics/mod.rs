@@ -16,6 +16,7 @@
 //!
 //! Left out: histograms of each statement's time (a request's is there), and pushing to a gateway.
 
+mod backups;
 mod certificates;
 mod cluster;
 mod followers;
@@ -130,7 +131,9 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     let mut text = recorder.prometheus.render();
     render_readers(&mut text, seen.iter().map(|(status, vitals)| (status, vitals.at)));
     followers::render(&mut text, &replication);
-    queues::render(&mut text, &seen.iter().map(|(status, _)| status).collect::<Vec<_>>());
+    let statuses: Vec<_> = seen.iter().map(|(status, _)| status).collect();
+    queues::render(&mut text, &statuses);
+    backups::render(&mut text, &statuses);
     node.cluster.iter().for_each(|it| cluster::render(&mut text, &it.known_status()));
     let trust = node.peers.clone();
     let ca_expires = blocking(move || Ok(trust.ca_expires())).await?;
@@ -263,6 +266,7 @@ mod tests {
             on_disk: false,
         };
         let status = Status {
+            backup: None,
             replication: None,
             queue: None,
             writers: None,

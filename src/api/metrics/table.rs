@@ -69,6 +69,8 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_unconfirmed_transactions", Gauge, DB, "With many writers: own transactions that this one has not read back"),
     metric("syncline_conflicts", Gauge, DB, "With many writers: columns that have several versions"),
     metric("syncline_writers_differing", Gauge, DB, "With many writers: others that differ from this one at the same place in the stream"),
+    metric("syncline_backup_up", Gauge, DB, "With a backup, at the leader: 1 while it has a snapshot and its last attempt has worked, else 0"),
+    metric("syncline_backup_age_seconds", Gauge, DB, "With a backup, at the leader: the age of the newest moment that it can restore; 0 while it lacks no commit"),
     metric("syncline_cluster_manager_up", Gauge, &[], "In a cluster: 1 while this node reaches the manager's leader and a majority of the voters, else 0"),
     metric("syncline_cluster_voter_up", Gauge, &["voter"], "In a cluster: 1 if the voter has answered this node within the last lease, else 0"),
     metric("syncline_cluster_leader_up", Gauge, DB, "In a cluster: 1 while enough members confirm the database's leader, else 0"),

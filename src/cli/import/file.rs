@@ -30,6 +30,7 @@ use super::super::exit::{Exit, Failure};
 use super::dependents::broken_dependents;
 use super::items::{InsertTarget, Packer};
 use super::order::{CircleOrder, CircleRow, References};
+use crate::change::layout::is_system_table;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::codes;
 use crate::endpoint::sqlite::open_to_read;
@@ -123,6 +124,10 @@ impl SqliteFile {
             open().map_err(|e| unreadable(path, &e.to_string()))?;
         let kinds = kinds(&connection).map_err(|e| failed(&e))?;
         let left_out = |name: &str| exclude.iter().any(|e| e.eq_ignore_ascii_case(name));
+        // A node's own file, or a backup's snapshot.
+        let is_of_a_node = entries.iter().any(|entry| entry.name == "_syncline_state");
+        let is_ours = |table: &str| table.starts_with("_syncline_") || is_system_table(table);
+        entries.retain(|entry| !(is_of_a_node && is_ours(&entry.table)));
         entries.retain(|entry| {
             let shadow = kinds.iter().any(|(name, kind)| kind == "shadow" && *name == entry.table);
             !left_out(&entry.table) && !left_out(&entry.name) && !shadow

@@ -102,6 +102,46 @@ impl Database {
         }
     }
 
+    /// The same for a commit that an operator has asked for.
+    pub(in crate::engine) async fn acknowledge_at_policy(&self, receipt: Position) -> Result<()> {
+        self.acknowledge(receipt, Demand { level: None, timeout: None }).await
+    }
+
+    /// Waits until all commits up to `head` are synced here, and acknowledged at the database's level. Unlike a client,
+    /// it never makes a leader degrade.
+    pub(in crate::engine) async fn wait_until_final(
+        &self,
+        head: Position,
+        within: Duration,
+    ) -> Result<()> {
+        if head.version > self.shared().durable() {
+            self.unless_stalled(self.confirm()?.get()).await??;
+        }
+        let demand = Demand { level: None, timeout: Some(within) };
+        let Some(demand) = self.preset().order.demand_on_followers(self, demand) else {
+            return Ok(());
+        };
+        let level = self.policy();
+        let may_degrade = self.options().replication.on_timeout == OnTimeout::Degrade;
+        let decide = |state: &MemberState| match self.decision(
+            state,
+            Subject::Commit(head),
+            demand,
+            level,
+            may_degrade,
+        ) {
+            Decision::Acknowledged => Some(self.has(head)),
+            Decision::Never => Some(false),
+            Decision::Wait => None,
+        };
+        if !self.preset().election.must_wait(level) || self.wait_for(within, decide).await {
+            return Ok(());
+        }
+        let message = format!("version {} is not acknowledged at {level}", head.version);
+        Err(Error::unavailable(codes::LEADER_UNCONFIRMED, message)
+            .hint("`syncline status` shows the followers that it waits for"))
+    }
+
     /// Makes an answer safe that wrote nothing, began at `before` and has just ended: a linearizable read, or a write that
     /// found nothing to change. Followers confirm a new beat, so this node was still the leader, and they confirm all that
     /// the client can have seen, so no promotion undoes it.

@@ -1,7 +1,6 @@
 //! Held commits: listing, discarding and replaying them.
 
 use super::Database;
-use super::preset::Demand;
 use crate::change::{
     BodyReader, Change, Decoder, Position, RowNote, SchemaStep, Timestamp, ValueRef, Version,
 };
@@ -108,7 +107,7 @@ impl Database {
 
     pub(in crate::engine) async fn replay_acknowledged(&self, body: Vec<u8>) -> Result<Position> {
         let position = self.write_queue()?.task(move |leader| leader.replay(&body)).get().await?;
-        self.acknowledge(position, Demand { level: None, timeout: None }).await?;
+        self.acknowledge_at_policy(position).await?;
         Ok(position)
     }
 }

@@ -59,6 +59,7 @@ pub struct Finding {
 
 /// The codes that other code looks for.
 impl Finding {
+    pub(crate) const BACKUP: &str = "backup";
     pub(crate) const DEGRADED: &str = "degraded";
     pub(crate) const DISK_LOW: &str = "disk-low";
     pub(crate) const DISK_STALLED: &str = "disk-stalled";

@@ -25,6 +25,7 @@ impl Database {
         }
         self.judge_queue(&mut verdict);
         self.judge_writers(&mut verdict);
+        self.judge_backup(&mut verdict);
         let prepared_since = *lock(&self.shared().coordination.prepared_since);
         if prepared_since.is_some_and(|since| since.elapsed() > STUCK_AFTER) {
             verdict.add_stuck_transaction();

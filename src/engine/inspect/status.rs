@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::change::layout::is_system_table;
 use crate::change::{DatabaseDigest, Digest, Position, Timestamp, Version};
+use crate::engine::backup::status::BackupStatus;
 use crate::engine::coordination::locks::Lock;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, STUCK_AFTER, Verdict};
@@ -76,6 +77,8 @@ pub struct Status {
     pub queue: Option<QueueStatus>,
     /// Set if this node leads one of many writers.
     pub writers: Option<WritersStatus>,
+    /// Its continuous backup, if this node leads.
+    pub backup: Option<BackupStatus>,
     /// The locks that are held.
     pub locks: Vec<Lock>,
     /// The spanning transaction that waits for its decision.
@@ -162,6 +165,7 @@ impl Database {
             replication: self.replication_status(),
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
+            backup: self.backup_status(),
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared,
         }

@@ -250,7 +250,7 @@ impl OwnDiskLeader {
             .iter()
             .filter(|follower| !follower.lost)
             .map(|follower| follower.position.version);
-        let keep = needed.fold(store.position().version, Version::min);
+        let keep = needed.fold(shared.backed_up_to(store.position().version), Version::min);
         for _ in 0..TRIM_STEPS {
             let trimmed =
                 store.trim(retention_cutoff(shared), shared.options.log_keep_size, keep)?;

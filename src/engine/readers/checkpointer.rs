@@ -247,7 +247,7 @@ impl BackedLeader {
         self.ensure_recovered()?;
         let shared = self.shared.clone();
         let (readers, head) = (lock(&shared.readers).all(), self.replica.store.position().version);
-        let mut keep = head;
+        let mut keep = shared.backed_up_to(head);
         for reader in readers.iter().filter(|reader| !reader.lost) {
             // A reader on another history has yet to rewind to a fork that is not known here.
             let is_known = self.has_in_history(reader.position)?;

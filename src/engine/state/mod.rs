@@ -9,11 +9,13 @@
 //! | `tail`, `registry` | a leader's newest commits; the readers for which it keeps its log |
 //! | `write_rules` | what the preset demands of each transaction |
 //! | `queue_view`, `addresses` | this node and its queue; which addresses in it may get a token |
+//! | `backup_view` | how far the backup is, for which a leader also keeps its log |
 //! | `coordination` | who waits for locks, and for a spanning transaction |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
 pub(super) mod addresses;
+pub(super) mod backup_view;
 pub(super) mod commit_times;
 pub(super) mod coordination;
 pub(super) mod freshness;
@@ -43,6 +45,7 @@ use crate::error::Error;
 use crate::store::Standing;
 use crate::transport::readers::{Report, report_signature};
 use addresses::AddressBook;
+use backup_view::{BackupView, LastReport};
 use commit_times::CommitTimes;
 use freshness::Freshness;
 use health::{Health, State};
@@ -78,6 +81,7 @@ pub(crate) struct Shared {
     pub membership: Membership,
     pub readers: Mutex<Registry>,
     pub queue: Mutex<QueueView>,
+    pub backup: Mutex<BackupView>,
     pub saving_hints: Mutex<()>,
     pub addresses: AddressBook,
     /// Whether other nodes have published to a topic in this database.
@@ -155,6 +159,7 @@ impl Shared {
             membership,
             readers: Mutex::default(),
             queue: Mutex::default(),
+            backup: Mutex::default(),
             saving_hints: Mutex::default(),
             coordination: Default::default(),
             counters: Counters::default(),
@@ -289,6 +294,20 @@ impl Shared {
         let Health { state: State::Failed, note } = self.health() else { return Ok(()) };
         Err(Error::unavailable(codes::STORAGE_FAILED, note)
             .hint("nothing of this was done; restart the node, or send it to another one"))
+    }
+
+    /// A backup in another process is forgotten like a silent reader. A configured one may only be busy.
+    pub fn last_backup_report(&self) -> Option<LastReport> {
+        let is_current = |last: &LastReport| {
+            self.options.backup.is_some() || last.heard.elapsed() < self.options.reader_expiry
+        };
+        lock(&self.backup).last.clone().filter(is_current)
+    }
+
+    /// The last version that the log may drop, as far as a backup is concerned.
+    pub fn backed_up_to(&self, head: Version) -> Version {
+        let Some(last) = self.last_backup_report() else { return head };
+        last.report.stored.map_or(Version(0), |tip| tip.version.min(head))
     }
 
     /// Raises the alarm for each reader that the log has stopped reaching.

@@ -1,4 +1,4 @@
-//! Writes that an operator asks for: replaying a held commit, and adopting or repairing changed rows.
+//! Writes that an operator asks for: replaying a held commit, reverting tables, and adopting or repairing changed rows.
 
 use super::intake::busy;
 use super::leader::Leader;
@@ -8,15 +8,29 @@ use crate::codes;
 use crate::engine::replica::Replica;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::{NextPart, RevertPlan};
 
 impl dyn Leader {
     /// Applies the entries of a commit as a new one, if everything is as it was before it.
     pub fn replay(&mut self, body: &[u8]) -> Result<Position> {
+        self.without_side_effects(|leader| leader.replay_inside(body))
+    }
+
+    /// Commits a difference, if the tables have the plan's digests before it and after it.
+    pub fn revert(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<Position> {
+        self.without_side_effects(|leader| leader.revert_inside(plan, parts))
+    }
+
+    /// Runs a commit with triggers and foreign-key actions off, and undoes it if it fails.
+    fn without_side_effects(
+        &mut self,
+        commit: impl FnOnce(&mut Self) -> Result<Position>,
+    ) -> Result<Position> {
         if is_prepared(self.store()) {
             return Err(busy(true));
         }
         self.store().follow()?;
-        let replayed = self.replay_inside(body);
+        let replayed = commit(self);
         let undone = if replayed.is_err() { self.store().rollback() } else { Ok(()) };
         let ended = undone.and(self.store().serve_clients());
         if ended.is_ok() && self.store().db().is_autocommit() {
@@ -39,6 +53,20 @@ impl dyn Leader {
             .write_rules
             .stamp_unit(shared, store)
             .and_then(|at| store.commit_unit(at, None))?;
+        self.commit(Level::Disk)?;
+        Ok(position.unwrap_or(self.store().position()))
+    }
+
+    fn revert_inside(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<Position> {
+        self.begin(Level::Disk)?;
+        let Replica { shared, store, .. } = self.replica();
+        store.begin_unit(shared.write_rules.needs_savepoints())?;
+        // Many writers make the unit again in their own way, so the proof comes after the stamp.
+        let stamped =
+            store.revert(plan, parts).and_then(|()| shared.write_rules.stamp_unit(shared, store));
+        let at = store.end_plain_writes().and(stamped)?;
+        store.ensure_reverted(plan)?;
+        let position = store.commit_unit(at, None)?;
         self.commit(Level::Disk)?;
         Ok(position.unwrap_or(self.store().position()))
     }

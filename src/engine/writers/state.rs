@@ -78,6 +78,11 @@ pub(crate) struct MergeState {
 }
 
 impl MergeState {
+    /// Empty until this writer has started.
+    pub(in crate::engine) fn writer_name(&self) -> String {
+        lock(&self.view).name.clone()
+    }
+
     /// Later than all earlier stamps and than all that was merged. Only the writer's thread calls it.
     pub fn stamp(&self, wall: Timestamp) -> Timestamp {
         let stamp = wall.0.max(self.clock.load(Relaxed) + 1);

@@ -16,6 +16,7 @@
 //! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
@@ -31,6 +32,7 @@ mod checkpoint;
 mod client;
 mod codes;
 mod connection;
+mod export;
 mod expression;
 mod meta;
 mod open;
@@ -40,6 +42,7 @@ mod power_loss;
 pub(crate) mod random;
 mod raw;
 mod recount;
+mod revert;
 mod schema;
 mod source;
 mod store;
@@ -68,6 +71,7 @@ pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
 pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
 pub(crate) use expression::Evaluator;
+pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use schema::layout::layout_columns;

@@ -11,7 +11,7 @@ use super::raw::Db;
 use super::schema::sequences::Sequences;
 use super::schema::{self, Schema, SchemaEntry};
 use super::{ReadConnection, SqliteStore, connection, recount};
-use crate::change::{Chain, Commit, DatabaseDigest, ObjectKind, Version};
+use crate::change::{Chain, Commit, DatabaseDigest, KeyKind, ObjectKind, Version};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::answers::StoredResponse;
@@ -148,9 +148,19 @@ pub(crate) fn chain_at(db: Db, version: Version) -> Result<Option<Chain>> {
     in_snapshot(db, || log::chain_at(db, &state::position(db)?.position, version))
 }
 
+/// Which rows of a snapshot bring their rowid.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rowids {
+    /// Those of tables without a usable key.
+    Keys,
+    /// Also those whose rowid is hidden behind another key.
+    All,
+}
+
 /// Visits everything in one read transaction.
 pub(crate) fn snapshot(
     db: Db,
+    rowids: Rowids,
     each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
 ) -> Result<Standing> {
     in_snapshot(db, || {
@@ -159,8 +169,14 @@ pub(crate) fn snapshot(
         let is_table = |e: &&SchemaEntry| e.object.kind == ObjectKind::Table && !e.is_virtual();
         for entry in schema.entries.iter().filter(is_table) {
             each(SnapshotItem::Object(&entry.object))?;
-            let shape = &schema.shapes[&entry.object.name];
-            recount::each_row(db, shape, |rowid, values| {
+            let mut shape = schema.shapes[&entry.object.name].clone();
+            let has_hidden_rowid = matches!(shape.key, KeyKind::Columns(_))
+                && !shape.without_rowid
+                && shape.rowid_name().is_some();
+            if rowids == Rowids::All && has_hidden_rowid {
+                shape.key = KeyKind::Rowid;
+            }
+            recount::each_row(db, &shape, |rowid, values| {
                 each(SnapshotItem::Row { table: &shape.name, rowid, values })
             })?;
         }
@@ -216,7 +232,7 @@ macro_rules! impl_source {
                 &mut self,
                 each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
             ) -> Result<Standing> {
-                snapshot(self.db, each)
+                snapshot(self.db, Rowids::Keys, each)
             }
 
             fn answers(

@@ -79,7 +79,7 @@ pub(super) fn transaction(store: &mut SqliteStore, sql: &[&str]) -> Result<(), S
 /// Everything in the database, as text: schema, rows with rowids, sequences.
 pub(super) fn dump(store: &SqliteStore) -> Vec<String> {
     let mut lines = Vec::new();
-    super::source::snapshot(store.db(), &mut |item| {
+    super::source::snapshot(store.db(), super::source::Rowids::Keys, &mut |item| {
         // Negative zero is zero, as in the digest.
         lines.push(format!("{item:?}").replace("Real(-0.0)", "Real(0.0)"));
         Ok(())

@@ -457,7 +457,7 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
         path.to_str().unwrap().to_owned()
     };
     let words = source("fts.db", "CREATE VIRTUAL TABLE words USING fts5(w); CREATE TABLE t (x)");
-    let ours = source("ours.db", "CREATE TABLE _syncline_state (x)");
+    let ours = source("ours.db", "CREATE TABLE syncline_mine (x)");
     let shadowed = source("rowid.db", "CREATE TABLE a (x); CREATE TABLE s (rowid, _rowid_, oid)");
     let shadowed_key = source(
         "keyed.db",

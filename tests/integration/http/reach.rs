@@ -42,6 +42,7 @@ const REACH: &[(Reach, &[&str])] = &[
             "/v1/status",
             "/{db}?/v2",
             "/{db}?/v3",
+            "/{db}?/v1/export",
             "/v1/databases/{db}/position",
             "/v1/databases/{db}/receipts/{item}",
             "/v1/databases/{db}/changes",
@@ -63,6 +64,9 @@ const REACH: &[(Reach, &[&str])] = &[
         Reach::OwnDatabase,
         &[
             "/{db}?",
+            "/{db}?/v1/backup",
+            "/{db}?/v1/restore",
+            "/{db}?/v1/restore/upload",
             "/{db}?/v1/batch",
             "/{db}?/v1/execute",
             "/{db}?/v2/pipeline",

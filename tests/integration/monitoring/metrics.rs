@@ -174,7 +174,7 @@ fn what_nodes_answer_is_what_the_reference_lists() {
     assert_eq!(met, listed, "what is met, and what is listed");
 }
 
-/// Of a leader with a destination, and of one of many writers.
+/// Of a leader with a destination and a backup, and of one of many writers.
 fn with_queues(dir: &std::path::Path, host: &Node) -> [Scrape; 2] {
     let start = |name, database: &str| {
         let mut node =
@@ -183,8 +183,9 @@ fn with_queues(dir: &std::path::Path, host: &Node) -> [Scrape; 2] {
         node.wait_ready();
         node
     };
+    let backup = format!("backup.to = {:?}", dir.join("backup"));
     let (east, one_of_many) =
-        (start("east", "preset = 'relay'"), start("one", "preset = 'writers'"));
+        (start("east", &format!("preset = 'relay'\n{backup}")), start("one", "preset = 'writers'"));
     let _west = start("west", &format!("preset = 'relay'\nfollow = ['http://{}']", east.listen));
     wait_until("the destination reports", || {
         Scrape::of(&east).text.contains("syncline_destination_lag_commits{")

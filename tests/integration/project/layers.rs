@@ -24,6 +24,7 @@ const LAYERS: &[&[&str]] = &[
     &["net"],
     &["store", "endpoint", "queue"],
     &["protocol", "transport", "sync"],
+    &["backup"],
     &["engine"],
     &["api"],
     &["client", "config"],
@@ -268,6 +269,7 @@ const ENGINE: &[&[&str]] = &[
     &["database"],
     &["readers", "leader", "coordination"],
     &["relay", "writers"],
+    &["backup"],
     &["roles", "inspect"],
     &["cluster"],
 ];

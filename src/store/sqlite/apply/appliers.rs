@@ -19,6 +19,9 @@ pub(crate) struct TableStatements {
     pub by_rowid: bool,
     keys: Vec<usize>,
     pub insert: RawStatement,
+    /// Prepared on first use.
+    insert_with_hidden_rowid: Option<RawStatement>,
+    rowid_name: Option<&'static str>,
     delete: RawStatement,
     /// Updates that leave the key alone: SQLite then leaves the key's index alone too.
     update: Option<RawStatement>,
@@ -98,6 +101,8 @@ impl TableStatements {
             stored: shape.stored_columns().count(),
             by_rowid: shape.keyed_by_rowid(),
             insert: db.prepare(&insert)?,
+            insert_with_hidden_rowid: None,
+            rowid_name: shape.rowid_name(),
             delete: db.prepare(&format!("DELETE FROM main.{table} WHERE {}", condition(0)))?,
             update: (!plain.is_empty()).then(|| db.prepare(&update(&plain))).transpose()?,
             update_key: db.prepare(&update(&all))?,
@@ -105,6 +110,20 @@ impl TableStatements {
             update_text,
             keys,
         })
+    }
+
+    /// For a table whose rowid is not its key. The rowid is the first value.
+    pub fn insert_with_hidden_rowid(&mut self, db: Db, row: &[ValueRef<'_>]) -> Result<()> {
+        if let Some(statement) = &mut self.insert_with_hidden_rowid {
+            return statement.execute(row);
+        }
+        let UpdateText { table, names, .. } = &self.update_text;
+        let rowid = self.rowid_name.unwrap_or("rowid");
+        let marks = vec!["?"; names.len() + 1].join(", ");
+        let columns = names.join(", ");
+        let sql =
+            format!("INSERT OR ABORT INTO main.{table} ({rowid}, {columns}) VALUES ({marks})");
+        self.insert_with_hidden_rowid.insert(db.prepare(&sql)?).execute(row)
     }
 
     pub fn run_delete(&mut self, old: &[ValueRef<'_>]) -> Result<()> {

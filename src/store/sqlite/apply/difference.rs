@@ -233,26 +233,29 @@ impl HeldBody {
 }
 
 /// The rowid of a row, if it is the key, and its values.
-fn split<'a, 'v>(shape: &TableShape, row: &'a [ValueRef<'v>]) -> (Option<i64>, &'a [ValueRef<'v>]) {
+pub(crate) fn split<'a, 'v>(
+    shape: &TableShape,
+    row: &'a [ValueRef<'v>],
+) -> (Option<i64>, &'a [ValueRef<'v>]) {
     match row.first() {
         Some(ValueRef::Integer(rowid)) if shape.keyed_by_rowid() => (Some(*rowid), &row[1..]),
         _ => (None, row),
     }
 }
 
-fn values(row: &RawStatement) -> Result<Vec<ValueRef<'_>>> {
+pub(crate) fn values(row: &RawStatement) -> Result<Vec<ValueRef<'_>>> {
     (0..row.columns()).map(|i| row.value(i)).collect()
 }
 
 /// Finds rows of a table by their keys.
-struct KeyLookup {
+pub(crate) struct KeyLookup {
     stmt: RawStatement,
     /// Where the key's columns stand in a row.
     keys: Vec<usize>,
 }
 
 impl KeyLookup {
-    fn new(db: Db, shape: &TableShape) -> Result<KeyLookup> {
+    pub fn new(db: Db, shape: &TableShape) -> Result<KeyLookup> {
         // The key's collations decide which rows are the same. They can differ from the columns'.
         let sql = "SELECT i.name, i.coll \
                    FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
@@ -275,7 +278,7 @@ impl KeyLookup {
     }
 
     /// Visits the row with the key of `row`, or none.
-    fn find<T>(
+    pub fn find<T>(
         &mut self,
         row: &[ValueRef<'_>],
         found: impl FnOnce(Option<&[ValueRef<'_>]>) -> Result<T>,

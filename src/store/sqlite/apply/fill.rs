@@ -4,7 +4,7 @@
 //! the sum differs from the source's digest, the source is damaged and nothing is kept, unless the caller accepts that.
 
 use crate::change::{
-    DatabaseDigest, DeclaredTable, Object, Position, SchemaStep, TableDigest, ValueRef,
+    DatabaseDigest, DeclaredTable, Object, Position, SchemaStep, TableDigest, TableShape, ValueRef,
 };
 use crate::codes;
 use crate::error::{Error, Result};
@@ -137,7 +137,10 @@ impl SqliteStore {
     }
 
     fn fill_row(&mut self, table: &str, rowid: Option<i64>, values: &[ValueRef<'_>]) -> Result<()> {
-        let declared = DeclaredTable { name: table.to_owned(), by_rowid: rowid.is_some() };
+        let is_keyed = |shape: &TableShape| !shape.keyed_by_rowid();
+        let is_hidden = rowid.is_some() && self.schema.shapes.get(table).is_some_and(is_keyed);
+        let declared =
+            DeclaredTable { name: table.to_owned(), by_rowid: rowid.is_some() && !is_hidden };
         self.insert_row(&declared, rowid, values)?;
         self.check_hook()
     }

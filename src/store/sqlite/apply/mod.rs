@@ -12,7 +12,7 @@
 //! shows as a digest mismatch. A missing or conflicting row fails directly.
 
 pub(super) mod appliers;
-mod difference;
+pub(super) mod difference;
 mod fill;
 mod undo;
 
@@ -219,7 +219,12 @@ impl SqliteStore {
         values: &[ValueRef<'_>],
     ) -> Result<()> {
         let numbered = TableStatements::numbered(rowid, values);
-        self.appliers(table, Version(0))?.insert.execute(&numbered)
+        let db = self.db;
+        let statements = self.appliers(table, Version(0))?;
+        if rowid.is_some() && !table.by_rowid {
+            return statements.insert_with_hidden_rowid(db, &numbered);
+        }
+        statements.insert.execute(&numbered)
     }
 
     #[cfg(feature = "planted")]

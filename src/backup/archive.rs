@@ -1,0 +1,127 @@
+//! The objects of one backup, compressed and perhaps encrypted.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::io::{self, BufReader, Cursor, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use super::cipher::{Key, MAGIC};
+use super::history::{Listing, Stored};
+use super::name::{DatabaseId, ObjectName};
+use super::objects::{Objects, Place};
+use super::scratch::scratch_failed;
+use crate::codes;
+use crate::error::{Error, Result};
+
+const LEVEL: i32 = 3;
+
+#[derive(Clone)]
+pub(crate) struct Archive {
+    pub(super) objects: Arc<dyn Objects>,
+    key: Option<Key>,
+    pub place: Place,
+}
+
+/// What a place holds.
+pub(super) struct Contents {
+    /// None if it has no backup.
+    pub database: Option<DatabaseId>,
+    pub listing: Listing,
+    /// The folders directly below it that hold backups.
+    pub nested: BTreeSet<String>,
+}
+
+impl Archive {
+    /// Sends no request yet.
+    pub fn open(place: &Place, key_file: Option<&Path>) -> Result<Archive> {
+        let key = key_file.map(Key::read).transpose()?;
+        Ok(Archive { objects: place.open()?, key, place: place.clone() })
+    }
+
+    pub(super) fn contents(&self) -> Result<Contents> {
+        let mut names = self.objects.list()?;
+        // A store may repeat a name on the next page of its listing.
+        names.sort();
+        names.dedup_by(|one, other| one.0 == other.0);
+
+        let mut databases = BTreeSet::new();
+        let mut listing = Listing::default();
+        let mut nested = BTreeSet::new();
+        for (text, bytes) in names {
+            let Some(name) = ObjectName::parse(&text) else {
+                let below = text.split_once('/').filter(|it| ObjectName::parse(it.1).is_some());
+                nested.extend(below.map(|(folder, _)| folder.to_owned()));
+                continue;
+            };
+            databases.insert(name.database());
+            match name {
+                ObjectName::Snapshot(name) => listing.snapshots.push(Stored { name, bytes }),
+                ObjectName::Segment(name) => listing.segments.push(Stored { name, bytes }),
+            }
+        }
+        if databases.len() > 1 {
+            let folders: Vec<String> = databases.iter().map(|id| format!("{id}/")).collect();
+            let message = format!(
+                "{} holds backups of several databases: {}",
+                self.place,
+                folders.join(", ")
+            );
+            return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
+                .hint("move each of these folders to a place of its own"));
+        }
+        Ok(Contents { database: databases.pop_first(), listing, nested })
+    }
+
+    pub(super) fn put(&self, name: &str, content: impl Read) -> Result<()> {
+        let mut packed = compress(content, LEVEL).map_err(scratch_failed)?;
+        match &self.key {
+            Some(key) => self.objects.put(name, &mut key.seal(name, packed)),
+            None => self.objects.put(name, &mut packed),
+        }
+    }
+
+    /// Pass the reader's errors to [`read_failed`](Self::read_failed). The checksum is checked at its end.
+    pub(super) fn get(&self, name: &str) -> Result<Box<dyn Read + Send>> {
+        let failed = |error| self.read_failed(name, error);
+        let Some(mut stored) = self.objects.get(name)? else {
+            let message = format!("{}/{name} is missing", self.place);
+            return Err(Error::corrupt(codes::BACKUP_MISSING, message)
+                .hint("`syncline backup list` shows what can be restored without it"));
+        };
+        let mut start = [0; MAGIC.len()];
+        stored.read_exact(&mut start).map_err(failed)?;
+        let wrong_key = |why: &str| {
+            Error::invalid(codes::BACKUP_KEY, format!("{}/{name} {why}", self.place))
+                .hint("use the key with which this backup began, or none if it had none; a new key needs a new place")
+        };
+        let packed: Box<dyn Read + Send> = match (&self.key, start == *MAGIC) {
+            (None, false) => Box::new(Cursor::new(start).chain(stored)),
+            (None, true) => return Err(wrong_key("is encrypted, and no key is given")),
+            // Accepting it would let anyone who can write to the place forge a backup.
+            (Some(_), false) => return Err(wrong_key("is not encrypted, but a key is given")),
+            (Some(key), true) => {
+                let opened = key.open(name, stored).map_err(failed)?;
+                Box::new(opened.ok_or_else(|| wrong_key("is encrypted with another key"))?)
+            }
+        };
+        Ok(Box::new(BufReader::new(zstd::Decoder::new(packed).map_err(failed)?)))
+    }
+
+    /// A failure of the store stays what it is. All other errors of a reader show damage.
+    pub(super) fn read_failed(&self, name: &str, error: io::Error) -> Error {
+        error.downcast().unwrap_or_else(|error: io::Error| self.damaged(name, error))
+    }
+
+    pub(super) fn damaged(&self, name: &str, why: impl Display) -> Error {
+        Error::corrupt(codes::BACKUP_DAMAGED, format!("{}/{name} is damaged: {why}", self.place))
+            .hint("moments before it can be restored; move it away, and a running backup stores its rows again")
+    }
+}
+
+/// A zstd frame with a checksum.
+pub(super) fn compress(content: impl Read, level: i32) -> io::Result<impl Read> {
+    let mut packed = zstd::stream::read::Encoder::new(content, level)?;
+    packed.include_checksum(true)?;
+    Ok(packed)
+}

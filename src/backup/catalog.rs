@@ -1,0 +1,169 @@
+//! A backup as one listing shows it, and its commits in order, across their segments.
+
+use super::archive::{Archive, Contents};
+use super::history::{Gap, History, Listing, Range, Span};
+use super::name::epoch_at;
+use super::segment::SegmentReader;
+use crate::change::{Chain, Commit, Lineage, Version};
+use crate::codes;
+use crate::error::{Error, Kind, Result};
+use crate::store::Parts;
+
+/// Takes a commit with its parts, and returns whether it wants the next.
+pub(crate) type EachCommit<'a> = &'a mut dyn FnMut(&Commit, Parts<'_>) -> Result<bool>;
+
+pub(crate) struct Catalog {
+    pub archive: Archive,
+    pub listing: Listing,
+    /// Says which commits stand.
+    pub lineage: Lineage,
+    pub history: History,
+}
+
+impl Catalog {
+    /// Lists a backup, and judges it by its own highest epoch. Fails if it can restore nothing.
+    pub fn load(archive: Archive) -> Result<Catalog> {
+        let Contents { database, listing, nested } = archive.contents()?;
+        let empty =
+            |why: &str| Error::invalid(codes::BACKUP_EMPTY, format!("{} {why}", archive.place));
+        if database.is_none() {
+            let nested: Vec<String> = nested.into_iter().map(|it| format!("/{it}")).collect();
+            let hint = if nested.is_empty() {
+                "check the place; `syncline status` at the leader shows where its backup goes"
+                    .into()
+            } else {
+                format!("there are backups below it: append {}", nested.join(" or "))
+            };
+            return Err(empty("holds no backup").hint(hint));
+        }
+        let lineage = deciding_lineage(&archive, &listing)?;
+        let history = History::of(&listing, &lineage);
+        if history.ranges.is_empty() {
+            return Err(empty("lacks a snapshot, or the segment that says which snapshots stand")
+                .hint("a running backup stores both; a first snapshot takes a while"));
+        }
+        Ok(Catalog { archive, listing, lineage, history })
+    }
+
+    /// Judges a listing by the lineage of a leader.
+    pub(super) fn under(archive: Archive, listing: Listing, lineage: Lineage) -> Catalog {
+        let history = History::of(&listing, &lineage);
+        Catalog { archive, listing, lineage, history }
+    }
+
+    /// Lists again, and keeps the lineage, so that a version goes on meaning the same commit.
+    pub(super) fn refresh(&mut self) -> Result<()> {
+        self.listing = self.archive.contents()?.listing;
+        self.history = History::of(&self.listing, &self.lineage);
+        Ok(())
+    }
+
+    /// The range that has `version`, or an error that says which ones there are.
+    pub(super) fn range_of(&self, version: Version) -> Result<&Range> {
+        self.history.range_of(version).ok_or_else(|| {
+            let ranges = self.history.ranges.iter();
+            let ranges: Vec<String> =
+                ranges.map(|it| format!("{} to {}", it.first().version, it.last())).collect();
+            let message = format!("{} cannot restore version {version}", self.archive.place);
+            Error::invalid(codes::MOMENT_UNAVAILABLE, message)
+                .hint(format!("it has the versions {}", ranges.join(", and ")))
+        })
+    }
+
+    pub fn gap_error(&self, Gap { after, before_object }: &Gap) -> Error {
+        let place = &self.archive.place;
+        let message =
+            format!("commits are missing between version {after} and {place}/{before_object}");
+        Error::corrupt(codes::BACKUP_MISSING, message).hint(format!(
+            "`--position {after}` restores the last moment before them; a running backup closes the gap if the log reaches back"
+        ))
+    }
+
+    /// Visits the commits after `after`, up to `last`. Both must lie in one range.
+    pub fn each_commit(
+        &mut self,
+        mut after: Version,
+        last: Version,
+        each: EachCommit<'_>,
+    ) -> Result<()> {
+        while after < last {
+            let span = self.span_of(after.next())?;
+            let mut segment = match SegmentReader::open(&self.archive, span.segment.name) {
+                Ok(segment) => segment,
+                // A running backup may have merged it since the listing.
+                Err(error) if error.code() == codes::BACKUP_MISSING => {
+                    self.refresh()?;
+                    if self.span_of(after.next()).is_ok_and(|it| it.segment != span.segment) {
+                        continue;
+                    }
+                    return Err(error);
+                }
+                Err(error) => return Err(error),
+            };
+            let end = span.last.min(last);
+            while after < end {
+                let commit = segment.next_commit()?.expect("its name says that it has more");
+                if commit.version() <= after {
+                    continue;
+                }
+                after = commit.version();
+                match each(&commit, &mut |_, _| segment.next_part()) {
+                    Ok(true) => {}
+                    Ok(false) => return Ok(()),
+                    Err(error) if error.kind() == Kind::Diverged => {
+                        return Err(segment.damaged(error.message()));
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if end == span.segment.name.last {
+                segment.next_commit()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn span_of(&self, version: Version) -> Result<Span> {
+        let spans = &self.range_of(version)?.spans;
+        let span = spans.get(spans.partition_point(|span| span.last < version));
+        span.filter(|span| span.after < version).copied().ok_or_else(|| {
+            let message = format!("commit {version} has expired from {}", self.archive.place);
+            Error::invalid(codes::MOMENT_UNAVAILABLE, message)
+        })
+    }
+
+    pub(super) fn chain_at(&mut self, version: Version) -> Result<Chain> {
+        let base = self.range_of(version)?.base_of(version).name;
+        if base.version == version {
+            return Ok(base.chain);
+        }
+        let mut chain = Chain::default();
+        self.each_commit(Version(version.0 - 1), version, &mut |commit, _| {
+            chain = commit.chain();
+            Ok(true)
+        })?;
+        Ok(chain)
+    }
+}
+
+/// The lineage up to the epoch of the commit at `version`.
+pub(super) fn lineage_up_to(lineage: &Lineage, version: Version) -> Lineage {
+    let last = epoch_at(lineage, version).map(|entry| entry.epoch);
+    Lineage(lineage.0.iter().copied().filter(|entry| Some(entry.epoch) <= last).collect())
+}
+
+/// The lineage of the highest epoch, from any of its segments that is whole. Empty if there is no segment.
+pub(super) fn deciding_lineage(archive: &Archive, listing: &Listing) -> Result<Lineage> {
+    let mut first_error = None;
+    for name in listing.deciding_segments() {
+        let read = SegmentReader::open(archive, name).and_then(|mut segment| {
+            while segment.next_commit()?.is_some() {}
+            Ok(segment.lineage)
+        });
+        match read {
+            Err(error) if error.kind() == Kind::Corrupt => first_error.get_or_insert(error),
+            read => return read,
+        };
+    }
+    first_error.map_or(Ok(Lineage::default()), Err)
+}

@@ -1,0 +1,64 @@
+//! Continuous backups: snapshots of a database, and the commits after them, in a folder or an object store.
+//!
+//! ```text
+//! version     0        1000                 2400          3100
+//! snapshots   S                             S
+//! epoch 1     ├─ segment ─┼─── segment ───┼─ segment ─╌╌┤          ╌╌ undone by the failover
+//! epoch 2                                            ├─ segment ─┤
+//! ```
+//!
+//! A commit states its time, the chain that it continues, and the digest after it. So a restore applies commits as a
+//! follower does, and every moment that it builds is checked against what the leader stated then.
+//!
+//! # Invariants
+//!
+//! - An object is written whole or not at all, and never changes. Its name determines its content, so two nodes that
+//!   back up at once only write some commits twice.
+//! - Only acknowledged commits are stored.
+//! - There is no index. The names, and the lineage in a segment of the highest epoch, say what can be restored. An
+//!   object's time in the store is never read.
+//! - An object is deleted only after others have taken over every moment that is to be kept.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `name`, `history` | the objects' names; what they can restore, and what may be merged or deleted. Both are pure |
+//! | `objects`, `cipher`, `archive` | folders and buckets; encryption; compressed objects on top of both |
+//! | `records`, `segment`, `catalog` | the format of a file of commits; reading a backup's commits across its files |
+//! | `origin`, `remote`, `export` | what a backup asks of a node; the same over HTTP; a database file as a response |
+//! | `shipper`, `maintenance` | stores new commits; takes snapshots, merges and expires |
+//! | `restore`, `verify`, `revert` | builds a moment; checks all of them; brings a running database back to one |
+//!
+//! # What is left out
+//!
+//! A backup cannot know of commits after its last object. If that object is lost, the backup ends earlier, until the
+//! running shipper notices and stores those commits again.
+
+mod archive;
+mod catalog;
+mod cipher;
+pub(crate) mod export;
+mod history;
+mod maintenance;
+mod name;
+mod objects;
+pub(crate) mod origin;
+mod records;
+mod remote;
+pub(crate) mod restore;
+pub(crate) mod revert;
+mod scratch;
+mod segment;
+mod shipper;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub(crate) use archive::Archive;
+pub(crate) use catalog::Catalog;
+pub(crate) use history::History;
+pub(crate) use maintenance::BackupJob;
+pub(crate) use objects::Place;
+pub(crate) use remote::RemoteNode;
+pub(crate) use scratch::{Scratch, scratch_failed};
+pub(crate) use shipper::Shipper;
+pub(crate) use verify::verify;

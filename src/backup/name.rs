@@ -1,0 +1,131 @@
+//! The names of a backup's objects. They say enough to plan a restore without reading any object.
+//!
+//! ```text
+//! DATABASE/snapshots/EPOCH-TAG-VERSION-CHAIN-AT.db.zst
+//! DATABASE/commits/EPOCH-TAG-AFTER-LAST-LATEST.zst
+//! ```
+
+use std::fmt;
+
+use crate::change::{Chain, Epoch, Lineage, LineageEntry, Tag, Timestamp, Version};
+
+/// Tells one database from another, whatever they are called.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
+pub(crate) struct DatabaseId(pub u64);
+
+impl fmt::Display for DatabaseId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The epoch of the commit at `version`. The state before the first commit belongs to the first epoch.
+pub(super) fn epoch_at(lineage: &Lineage, version: Version) -> Option<&LineageEntry> {
+    lineage.at(version).or(lineage.0.first())
+}
+
+/// The database at one version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SnapshotName {
+    pub database: DatabaseId,
+    pub epoch: Epoch,
+    pub tag: Tag,
+    pub version: Version,
+    pub chain: Chain,
+    /// The time of its last commit.
+    pub at: Timestamp,
+}
+
+/// The commits of one epoch after `after`, up to `last`. One without commits records that the epoch has begun.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SegmentName {
+    pub database: DatabaseId,
+    pub epoch: Epoch,
+    pub tag: Tag,
+    pub after: Version,
+    pub last: Version,
+    /// The latest of their times. Clocks can go back, so it need not be the last commit's.
+    pub latest: Timestamp,
+}
+
+impl SegmentName {
+    pub(super) fn is_of(&self, entry: &LineageEntry) -> bool {
+        (self.epoch, self.tag) == (entry.epoch, entry.tag)
+    }
+}
+
+impl fmt::Display for SnapshotName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SnapshotName { database, epoch, tag, version, chain, at } = self;
+        write!(f, "{database}/snapshots/{:08}-{:016x}-", epoch.0, tag.0)?;
+        write!(f, "{:014}-{chain}-{}.db.zst", version.0, at.0)
+    }
+}
+
+impl fmt::Display for SegmentName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let SegmentName { database, epoch, tag, after, last, latest } = self;
+        write!(f, "{database}/commits/{:08}-{:016x}-", epoch.0, tag.0)?;
+        write!(f, "{:014}-{:014}-{}.zst", after.0, last.0, latest.0)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ObjectName {
+    Snapshot(SnapshotName),
+    Segment(SegmentName),
+}
+
+impl ObjectName {
+    /// None for a name that Syncline does not write. Such objects are never read or deleted.
+    pub fn parse(text: &str) -> Option<ObjectName> {
+        let fields: Vec<&str> = text.split(['/', '-', '.']).collect();
+        let &[database, kind, epoch, tag, version, fourth, time, ..] = &fields[..] else {
+            return None;
+        };
+        let database = DatabaseId(u64::from_str_radix(database, 16).ok()?);
+        let epoch = Epoch(epoch.parse().ok()?);
+        let tag = Tag(u64::from_str_radix(tag, 16).ok()?);
+        let version = Version(version.parse().ok()?);
+        let at = Timestamp(time.parse().ok()?);
+        if kind == "snapshots" {
+            let chain = Chain(u128::from_str_radix(fourth, 16).ok()?);
+            let name = SnapshotName { database, epoch, tag, version, chain, at };
+            return (name.to_string() == text).then_some(ObjectName::Snapshot(name));
+        }
+        let last = Version(fourth.parse().ok()?);
+        let name = SegmentName { database, epoch, tag, after: version, last, latest: at };
+        (name.to_string() == text && version <= last).then_some(ObjectName::Segment(name))
+    }
+
+    pub fn database(&self) -> DatabaseId {
+        match self {
+            ObjectName::Snapshot(name) => name.database,
+            ObjectName::Segment(name) => name.database,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_has_one_spelling() {
+        let segment = "00000000000000ab/commits/00000007-0000000000005eed-00000000000010-00000000000012-99.zst";
+        let Some(ObjectName::Segment(name)) = ObjectName::parse(segment) else { panic!() };
+        assert_eq!((name.epoch, name.after, name.last), (Epoch(7), Version(10), Version(12)));
+        for other in [
+            &format!("{segment}.bak"),
+            &format!("main/{segment}"),
+            &segment.replace("5eed", "5EED"),
+            &segment.replace("0012", "0009"),
+            &segment.replace("commits", "snapshots"),
+            "",
+        ] {
+            assert_eq!(ObjectName::parse(other), None, "{other}");
+        }
+    }
+}

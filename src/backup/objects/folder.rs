@@ -1,0 +1,112 @@
+//! Objects as files. Each is synced under a temporary name, and then linked to its own.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+
+use super::seam::{Objects, unavailable};
+use crate::error::{Error, Result};
+
+/// Deep enough to find the backups in the folder of a whole node.
+const DEPTH: usize = 4;
+
+pub(super) struct Folder(pub PathBuf);
+
+impl Objects for Folder {
+    fn list(&self) -> Result<Vec<(String, u64)>> {
+        let mut found = Vec::new();
+        walk(&self.0, "", DEPTH, &mut found)
+            .map_err(|error| unavailable(self.0.display(), "listed", error))?;
+        Ok(found)
+    }
+
+    fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {
+        let path = self.0.join(name);
+        match File::open(&path) {
+            Ok(file) => Ok(Some(Box::new(NamedFile { file, path }))),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(unavailable(path.display(), "read", error)),
+        }
+    }
+
+    fn put(&self, name: &str, content: &mut dyn Read) -> Result<()> {
+        let path = self.0.join(name);
+        write_new(&path, content).map_err(|error| {
+            error
+                .downcast::<Error>()
+                .unwrap_or_else(|it| unavailable(path.display(), "written", it))
+        })
+    }
+
+    fn delete(&self, name: &str) -> Result<()> {
+        let path = self.0.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(unavailable(path.display(), "deleted", error))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Tells a failing disk from a damaged object.
+struct NamedFile {
+    file: File,
+    path: PathBuf,
+}
+
+impl Read for NamedFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let failed = |error| io::Error::other(unavailable(self.path.display(), "read", error));
+        self.file.read(buffer).map_err(failed)
+    }
+}
+
+/// What is deleted meanwhile is left out, and so is `lost+found`, which only root may read.
+fn walk(
+    folder: &Path,
+    prefix: &str,
+    depth: usize,
+    found: &mut Vec<(String, u64)>,
+) -> io::Result<()> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        match fs::metadata(entry.path()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+            Ok(about) if !about.is_dir() => found.push((name, about.len())),
+            Ok(_) if depth == 1 || name == "lost+found" => {}
+            Ok(_) => walk(&entry.path(), &format!("{name}/"), depth - 1, found)?,
+        }
+    }
+    Ok(())
+}
+
+fn write_new(path: &Path, content: &mut dyn Read) -> io::Result<()> {
+    let folder = path.parent().expect("a name has folders");
+    create_durably(folder)?;
+    let mut file = tempfile::Builder::new().prefix(".partial-").tempfile_in(folder)?;
+    io::copy(content, &mut file)?;
+    file.as_file().sync_all()?;
+    match file.persist_noclobber(path) {
+        Err(failed) if failed.error.kind() != ErrorKind::AlreadyExists => Err(failed.error),
+        _ => File::open(folder)?.sync_all(),
+    }
+}
+
+fn create_durably(folder: &Path) -> io::Result<()> {
+    if folder.is_dir() {
+        return Ok(());
+    }
+    let parent = folder.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    create_durably(parent)?;
+    match fs::create_dir(folder) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ => File::open(parent)?.sync_all(),
+    }
+}

@@ -1,0 +1,84 @@
+//! What a backup asks of the database that it backs up.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub(crate) use super::name::DatabaseId;
+use crate::change::{Chain, Lineage, Position, Timestamp, Version};
+use crate::error::Result;
+
+/// Takes what is being done, how much of it is done, and how much there is. An error ends the work.
+pub(crate) type Progress<'a> = &'a mut (dyn FnMut(&str, u64, u64) -> Result<()> + Send);
+
+/// The database in this process, or at a node over HTTP.
+pub(crate) trait Origin: Send + Sync {
+    /// Asks the leader. It answers once all that it has written so far is acknowledged.
+    fn read(&self, request: &ReadRequest) -> Result<LogSlice>;
+
+    /// A part of a large commit's body.
+    fn part(&self, version: Version, index: u32) -> Result<Vec<u8>>;
+
+    /// Writes a recounted copy of the database to a new file, without its log. It may have commits that are not
+    /// acknowledged yet.
+    fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()>;
+}
+
+/// The body of `POST /v1/backup`. Each variant names the type of its response.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum BackupCall {
+    /// [`LogSlice`].
+    Read(ReadRequest),
+    /// `Bytes`.
+    Part(Version, u32),
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct ReadRequest {
+    /// The version whose chain is wanted.
+    pub after: Option<Version>,
+    pub wants_commits: bool,
+    /// Sent by a continuous backup. The leader shows it, and keeps its log for it.
+    pub report: Option<BackupReport>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct BackupReport {
+    pub place: String,
+    /// None until the place has been listed, and has a snapshot.
+    pub stored: Option<Tip>,
+    /// Why the last attempt failed.
+    pub problem: Option<String>,
+}
+
+/// The newest moment that a backup can restore.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Tip {
+    pub version: Version,
+    pub chain: Chain,
+    /// No later than the time of that commit.
+    pub at: Timestamp,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LogSlice {
+    pub database: DatabaseId,
+    /// Never empty.
+    pub lineage: Lineage,
+    /// All commits up to here are acknowledged.
+    pub head: Position,
+    /// The chain at the version that was asked for; none if the log does not reach it.
+    pub chain: Option<Chain>,
+    /// Some of the commits after that version, up to the head at most.
+    pub frames: Bytes,
+}
+
+impl DatabaseId {
+    /// All copies share the random tag of the first epoch. So may many writers, but each has a history of its own.
+    pub fn of(lineage: &Lineage, writer: &str) -> Option<DatabaseId> {
+        let tag = lineage.0.first()?.tag.0.to_be_bytes();
+        Some(DatabaseId(xxh3_64(&[&tag, writer.as_bytes()].concat())))
+    }
+}

@@ -1,0 +1,126 @@
+//! Brings a running database back to a moment, by one commit of the difference.
+//!
+//! ```text
+//! command                                          leader
+//!    │◀── the database of now ──────────────────────│  GET /v1/export
+//!    │ compares it with the moment, tries the result, and asks the operator
+//!    │─── the difference, in pieces ───────────────▶│  POST /v1/restore/upload
+//!    │─── the tables' digests before and after ────▶│  POST /v1/restore: one commit, if both hold
+//! ```
+//!
+//! So the leader's writer is busy only for as long as the difference takes, and not for the comparison.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufReader, BufWriter, Read, Seek};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+
+use super::origin::Progress;
+use super::records::{read_record, write_record};
+use super::remote::RemoteNode;
+use super::restore::step_in_words;
+use super::scratch::{Scratch, scratch_failed};
+use crate::change::Position;
+use crate::codes;
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::{RevertPlan, SqliteStore, TableSelection};
+use crate::transport::message::encode;
+
+/// Below the limit that proxies usually put on a request.
+const PIECE: u64 = 512 << 10;
+/// The leader says nothing while it commits.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// The body of `POST /v1/restore/upload`. Offset 0 begins an upload.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct UploadPiece {
+    pub upload: u64,
+    pub offset: u64,
+    pub bytes: Bytes,
+}
+
+/// The body of `POST /v1/restore`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RevertRequest {
+    pub upload: u64,
+    pub length: u64,
+    pub plan: RevertPlan,
+}
+
+/// The parts of an uploaded difference.
+pub(crate) fn parts_of(mut file: File) -> Result<impl FnMut() -> Result<Option<Vec<u8>>>> {
+    file.rewind().map_err(scratch_failed)?;
+    let mut input = BufReader::new(file);
+    Ok(move || read_record(&mut input).map_err(scratch_failed))
+}
+
+/// A difference that has been tried on a copy of the database.
+pub(crate) struct Preview {
+    /// Such as `CREATE TABLE orders`.
+    pub steps: Vec<String>,
+    /// Rows to insert, update and delete, by table.
+    pub rows: BTreeMap<String, [u64; 3]>,
+    pub bytes: u64,
+    plan: RevertPlan,
+    difference: File,
+}
+
+impl Preview {
+    /// Without `tables`, it is for the whole database. It changes `now`, which is a copy.
+    pub fn of(
+        now: &mut SqliteStore,
+        moment: &mut SqliteStore,
+        tables: &[String],
+        scratch: &Scratch,
+    ) -> Result<Preview> {
+        let selection = TableSelection::of(tables, now, moment)?;
+        let file = File::create_new(scratch.file("difference")).map_err(scratch_failed)?;
+        let mut output = BufWriter::new(file);
+        let found = now.difference_to(moment, selection, &mut |part| {
+            write_record(&mut output, part).map_err(scratch_failed)
+        })?;
+        let difference = output.into_inner().map_err(|it| scratch_failed(it.into_error()))?;
+        let bytes = difference.metadata().map_err(scratch_failed)?.len();
+
+        let mut parts = parts_of(difference.try_clone().map_err(scratch_failed)?)?;
+        now.rehearse(&found.plan, &mut parts)?;
+        let steps = found.steps.iter().filter_map(step_in_words).collect();
+        Ok(Preview { steps, rows: found.rows, bytes, plan: found.plan, difference })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    /// Returns the position of the new commit.
+    pub fn commit(mut self, node: &RemoteNode, progress: Progress<'_>) -> Result<Position> {
+        let upload = getrandom::u64().expect("the system has random numbers");
+        self.difference.rewind().map_err(scratch_failed)?;
+        for offset in (0..self.bytes).step_by(PIECE as usize) {
+            let mut bytes = Vec::new();
+            (&self.difference).take(PIECE).read_to_end(&mut bytes).map_err(scratch_failed)?;
+            let piece = encode(&UploadPiece { upload, offset, bytes: bytes.into() });
+            node.send(&Method::POST, "/v1/restore/upload", &piece)?;
+            progress("bytes sent", offset, self.bytes)?;
+        }
+
+        progress("committing", 0, 0)?;
+        let request = encode(&RevertRequest { upload, length: self.bytes, plan: self.plan });
+        let look_again =
+            "run the same command again: it finds no difference if this one was committed";
+        let answer = node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT);
+        let answer = answer.map_err(|error| match error.kind() {
+            Kind::Unknown => error.hint(look_again),
+            _ => error,
+        })?;
+        let answer: serde_json::Value = serde_json::from_reader(answer).unwrap_or_default();
+        answer["position"].as_str().and_then(|text| text.parse().ok()).ok_or_else(|| {
+            Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, "the node's answer broke off")
+                .hint(look_again)
+        })
+    }
+}

@@ -1,0 +1,192 @@
+//! The arguments of `export`, `backup` and `restore`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use crate::backup::restore::Moment;
+use crate::backup::{Archive, Catalog, Place, RemoteNode};
+use crate::change::{Clock, Position, SystemClock, Timestamp, Version};
+use crate::cli::arguments::LogFormat;
+use crate::cli::comparison::duration;
+use crate::cli::exit::Failure;
+use crate::client::Endpoint;
+use crate::endpoint::http::Login;
+use crate::net::Peers;
+use crate::quantity;
+use crate::reloading::SecretFile;
+
+#[derive(Debug, Args)]
+pub struct ExportArgs {
+    /// Any node: http(s)://HOST:PORT, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `replicate`.
+    #[arg(env = "SYNCLINE_URL")]
+    pub url: String,
+    /// The new file.
+    #[arg(long, value_name = "FILE")]
+    pub to: PathBuf,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    pub action: Option<BackupAction>,
+    /// Any node's client address, or several with commas. Add /DATABASE for another than the default. SYNCLINE_TOKEN
+    /// holds a token with the scope `replicate`.
+    #[arg(env = "SYNCLINE_URL", required = true)]
+    pub url: Option<String>,
+    /// A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
+    #[arg(long, value_name = "PLACE", required = true)]
+    pub to: Option<String>,
+    /// Goes on storing new commits, until it is stopped.
+    #[arg(long)]
+    pub follow: bool,
+    /// With --follow: how far the backup may be behind.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
+    pub every: Duration,
+    /// How long a moment can be restored. Older objects are deleted.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "7d")]
+    pub keep_for: Duration,
+    /// Encrypts with the key in this file.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Prints the result as JSON; with --follow, the log.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl BackupArgs {
+    pub(super) fn log_format(&self) -> LogFormat {
+        if self.json { LogFormat::Json } else { LogFormat::Text }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub enum BackupAction {
+    /// Shows from when to when a backup can restore.
+    List {
+        #[command(flatten)]
+        place: PlaceArgs,
+        /// Also reads all commits, and lists those that changed the schema.
+        #[arg(long)]
+        schema: bool,
+    },
+    /// Builds every moment of a backup, and checks its digest. Needs room for one copy in TMPDIR.
+    Verify {
+        #[command(flatten)]
+        place: PlaceArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub struct PlaceArgs {
+    /// The backup: a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
+    pub place: String,
+    /// The key of an encrypted backup.
+    #[arg(long, value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Prints JSON, one object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl PlaceArgs {
+    pub(super) fn catalog(&self) -> Result<Catalog, Failure> {
+        let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
+        Ok(Catalog::load(archive)?)
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "into"])))]
+#[command(after_help = "PLACE may also be a file that `syncline export` wrote.")]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    pub place: PlaceArgs,
+    /// The moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub at: Option<Timestamp>,
+    /// The moment after this commit: its version, or its whole position.
+    #[arg(long, value_name = "P", value_parser = position, conflicts_with = "at")]
+    pub position: Option<(Version, Option<Position>)>,
+    /// Writes that moment to a new SQLite file.
+    #[arg(long, value_name = "FILE")]
+    pub to: Option<PathBuf>,
+    /// Brings a running database back to it, by one new commit: any node's admin address, or with /DATABASE.
+    /// SYNCLINE_TOKEN holds a token with the scope `admin`.
+    #[arg(long, value_name = "URL")]
+    pub into: Option<String>,
+    /// With --into: only these tables, with their indexes and triggers.
+    #[arg(long, value_name = "A,B", value_delimiter = ',', conflicts_with = "to")]
+    pub tables: Vec<String>,
+    /// Only shows the moment, and with --into what would change.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// With --into: commits without asking.
+    #[arg(long, conflicts_with = "to")]
+    pub yes: bool,
+}
+
+impl RestoreArgs {
+    pub(super) fn moment(&self) -> Moment {
+        match (self.at, self.position) {
+            (Some(time), _) => Moment::At(time),
+            (_, Some((version, whole))) => Moment::Version(version, whole.map(|it| it.chain)),
+            (None, None) => Moment::Newest,
+        }
+    }
+}
+
+/// `urls` are separated by commas.
+pub(super) fn remote_node(urls: &str) -> Result<RemoteNode, Failure> {
+    let parse = |url: &str| Endpoint::parse(url.trim()).map(|endpoint| endpoint.sql());
+    let urls = urls.split(',').map(parse).collect::<Result<_, _>>()?;
+    let token_file = Login::token_file().map(SecretFile::at);
+    let peers = Peers::with_token_file(Login::from_environment()?.token, token_file, None);
+    Ok(RemoteNode::new(urls, peers))
+}
+
+/// A time without an offset is refused: guessing its zone would restore the wrong hour.
+fn time(text: &str) -> Result<Timestamp, String> {
+    if let Some(ago) = quantity::duration(text) {
+        let ago = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
+        return Ok(Timestamp(SystemClock.now().0.saturating_sub(ago)));
+    }
+    let micros = text.trim().parse::<jiff::Timestamp>().map(|time| time.as_microsecond());
+    micros.ok().and_then(|it| u64::try_from(it).ok()).map(Timestamp).ok_or_else(|| {
+        "write a time with its zone, such as 2026-12-24T18:30:00Z or 2026-12-24T19:30:00+01:00, \
+         or a duration such as 5m"
+            .into()
+    })
+}
+
+fn position(text: &str) -> Result<(Version, Option<Position>), String> {
+    if let Ok(version) = text.parse() {
+        return Ok((Version(version), None));
+    }
+    let whole: Position =
+        text.parse().map_err(|_| "write a version, or EPOCH.VERSION.CHAIN".to_owned())?;
+    Ok((whole.version, Some(whole)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_needs_its_zone() {
+        let expected = "2026-12-24T18:30:00Z".parse::<Timestamp>().ok();
+        for text in
+            ["2026-12-24T18:30:00Z", "2026-12-24t19:30:00+01:00", "2026-12-24 13:30:00-05:00"]
+        {
+            assert_eq!(time(text).ok(), expected, "{text}");
+        }
+        for text in ["2026-12-24T18:30:00", "2026-12-24", "yesterday", "5"] {
+            assert!(time(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! `backup list` and `backup verify`.
+
+use serde_json::json;
+
+use super::arguments::PlaceArgs;
+use super::report::{print_commit, size, with_progress};
+use crate::backup::restore::CommitSummary;
+use crate::backup::{self, Catalog, History};
+use crate::cli::comparison::counted;
+use crate::cli::exit::{Exit, Outcome};
+use crate::cli::output::{print_line, short};
+use crate::error::{Error, Result};
+
+/// Exit code 1 if commits are missing.
+pub(super) fn list(arguments: &PlaceArgs, schema: bool) -> Outcome {
+    let mut catalog = arguments.catalog()?;
+    let History { ranges, undone, gaps } = catalog.history.clone();
+    let json = arguments.json;
+    for range in &ranges {
+        // The snapshot of a new database has no commit, and so no time.
+        let from = Some(range.first().at).filter(|at| at.0 > 0);
+        let to = Some(range.latest()).filter(|at| at.0 > 0);
+        let first = range.first().version;
+        let last = range.last();
+        if json {
+            print_line(json!({
+                "type": "range", "first_version": first.0, "last_version": last.0,
+                "from": from.map(|at| at.to_string()), "to": to.map(|at| at.to_string()),
+            }))?;
+        } else {
+            let [from, to] = [from, to].map(|at| at.map_or("its beginning".into(), short));
+            print_line(format_args!("restores {from} to {to}: versions {first} to {last}"))?;
+        }
+        if schema {
+            catalog.each_commit(first, last, &mut |commit, parts| {
+                let summary = CommitSummary::of(commit, parts)?;
+                if !summary.steps.is_empty() {
+                    print_commit(&summary, ' ', json)?;
+                }
+                Ok(true)
+            })?;
+        }
+    }
+    for it in &undone {
+        if json {
+            print_line(json!({
+                "type": "undone", "epoch": it.epoch.0,
+                "first_version": it.first.0, "last_version": it.last.0,
+            }))?;
+        } else {
+            print_line(format_args!(
+                "undone by a later epoch, and never restored: versions {} to {} of epoch {}",
+                it.first, it.last, it.epoch
+            ))?;
+        }
+    }
+    for gap in &gaps {
+        print_problem(&catalog.gap_error(gap), json)?;
+    }
+    print_totals(&catalog, json)?;
+    Ok(if gaps.is_empty() { Exit::Yes } else { Exit::No })
+}
+
+fn print_totals(catalog: &Catalog, json: bool) -> Result<()> {
+    let snapshots = catalog.listing.snapshots.len();
+    let segments = catalog.listing.segments.len();
+    let bytes = catalog.listing.bytes();
+    if json {
+        return print_line(json!({
+            "type": "summary", "snapshots": snapshots, "segments": segments, "bytes": bytes,
+        }));
+    }
+    let objects = [counted(snapshots, "snapshot"), counted(segments, "segment")].join(" and ");
+    print_line(format_args!("{} in {objects}", size(bytes)))
+}
+
+fn print_problem(problem: &Error, json: bool) -> Result<()> {
+    if json {
+        return print_line(json!({
+            "type": "problem", "code": problem.code(),
+            "message": problem.message(), "hint": problem.hint_text(),
+        }));
+    }
+    print_line(format_args!(
+        "{} ({})\n  hint: {}",
+        problem.message(),
+        problem.code(),
+        problem.hint_text()
+    ))
+}
+
+/// Exit code 1 if any moment does not come back.
+pub(super) fn verify(arguments: &PlaceArgs) -> Outcome {
+    let json = arguments.json;
+    let mut catalog = arguments.catalog()?;
+    let scratch = tempfile::env::temp_dir();
+    let found = with_progress(json, |progress| backup::verify(&mut catalog, &scratch, progress))?;
+    for problem in &found.problems {
+        print_problem(problem, json)?;
+    }
+    let is_whole = found.problems.is_empty();
+    if json {
+        print_line(json!({
+            "type": "summary", "whole": is_whole,
+            "snapshots": found.snapshots, "commits": found.commits,
+            "position": found.newest.map(|it| it.to_string()),
+            "digest": found.newest.map(|it| it.digest.to_string()),
+        }))?;
+    } else if let Some(newest) = found.newest.filter(|_| is_whole) {
+        print_line(format_args!(
+            "whole: {} and {} give their digests, up to version {}",
+            counted(found.snapshots as usize, "snapshot"),
+            counted(found.commits as usize, "commit"),
+            newest.version
+        ))?;
+    } else {
+        print_line(format_args!("not whole: {}", counted(found.problems.len(), "problem")))?;
+    }
+    Ok(if is_whole { Exit::Yes } else { Exit::No })
+}

@@ -1,0 +1,116 @@
+//! What the commands of backups print alike.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde_json::{Value as Json, json};
+
+use crate::backup::origin::Progress as ShowProgress;
+use crate::backup::restore::{CommitSummary, publish};
+use crate::change::layout::is_system_table;
+use crate::cli::comparison::{Progress, counted, number};
+use crate::cli::exit::Failure;
+use crate::cli::output::{print_line, printable};
+use crate::error::Result;
+use crate::store::Source;
+use crate::store::sqlite::SqliteStore;
+
+/// A line names no more changes of one commit.
+const MOST_CHANGES: usize = 4;
+
+/// Runs `work` under a progress line.
+pub(super) fn with_progress<T>(
+    json: bool,
+    work: impl FnOnce(ShowProgress<'_>) -> Result<T>,
+) -> Result<T> {
+    let mut line = Progress::new(json);
+    let result = work(&mut |what, done, all| {
+        line.status(&match (done, all) {
+            (0, 0) => format!("{what} …"),
+            (_, 0) => format!("{} {what}", number(done)),
+            _ => format!("{} of {} {what}", number(done), number(all)),
+        });
+        Ok(())
+    });
+    line.clear();
+    result
+}
+
+pub(super) fn size(bytes: u64) -> String {
+    match bytes {
+        0..0x10_0000 => format!("{} KiB", bytes.div_ceil(1024)),
+        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+    }
+}
+
+/// Such as `orders: 2 inserted, 1 deleted`.
+pub(super) fn rows_in_words(table: &str, counts: &[u64; 3]) -> String {
+    let verbs = ["inserted", "updated", "deleted"].into_iter().zip(counts);
+    let words: Vec<String> = verbs
+        .filter(|(_, count)| **count > 0)
+        .map(|(verb, count)| format!("{} {verb}", number(*count)))
+        .collect();
+    format!("{}: {}", printable(table), words.join(", "))
+}
+
+pub(super) fn rows_json(rows: &BTreeMap<String, [u64; 3]>) -> Json {
+    let entry = |(table, [inserted, updated, deleted]): (&String, &[u64; 3])| {
+        (table.clone(), json!({"inserted": inserted, "updated": updated, "deleted": deleted}))
+    };
+    Json::Object(rows.iter().map(entry).collect())
+}
+
+/// `mark` stands in front of the line.
+pub(super) fn print_commit(commit: &CommitSummary, mark: char, json: bool) -> Result<()> {
+    let CommitSummary { position, at, steps, rows } = commit;
+    if json {
+        return print_line(json!({
+            "type": "commit", "position": position.to_string(), "version": position.version.0,
+            "at": at.to_string(), "steps": steps, "rows": rows_json(rows),
+        }));
+    }
+    let mut changes: Vec<String> = steps.iter().map(|step| printable(step)).collect();
+    changes.extend(rows.iter().map(|(table, counts)| rows_in_words(table, counts)));
+    if changes.len() > MOST_CHANGES {
+        let more = changes.split_off(MOST_CHANGES).len();
+        changes.push(format!("{more} more"));
+    }
+    let changes =
+        if changes.is_empty() { "no change of a table".into() } else { changes.join("; ") };
+    print_line(format_args!("{mark} {:>10}  {at}  {changes}", position.version.0))
+}
+
+/// Gives a recounted copy its name as a plain file, and says what is in it.
+pub(super) fn publish_file(
+    mut store: SqliteStore,
+    target: &Path,
+    json: bool,
+) -> Result<(), Failure> {
+    let standing = store.standing()?;
+    let digests = store.digests()?;
+    let tables: Vec<_> = digests.tables().filter(|(name, _)| !is_system_table(name)).collect();
+    let rows: u64 = tables.iter().map(|(_, table)| table.rows).sum();
+    publish(store, target)?;
+
+    let position = standing.position;
+    let at = (standing.at.0 > 0).then(|| standing.at.to_string());
+    if json {
+        return Ok(print_line(json!({
+            "type": "summary", "file": target.to_string_lossy(), "position": position.to_string(),
+            "version": position.version.0, "at": at, "digest": position.digest.to_string(),
+            "tables": tables.len(), "rows": rows,
+        }))?);
+    }
+    let at = at.map(|at| format!(" of {at}")).unwrap_or_default();
+    print_line(format_args!(
+        "wrote {}: version {}{at}, {} with {}",
+        target.display(),
+        position.version,
+        counted(tables.len(), "table"),
+        counted(rows as usize, "row"),
+    ))?;
+    Ok(print_line(format_args!(
+        "recounted: the rows give that version's digest, {}",
+        position.digest
+    ))?)
+}

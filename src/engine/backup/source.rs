@@ -1,0 +1,162 @@
+//! Answers a backup's requests.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::backup::origin::{BackupReport, DatabaseId, LogSlice, ReadRequest};
+use crate::backup::scratch_failed;
+use crate::change::{Position, Version};
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::state::backup_view::LastReport;
+use crate::engine::state::health::State;
+use crate::engine::state::lock;
+use crate::error::{Error, Result};
+use crate::net::run_blocking;
+use crate::store::sqlite::in_snapshot;
+use crate::store::{Source, frames};
+
+/// Bytes of commits in one answer, and so in one new segment.
+const BATCH_BYTES: usize = 16 << 20;
+/// What a copy leaves free on the disk, for the commits that arrive meanwhile.
+const SPARE_BYTES: u64 = 64 << 20;
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
+const LONGEST_TEXT: usize = 1000;
+
+fn scratch_folder(options: &DatabaseOptions) -> PathBuf {
+    options.data_file("scratch")
+}
+
+/// Deletes the copies that an earlier process was building. The caller has locked the data directory.
+pub(in crate::engine) fn remove_leftovers(options: &DatabaseOptions) {
+    let _ = std::fs::remove_dir_all(scratch_folder(options));
+}
+
+impl Database {
+    /// The folder in which this database's exports and snapshots are built. Blocks on storage.
+    pub(crate) fn scratch_folder(&self) -> Result<PathBuf> {
+        let folder = scratch_folder(self.options());
+        std::fs::create_dir_all(&folder).map_err(scratch_failed)?;
+        Ok(folder)
+    }
+
+    /// Writes a recounted copy without the log to a new file below the scratch folder. Blocks on storage.
+    pub(crate) fn copy_to(
+        &self,
+        file: &Path,
+        progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
+    ) -> Result<()> {
+        let mut snapshot = self.shared().serving.snapshot()?;
+        let (length, free) = snapshot.file_extent()?;
+        let needed = length.saturating_sub(free + snapshot.log_extent()?.0) + SPARE_BYTES;
+        // A copy that fills the disk would stop the writes that it is meant to protect.
+        let disk = rustix::fs::statvfs(self.scratch_folder()?);
+        if disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < needed) {
+            let message = format!("the data directory lacks {} MiB for a copy", needed >> 20);
+            return Err(Error::unavailable(codes::SCRATCH_FAILED, message)
+                .hint("enlarge that disk, or export from a node that has room"));
+        }
+        snapshot.copy_to(file, progress)
+    }
+
+    /// Blocks on storage, and on the followers.
+    pub(crate) fn read_for_backup(&self, request: &ReadRequest) -> Result<LogSlice> {
+        self.ensure_may_back_up()?;
+        if let Some(report) = &request.report {
+            self.record_backup_report(report);
+        }
+        let head = self.position();
+        run_blocking(self.wait_until_final(head, ACKNOWLEDGE_TIMEOUT))?;
+
+        let lineage = lock(&self.shared().lineage).clone();
+        let writer = self.shared().merge_state().map(|state| state.writer_name());
+        let database = DatabaseId::of(&lineage, writer.as_deref().unwrap_or_default());
+        let is_settled = lineage.last().is_some_and(|entry| entry.epoch == head.epoch)
+            && writer.as_deref() != Some("");
+        let database = database.filter(|_| is_settled).ok_or_else(epoch_changed)?;
+        let mut slice =
+            LogSlice { database, lineage, head, chain: None, frames: Default::default() };
+        match request.after {
+            // An idle database needs no storage for its answer, and can stay asleep.
+            Some(after) if after == head.version => slice.chain = Some(head.chain),
+            Some(after) if after < head.version => self.read_log_for(&mut slice, after, request)?,
+            _ => {}
+        }
+        Ok(slice)
+    }
+
+    fn read_log_for(
+        &self,
+        slice: &mut LogSlice,
+        after: Version,
+        request: &ReadRequest,
+    ) -> Result<()> {
+        let Position { epoch, version: head, .. } = slice.head;
+        self.with_reader(|log| {
+            in_snapshot(log.db, || {
+                // In another epoch, these versions may name other commits.
+                if log.position()?.epoch != epoch {
+                    return Err(epoch_changed());
+                }
+                slice.chain = log.chain_at(after)?;
+                if request.wants_commits && slice.chain.is_some() {
+                    let mut commits = log.after(after, BATCH_BYTES)?;
+                    commits.retain(|commit| commit.version() <= head);
+                    slice.frames = frames::write(&commits).into();
+                }
+                Ok(())
+            })
+        })
+    }
+
+    /// The backup checks the part against its commit's chain. Blocks on storage.
+    pub(crate) fn part_for_backup(&self, version: Version, index: u32) -> Result<Vec<u8>> {
+        self.with_reader(|log| log.part(version, index))
+    }
+
+    fn ensure_may_back_up(&self) -> Result<()> {
+        if self.role() != Role::Writer {
+            return Err(Error::retry(
+                codes::NOT_WRITER,
+                "only the leader knows what is acknowledged",
+            )
+            .hint("try again; nodes forward a backup's requests to the leader"));
+        }
+        match self.shared().state() {
+            state @ (State::Loading | State::Restored | State::Fenced | State::Failed) => {
+                let message = format!("the database's state is `{}`", state.as_str());
+                Err(Error::unavailable(codes::NOT_READY, message).hint(
+                    "`syncline status` says what it waits for; the backup goes on afterwards",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn record_backup_report(&self, report: &BackupReport) {
+        let shared = self.shared();
+        let now = shared.now();
+        let shorten = |text: &String| text.chars().take(LONGEST_TEXT).collect::<String>();
+        let report = BackupReport {
+            place: shorten(&report.place),
+            stored: report.stored,
+            problem: report.problem.as_ref().map(shorten),
+        };
+        let head = self.position();
+        let mut view = lock(&shared.backup);
+        let earlier = view.last.as_ref().filter(|last| last.report.place == report.place);
+        let complete_at = match (report.stored, earlier) {
+            (Some(tip), _) if tip.chain == head.chain => now,
+            (Some(tip), Some(last)) if last.report.stored.is_some() => last.complete_at.max(tip.at),
+            (Some(tip), _) if tip.at.0 > 0 => tip.at,
+            (_, Some(last)) => last.complete_at,
+            (_, None) => now,
+        };
+        view.last = Some(LastReport { report, heard: Instant::now(), complete_at });
+    }
+}
+
+fn epoch_changed() -> Error {
+    Error::retry(codes::EPOCH_CHANGED, "the leader is entering an epoch").hint("try again")
+}

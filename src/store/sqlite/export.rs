@@ -1,0 +1,172 @@
+//! Copies of a database that no node serves: exports, snapshots of backups, and restores.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rusqlite::{Connection, OpenFlags};
+
+use super::codes::from_rusqlite;
+use super::meta::log;
+use super::source::{self, Rowids};
+use super::{ReadConnection, SqliteStore, Sync, connection};
+use crate::change::layout::SYSTEM_TABLES;
+use crate::change::{Chain, Commit, DatabaseDigest, Version, quoted};
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::store::answers::StoredResponse;
+use crate::store::disk::NativeDisk;
+use crate::store::history::source_damaged;
+use crate::store::{Encoding, SnapshotItem, Source, Standing, Store};
+
+const ROWS_BETWEEN_REPORTS: u64 = 4096;
+
+/// Takes the rows that are copied, and the number of all. An error ends the copy.
+type RowProgress<'a> = &'a mut (dyn FnMut(u64, u64) -> Result<()> + Send);
+
+impl ReadConnection {
+    /// Copies the open snapshot to a new file, with every rowid, and without the log, held commits and free pages.
+    ///
+    /// Fails with `SOURCE_DAMAGED` if the rows do not give the digest.
+    pub fn copy_to(&mut self, path: &Path, progress: RowProgress<'_>) -> Result<()> {
+        assert!(!self.db.is_autocommit(), "all is read in one transaction");
+        let mut copy = SqliteStore::open_scratch_for(self.encoding()?, path)?;
+        copy.fill(&mut WithAllRowids { reader: self, progress })?;
+        copy.close_without_log()
+    }
+}
+
+impl SqliteStore {
+    /// Opens a file that has no other user, to apply commits. Nothing is synced, and large sorts spill to files.
+    pub(crate) fn open_scratch(path: &Path) -> Result<SqliteStore> {
+        SqliteStore::open_scratch_for(Encoding::Utf8, path)
+    }
+
+    fn open_scratch_for(encoding: Encoding, path: &Path) -> Result<SqliteStore> {
+        let store =
+            SqliteStore::open_for(encoding, Arc::new(NativeDisk), path, Sync::Off, u64::MAX)?;
+        store.follow()?;
+        store.db.execute_batch("PRAGMA temp_store = FILE")?;
+        connection::use_rollback_journal(store.db)?;
+        Ok(store)
+    }
+
+    /// Copies any SQLite file to `path`, and opens the copy. The original is only read.
+    pub(crate) fn open_copy_of(original: &Path, path: &Path) -> Result<SqliteStore> {
+        let copy = || {
+            let original = Connection::open_with_flags(original, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
+            let mut copy = Connection::open(path)?;
+            // One step, so that a writer of the original cannot make it start again.
+            rusqlite::backup::Backup::new(&original, &mut copy)?.step(-1)
+        };
+        let unreadable = |why: &dyn std::fmt::Display| {
+            let message = format!("{} cannot be copied: {why}", original.display());
+            Error::invalid(codes::BACKUP_PLACE_INVALID, message).hint(
+                "name a backup's folder or bucket, or a SQLite file that `syncline export` wrote",
+            )
+        };
+        match copy().map_err(|error| unreadable(&error))? {
+            rusqlite::backup::StepResult::Done => SqliteStore::open_scratch(path),
+            _ => Err(unreadable(&"another program has locked it")),
+        }
+    }
+
+    /// Recounts every row, and fails with `SOURCE_DAMAGED` unless they give the position's digest.
+    pub(crate) fn prove(&mut self) -> Result<DatabaseDigest> {
+        let counted = self.recount()?;
+        if counted.total() != self.position.digest {
+            return Err(source_damaged(&self.standing()?, &counted, self.ledger.digest()));
+        }
+        Ok(counted)
+    }
+
+    /// Checks what no digest covers, such as indexes.
+    pub(crate) fn check_integrity(&self) -> Result<()> {
+        let finding = self.db.query_text("PRAGMA main.integrity_check(1)", &[])?;
+        if finding == "ok" {
+            return Ok(());
+        }
+        Err(Error::corrupt(codes::SOURCE_DAMAGED, format!("SQLite's own check finds: {finding}")))
+    }
+
+    pub(crate) fn drop_log(&mut self) -> Result<()> {
+        self.db.execute_batch("BEGIN")?;
+        log::delete_to(self.db, self.position.version)?;
+        self.db.execute_batch("COMMIT")
+    }
+
+    /// Drops all of Syncline's tables, and closes the file.
+    pub(crate) fn into_plain_file(self) -> Result<PathBuf> {
+        let sql =
+            "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name GLOB '_syncline_*'";
+        let mut tables = self.db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
+        tables.extend(SYSTEM_TABLES.map(str::to_owned));
+        let path = self.path.clone();
+        self.close_without_log()?;
+
+        // Stored responses and rejected writes must not stay behind in free pages.
+        let mut sql = String::from("PRAGMA secure_delete = ON; PRAGMA synchronous = OFF; BEGIN;");
+        for table in tables {
+            sql += &format!("DROP TABLE IF EXISTS {};", quoted(&table));
+        }
+        sql += "COMMIT";
+        Connection::open(&path).and_then(|file| file.execute_batch(&sql)).map_err(from_rusqlite)?;
+        Ok(path)
+    }
+}
+
+/// A source whose snapshot also has the rowids that are not keys. A full-text index may refer to them.
+struct WithAllRowids<'a, 'p> {
+    reader: &'a mut ReadConnection,
+    progress: RowProgress<'p>,
+}
+
+impl Source for WithAllRowids<'_, '_> {
+    fn snapshot(
+        &mut self,
+        each: &mut dyn FnMut(SnapshotItem<'_>) -> Result<()>,
+    ) -> Result<Standing> {
+        let all = self.digests()?.tables().map(|(_, table)| table.rows).sum();
+        let mut copied = 0;
+        source::snapshot(self.reader.db, Rowids::All, &mut |item| {
+            if matches!(item, SnapshotItem::Row { .. }) {
+                copied += 1;
+                if copied % ROWS_BETWEEN_REPORTS == 0 {
+                    (self.progress)(copied, all)?;
+                }
+            }
+            each(item)
+        })
+    }
+
+    fn standing(&mut self) -> Result<Standing> {
+        self.reader.standing()
+    }
+
+    fn digests(&mut self) -> Result<DatabaseDigest> {
+        self.reader.digests()
+    }
+
+    fn after(&mut self, version: Version, bytes: usize) -> Result<Vec<Commit>> {
+        self.reader.after(version, bytes)
+    }
+
+    fn part(&mut self, version: Version, index: u32) -> Result<Vec<u8>> {
+        self.reader.part(version, index)
+    }
+
+    fn chain_at(&mut self, version: Version) -> Result<Option<Chain>> {
+        self.reader.chain_at(version)
+    }
+
+    fn oldest(&mut self) -> Result<Option<Version>> {
+        self.reader.oldest()
+    }
+
+    fn answers(
+        &mut self,
+        end: Version,
+        each: &mut dyn FnMut(StoredResponse<'_>) -> Result<()>,
+    ) -> Result<()> {
+        self.reader.answers(end, each)
+    }
+}
