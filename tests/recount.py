@@ -60,13 +60,20 @@ def columns_of(db, table):
     return [(name, kind, notnull, pk, hidden) for _, name, kind, notnull, _, pk, hidden in rows]
 
 
+def is_keyed_by_rowid(db, columns):
+    """Format 2 keys a table by its hidden rowid, if SQL can reach that."""
+    is_format_2 = db.execute("SELECT 1 FROM main.sqlite_schema WHERE name = 'syncline_rowids'").fetchone()
+    is_reachable = not {"rowid", "_rowid_", "oid"} <= {name.lower() for name, *_ in columns}
+    return bool(is_format_2) and is_reachable
+
+
 def has_usable_key(db, table, columns, without_rowid):
     key = [column for column in columns if column[3] > 0]
     if without_rowid:
         return True
     if not key:
         return False
-    if all(notnull for _, _, notnull, _, _ in key):
+    if all(notnull for _, _, notnull, _, _ in key) and not is_keyed_by_rowid(db, columns):
         return True
     # An INTEGER PRIMARY KEY is the rowid itself, and then (only then) has no index of its own.
     indexes = db.execute(f"PRAGMA main.index_list({quote(table)})")

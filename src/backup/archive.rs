@@ -39,6 +39,12 @@ impl Archive {
         Ok(Archive { objects: place.open()?, key, place: place.clone() })
     }
 
+    /// Whether the place has no object of any backup, also below it.
+    pub fn is_empty(&self) -> Result<bool> {
+        let contents = self.contents()?;
+        Ok(contents.database.is_none() && contents.nested.is_empty())
+    }
+
     pub(super) fn contents(&self) -> Result<Contents> {
         let mut names = self.objects.list()?;
         // A store may repeat a name on the next page of its listing.

@@ -159,7 +159,10 @@ fn refusal(node: &str, status: hyper::StatusCode, body: Body) -> Error {
         _ => Kind::Invalid,
     };
     let hint = match code {
-        codes::NOT_FOUND => "`backup` needs a node's client address, and a node later than 0.2.0",
+        // Release 0.2.0 takes `export` for a route of libSQL's embedded replicas.
+        _ if matches!(status.as_u16(), 404 | 501) && code != codes::DATABASE_UNKNOWN => {
+            "the node must be later than 0.2.0, and `backup` needs its client address"
+        }
         _ => field("hint").unwrap_or_default(),
     };
     Error::new(kind, known_code(code), field("message").unwrap_or_default()).hint(hint)

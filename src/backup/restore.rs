@@ -210,15 +210,22 @@ impl CommitSummary {
             rows: BTreeMap::new(),
         };
         let mut reader = BodyReader::default();
-        summary.add(&mut reader, commit.body())?;
+        let mut is_switch = summary.add(&mut reader, commit.body())?;
         for index in 0..commit.parts() {
-            summary.add(&mut reader, &parts(commit, index)?)?;
+            is_switch |= summary.add(&mut reader, &parts(commit, index)?)?;
+        }
+        // Its steps would look like dropped tables.
+        if is_switch {
+            summary.steps = vec!["switch to format 2".into()];
+            summary.rows.clear();
         }
         Ok(summary)
     }
 
-    fn add(&mut self, reader: &mut BodyReader, body: &[u8]) -> Result<()> {
+    /// Returns whether the body begins the switch to format 2.
+    fn add(&mut self, reader: &mut BodyReader, body: &[u8]) -> Result<bool> {
         let mut decoder = Decoder(body);
+        let mut is_switch = false;
         while let Some(change) = reader.next(&mut decoder)? {
             match change {
                 Change::Row(row) if !is_system_table(&reader.table(row.table).name) => {
@@ -229,11 +236,14 @@ impl CommitSummary {
                         Op::Delete => counts[2] += 1,
                     }
                 }
-                Change::Schema(step) => self.steps.extend(step_in_words(&step)),
+                Change::Schema(step) => {
+                    is_switch |= step.begins_format_2();
+                    self.steps.extend(step_in_words(&step));
+                }
                 _ => {}
             }
         }
-        Ok(())
+        Ok(is_switch)
     }
 }
 

@@ -65,18 +65,21 @@ pub(crate) struct Preview {
     /// Rows to insert, update and delete, by table.
     pub rows: BTreeMap<String, [u64; 3]>,
     pub bytes: u64,
+    /// The schema may depend on hidden rowids, which a commit of format 1 cannot restore.
+    pub loses_rowids: bool,
     plan: RevertPlan,
     difference: File,
 }
 
 impl Preview {
-    /// Without `tables`, it is for the whole database. It changes `now`, which is a copy.
+    /// Without `tables`, it is for the whole database. It changes both copies.
     pub fn of(
         now: &mut SqliteStore,
         moment: &mut SqliteStore,
         tables: &[String],
         scratch: &Scratch,
     ) -> Result<Preview> {
+        match_formats(now, moment)?;
         let selection = TableSelection::of(tables, now, moment)?;
         let file = File::create_new(scratch.file("difference")).map_err(scratch_failed)?;
         let mut output = BufWriter::new(file);
@@ -89,7 +92,8 @@ impl Preview {
         let mut parts = parts_of(difference.try_clone().map_err(scratch_failed)?)?;
         now.rehearse(&found.plan, &mut parts)?;
         let steps = found.steps.iter().filter_map(step_in_words).collect();
-        Ok(Preview { steps, rows: found.rows, bytes, plan: found.plan, difference })
+        let loses_rowids = moment.needs_rowids();
+        Ok(Preview { steps, rows: found.rows, bytes, loses_rowids, plan: found.plan, difference })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -123,4 +127,19 @@ impl Preview {
                 .hint(look_again)
         })
     }
+}
+
+/// The digests of two copies can be compared only in one format. A restore never takes a database back to format 1.
+fn match_formats(now: &SqliteStore, moment: &mut SqliteStore) -> Result<()> {
+    if now.replicates_rowids() {
+        return if moment.replicates_rowids() { Ok(()) } else { moment.switch_scratch_copy() };
+    }
+    if moment.replicates_rowids() {
+        let message =
+            "that moment depends on hidden rowids, which this database does not replicate yet";
+        return Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(
+            "nothing was restored; set format_upgrade = \"now\" at its leader, or under many writers and PostgreSQL use `restore --to FILE`",
+        ));
+    }
+    Ok(())
 }

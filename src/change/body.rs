@@ -44,6 +44,9 @@ const REQUEST: u8 = 8;
 /// In an update's after-image: the value is the one before.
 const SAME: u8 = 5;
 
+/// The name of the note with which a commit asks every copy to vacuum.
+const VACUUM: &str = "syncline_vacuum";
+
 const CREATE: u8 = 0;
 const DROP: u8 = 1;
 const ALTER: u8 = 2;
@@ -190,6 +193,10 @@ impl RowNote {
 }
 
 impl Change<'_> {
+    pub(crate) fn is_vacuum(&self) -> bool {
+        matches!(self, Change::Sequence { table, before: None, after: None } if table == VACUUM)
+    }
+
     pub(crate) fn note(&self) -> Option<RowNote> {
         let Change::Sequence { table, before: None, after: None } = self else { return None };
         [RowNote::Ignores, RowNote::Fired].into_iter().find(|note| note.name() == table)
@@ -320,6 +327,10 @@ impl BodyWriter {
 
     pub(crate) fn note(&mut self, note: RowNote) {
         self.sequence(note.name(), None, None);
+    }
+
+    pub(crate) fn vacuum(&mut self) {
+        self.sequence(VACUUM, None, None);
     }
 
     /// `user_version` or `application_id`.

@@ -34,6 +34,8 @@ const FRAME_HEADER: usize = 4 + 8;
 /// Where the region begins: after format and parts.
 const REGION: usize = FRAME_HEADER + 1 + 4;
 const DIGEST: usize = 16;
+/// Only the commit that switches a database to it states this format.
+const FORMAT_2: u8 = 2;
 /// What a region has before its body.
 const REGION_HEADER: usize = 16 + 8 + 8 + 8 + 8;
 
@@ -140,6 +142,13 @@ impl Commit {
         Commit { header, chain, parts, frame }
     }
 
+    /// Makes programs that know only format 1 refuse it. The chain does not cover the format.
+    pub(crate) fn require_format_2(&mut self) {
+        self.frame[FRAME_HEADER] = FORMAT_2;
+        let checksum = xxh3_64(&self.frame[FRAME_HEADER..]);
+        self.frame[4..FRAME_HEADER].copy_from_slice(&checksum.to_be_bytes());
+    }
+
     /// The commit's metadata.
     pub fn header(&self) -> &Header {
         &self.header
@@ -188,10 +197,10 @@ impl Commit {
         let frame = &decoder.0[..FRAME_HEADER + content.len()];
         let mut d = Decoder(content);
         let format = d.u8()?;
-        if format != FORMAT {
+        if !(FORMAT..=FORMAT_2).contains(&format) {
             return Err(Error::invalid(
                 codes::FORMAT_UNKNOWN,
-                format!("a commit is in format {format}; this build reads format {FORMAT}"),
+                format!("a commit is in format {format}; this build reads up to {FORMAT_2}"),
             )
             .hint("upgrade this node before the one that writes"));
         }

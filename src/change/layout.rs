@@ -3,8 +3,11 @@
 use super::identity::Identity;
 use super::value::Value;
 
+/// Stays empty. In a database that has it, hidden rowids are replicated: that is format 2.
+pub(crate) const ROWIDS_TABLE: &str = "syncline_rowids";
+
 /// Replicated like the user's tables, but hidden from the catalogue, and read-only for clients.
-pub(crate) const SYSTEM_TABLES: [&str; 12] = [
+pub(crate) const SYSTEM_TABLES: [&str; 13] = [
     "syncline_decisions",
     "syncline_discarded",
     "syncline_locks",
@@ -14,6 +17,7 @@ pub(crate) const SYSTEM_TABLES: [&str; 12] = [
     "syncline_recent",
     "syncline_rejected",
     "syncline_row",
+    ROWIDS_TABLE,
     "syncline_undo",
     "syncline_version",
     "syncline_writer",

@@ -15,6 +15,20 @@ pub fn term_of(epoch: Epoch) -> u64 {
     epoch.0 / EPOCHS_PER_TERM
 }
 
+/// A database that starts from a backup skips to the next multiple of this. So it outranks the epochs that the backup
+/// never saw, and a copy that returns can tell what has happened.
+const EPOCHS_PER_RECOVERY: u64 = 1_000_000 * EPOCHS_PER_TERM;
+
+/// How often the history up to this epoch was started from a backup.
+pub(crate) fn recoveries(epoch: Epoch) -> u64 {
+    epoch.0 / EPOCHS_PER_RECOVERY
+}
+
+/// The first epoch after a start from a backup whose highest epoch is `last`.
+pub(crate) fn epoch_after_recovery(last: Epoch) -> Epoch {
+    Epoch((recoveries(last) + 1) * EPOCHS_PER_RECOVERY)
+}
+
 /// Orders positions: the later epoch wins, not the longer log. A copy is in an epoch once it has every commit before
 /// that epoch's first, so an epoch counts even if nothing was written in it.
 pub fn rank(position: Position) -> (Epoch, Version) {

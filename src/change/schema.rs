@@ -22,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::ValueRef;
 use super::digest::encode;
+use super::layout::ROWIDS_TABLE;
 
 /// A hash of a table's columns: equal fingerprints mean equal columns in equal order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -133,6 +134,13 @@ impl TableShape {
         rowid_name(&self.columns)
     }
 
+    /// Whether SQL can see a rowid that is neither a column nor the key.
+    pub(crate) fn has_hidden_rowid(&self) -> bool {
+        matches!(self.key, KeyKind::Columns(_))
+            && !self.without_rowid
+            && self.rowid_name().is_some()
+    }
+
     /// The columns whose values are hashed and shipped, with their index in `columns`.
     pub fn stored_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
         self.columns.iter().enumerate().filter(|(_, column)| column.is_stored())
@@ -222,6 +230,11 @@ pub enum SchemaStep {
 }
 
 impl SchemaStep {
+    /// Whether it begins the switch to format 2. The rest of that commit restates tables, and changes no value.
+    pub(crate) fn begins_format_2(&self) -> bool {
+        matches!(self, SchemaStep::Create(object) if object.name == ROWIDS_TABLE)
+    }
+
     /// The tables that it creates, drops or alters; a renamed one under both names.
     pub(crate) fn tables(&self) -> Vec<&str> {
         let objects = match self {

@@ -174,7 +174,7 @@ fn backup(database: &DatabaseStatus) -> String {
     };
     let seconds = *age_ms as f64 / 1000.0;
     let state = match (version, behind) {
-        (Some(version), Some(0)) => format!("has all commits, up to version {version}"),
+        (Some(version), Some(0)) => format!("has stored all commits, up to version {version}"),
         (Some(version), _) => format!("has version {version}, a moment that is {seconds:.1} s old"),
         (None, _) => format!("has had no known moment for {seconds:.0} s"),
     };

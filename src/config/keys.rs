@@ -120,6 +120,7 @@ declare_keys! {
         [] key("backup.every", Duration, None, "The default of each database's `backup.every`."),
         [] key("backup.keep_for", Duration, None, "The default of each database's `backup.keep_for`."),
         [] key("backup.key_file", Path, None, "The default of each database's `backup.key_file`."),
+        [] key("backup.restore", Choice(&["never", "if-empty"]), None, "The default of each database's `backup.restore`."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn cluster(read) -> ClusterSection {
@@ -175,6 +176,7 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
+        [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to replicate hidden rowids and compress the log, which nodes of 0.2.0 cannot read: where it helps and every copy has shown that it is later, at once, or not yet."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
@@ -192,6 +194,7 @@ declare_keys! {
         [BACKUP_EVERY] key("databases.*.backup.every", Duration, Some("1s"), "How far the backup may be behind. Each interval with a commit costs one request."),
         [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "How long a moment can be restored."),
         [BACKUP_KEY_FILE] key("databases.*.backup.key_file", Path, None, "Encrypts the backup with the key in this file, of 32 bytes or more. It cannot be restored without that key."),
+        [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup."),
     } with {
         backup: read.get(BACKUP_TO),
         name: read.database.into(),

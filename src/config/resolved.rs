@@ -108,6 +108,7 @@ impl Database {
             take_over,
             replication: self.replication(),
             backup: self.backup.clone(),
+            format_upgrade: self.format_upgrade,
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),
@@ -164,7 +165,9 @@ fn fill_backup_defaults(written: &mut RawConfig, name: &str) {
     if written.get(&path(keys::BACKUP_TO)).is_none() {
         return;
     }
-    for key in [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE] {
+    for key in
+        [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE, keys::BACKUP_RESTORE]
+    {
         written.inherit(path(key), key.trim_start_matches("databases.*."));
         if let Some(default) = keys::find(key).and_then(|key| key.default) {
             written.set_default(path(key), default.into());

@@ -200,6 +200,8 @@ pub struct Database {
     pub trusted_nodes: Vec<String>,
     /// `[merge]`, under the preset `writers`.
     pub writers: Option<engine::WritersOptions>,
+    /// When format 2 begins.
+    pub format_upgrade: engine::FormatUpgrade,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
 }

@@ -14,8 +14,8 @@ use crate::backup::Place;
 use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{
-    BackingPlace, BackupOptions, FullMode, OnRestore, OnTimeout, Role, Ship, WorkingCopy,
-    WritersOptions,
+    BackingPlace, BackupOptions, FormatUpgrade, FullMode, OnRestore, OnTimeout, Role, Ship,
+    WorkingCopy, WritersOptions,
 };
 use crate::error::Error;
 use crate::net::discreet;
@@ -110,7 +110,12 @@ impl FromSetting for Option<BackupOptions> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if read.written.get(key).is_none() {
             // A section without a place would look like a backup, and be none.
-            let others = [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE];
+            let others = [
+                keys::BACKUP_EVERY,
+                keys::BACKUP_KEEP_FOR,
+                keys::BACKUP_KEY_FILE,
+                keys::BACKUP_RESTORE,
+            ];
             let is_set = |other: &str| read.written.is_explicit(&other.replace('*', read.database));
             if others.into_iter().any(is_set) {
                 read.missing(key, "name the backup's folder or bucket");
@@ -123,7 +128,9 @@ impl FromSetting for Option<BackupOptions> {
         // A key that is given in a wrong form must not mean "no encryption".
         let key_file = read.written.is_explicit(&key_path).then(|| read.file(&key_path));
         let every = read.get(keys::BACKUP_EVERY);
-        Some(BackupOptions { to, every, keep_for: read.get(keys::BACKUP_KEEP_FOR), key_file })
+        let keep_for = read.get(keys::BACKUP_KEEP_FOR);
+        let restore_if_empty = read.get::<String>(keys::BACKUP_RESTORE) == "if-empty";
+        Some(BackupOptions { to, every, keep_for, key_file, restore_if_empty })
     }
 }
 
@@ -276,6 +283,16 @@ impl FromSetting for OnTimeout {
 impl FromSetting for FullMode {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if String::parse(read, key) == "always" { Self::Always } else { Self::Compare }
+    }
+}
+
+impl FromSetting for FormatUpgrade {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        match String::parse(read, key).as_str() {
+            "now" => Self::Now,
+            "never" => Self::Never,
+            _ => Self::Auto,
+        }
     }
 }
 

@@ -95,8 +95,8 @@ pub use database::{Database, Keep};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use options::{
-    BackingPlace, BackupOptions, DatabaseOptions, FullMode, Limits, OnRestore, OnTimeout,
-    Replication, Role, Ship, WorkingCopy, WritersOptions,
+    BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, OnRestore,
+    OnTimeout, Replication, Role, Ship, WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};

@@ -81,6 +81,18 @@ pub enum OnRestore {
     Adopt,
 }
 
+/// When a database begins to use what release 0.2.0 cannot read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum FormatUpgrade {
+    /// Where it helps, once every copy has shown that it is later.
+    #[default]
+    Auto,
+    /// At once, because the operator knows that every copy is later.
+    Now,
+    /// Not yet. What has begun stays.
+    Never,
+}
+
 /// When a full check rebuilds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FullMode {
@@ -220,6 +232,8 @@ pub struct BackupOptions {
     pub keep_for: Duration,
     /// The file with the key that encrypts it.
     pub key_file: Option<PathBuf>,
+    /// Whether a database of which no copy exists starts from the backup.
+    pub restore_if_empty: bool,
 }
 
 /// Everything a database is opened with.
@@ -253,6 +267,8 @@ pub struct DatabaseOptions {
     pub full: FullMode,
     /// What to do about a restored database.
     pub on_restore: OnRestore,
+    /// When format 2 begins.
+    pub format_upgrade: FormatUpgrade,
     /// How long the log is kept.
     pub log_keep_for: Duration,
     /// How large the log may grow.
@@ -303,6 +319,7 @@ impl DatabaseOptions {
             full_every: Duration::from_secs(300),
             full: FullMode::Compare,
             on_restore: OnRestore::Stop,
+            format_upgrade: FormatUpgrade::Auto,
             log_keep_for: Duration::from_secs(24 * 3600),
             log_keep_size: 10 << 30,
             reader_expiry: Duration::from_secs(3600),

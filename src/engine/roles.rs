@@ -62,6 +62,7 @@ impl Database {
         }
         relay::load_hints(shared);
         backup::remove_leftovers(&options);
+        backup::recover_at_start(&database).inspect_err(|_| database.close())?;
         let started = match options.role {
             _ if shared.membership.is_managed() => leader::open_as_member(&database),
             _ if shared.membership.has_own_disk() => leader::open(&database),

@@ -37,6 +37,9 @@ pub(crate) const IDLE_FETCH: Duration = Duration::from_secs(60);
 /// A leader's beat. Its number starts anew in each epoch.
 pub(crate) type Beat = (Epoch, u64);
 
+/// None from release 0.2.0. False from a forwarder, which passes commits on to copies of unknown versions.
+pub(crate) type KnowsFormat2 = Option<bool>;
+
 /// How a request arrived.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Carrier {
@@ -61,6 +64,8 @@ pub(crate) enum PeerRequest {
         /// Whether the follower can apply commits.
         #[serde(deserialize_with = "if_sent")]
         is_able: Option<bool>,
+        #[serde(deserialize_with = "if_sent")]
+        knows_format_2: KnowsFormat2,
     },
     /// [`Beat`]. Only confirms: for a follower that gets its commits from another follower, or is busy with one.
     Confirm {
@@ -68,6 +73,8 @@ pub(crate) enum PeerRequest {
         beat: Beat,
         #[serde(deserialize_with = "if_sent")]
         is_able: Option<bool>,
+        #[serde(deserialize_with = "if_sent")]
+        knows_format_2: KnowsFormat2,
     },
     /// Reads the log, and fails if the node has left this epoch.
     Log(Epoch, LogRequest),
@@ -230,7 +237,10 @@ mod tests {
         }
         let old = Released::Fetch { view: Box::default(), beat: Beat::default(), wait: true };
         let read = decode(&encode(&old), 1000).unwrap();
-        assert!(matches!(read, PeerRequest::Fetch { wait: true, is_able: None, .. }));
+        assert!(matches!(
+            read,
+            PeerRequest::Fetch { wait: true, is_able: None, knows_format_2: None, .. }
+        ));
 
         let view = NodeView::default();
         let new = encode(&PeerRequest::Fetch {
@@ -238,6 +248,7 @@ mod tests {
             beat: Beat::default(),
             wait: true,
             is_able: Some(false),
+            knows_format_2: Some(true),
         });
         assert!(matches!(decode(&new, 1000).unwrap(), Released::Fetch { wait: true, .. }));
         assert!(matches!(

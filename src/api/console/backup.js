@@ -5,7 +5,7 @@ import { count, number, span } from "./words.js";
 
 function state({ version, behind, age_ms }) {
   if (version === null) return `no moment is known to be stored, for ${span(age_ms)}`;
-  const lacks = behind ? `the newest moment is ${span(age_ms)} old, ${count(behind, "commit", "commits")} behind` : "nothing is missing";
+  const lacks = behind ? `the newest moment is ${span(age_ms)} old, ${count(behind, "commit", "commits")} behind` : "no commit is waiting";
   return `stored up to version ${number(version)}; ${lacks}`;
 }
 

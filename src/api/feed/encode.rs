@@ -88,7 +88,7 @@ fn key(
     rowid: Option<i64>,
     values: &[ValueRef<'_>],
 ) {
-    if let Some(rowid) = rowid {
+    if let Some(rowid) = rowid.filter(|_| !columns.is_some_and(|it| it.has_usable_key)) {
         out.extend_from_slice(b"{\"rowid\":");
         value(out, ValueRef::Integer(rowid));
         out.push(b'}');
@@ -110,13 +110,21 @@ pub(super) struct ChangeEncoder {
     schema: FeedSchema,
     tables: TableFilter,
     reader: BodyReader,
+    /// This commit is the switch to format 2, which changes no value.
+    is_silent: bool,
     /// How many of this commit are written.
     pub written: usize,
 }
 
 impl ChangeEncoder {
     pub fn new(schema: FeedSchema, tables: TableFilter) -> Self {
-        ChangeEncoder { schema, tables, reader: BodyReader::default(), written: 0 }
+        ChangeEncoder {
+            schema,
+            tables,
+            reader: BodyReader::default(),
+            is_silent: false,
+            written: 0,
+        }
     }
 
     /// Whether all tables are asked for.
@@ -126,6 +134,7 @@ impl ChangeEncoder {
 
     pub fn next_commit(&mut self) {
         (self.reader, self.written) = (BodyReader::default(), 0);
+        self.is_silent = false;
     }
 
     /// Appends changes until `out` is enough for a chunk, or the part that `decoder` reads is over.
@@ -140,6 +149,7 @@ impl ChangeEncoder {
                     self.row(&change, &before, &after, out);
                 }
                 Change::Schema(step) => {
+                    self.is_silent |= step.begins_format_2();
                     self.schema.follow(&step);
                     self.step(&step, out);
                 }
@@ -151,7 +161,7 @@ impl ChangeEncoder {
 
     /// Begins a change of `table`, if it is asked for.
     fn begins(&mut self, table: &str, op: &str, out: &mut Vec<u8>) -> bool {
-        if !self.tables.wants(table) {
+        if self.is_silent || !self.tables.wants(table) {
             return false;
         }
         out.extend_from_slice(if self.written > 0 { b",{\"table\":" } else { b"{\"table\":" });

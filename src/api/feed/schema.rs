@@ -25,6 +25,8 @@ pub(super) struct FeedColumns {
     pub names: Vec<String>,
     /// Places of the key's columns among them, in key order.
     pub key: Vec<usize>,
+    /// There is a key, and it cannot be NULL. The feed then shows it, even if commits address rows by their rowid.
+    pub has_usable_key: bool,
 }
 
 /// The tables as they were at some commit.
@@ -151,26 +153,32 @@ fn read_columns(table: &str, sql: &str) -> Result<FeedColumns> {
     let scratch = crate::store::sqlite::in_memory()?;
     // One statement: a second one is an error.
     scratch.execute(sql, []).map_err(failed)?;
-    let mut columns =
-        scratch.prepare("SELECT name, pk, hidden FROM pragma_table_xinfo(?1)").map_err(failed)?;
+    let mut columns = scratch
+        .prepare("SELECT name, pk, hidden, \"notnull\" FROM pragma_table_xinfo(?1)")
+        .map_err(failed)?;
     let rows = columns
-        .query_map([table], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get::<_, i64>(2)?)))
+        .query_map([table], |row| {
+            Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get::<_, i64>(2)?, row.get::<_, bool>(3)?))
+        })
         .map_err(failed)?;
     let mut names: Vec<String> = Vec::new();
     let mut key = Vec::new();
+    let mut is_nullable = false;
     for row in rows {
-        let (name, place, hidden) = row.map_err(failed)?;
+        let (name, place, hidden, is_not_null) = row.map_err(failed)?;
         // Generated and hidden columns are neither stored nor shipped.
         if hidden != 0 {
             continue;
         }
         if place > 0 {
             key.push((place, names.len()));
+            is_nullable |= !is_not_null;
         }
         names.push(name);
     }
     key.sort_unstable();
-    Ok(FeedColumns { names, key: key.into_iter().map(|(_, at)| at).collect() })
+    let has_usable_key = !key.is_empty() && !is_nullable;
+    Ok(FeedColumns { names, key: key.into_iter().map(|(_, at)| at).collect(), has_usable_key })
 }
 
 #[cfg(test)]

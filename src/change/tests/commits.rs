@@ -145,7 +145,7 @@ fn commit_with_any_byte_set_to_anything_is_refused() {
 #[test]
 fn commit_of_a_later_format_asks_for_an_upgrade() {
     let mut content = sample().frame()[12..].to_vec();
-    content[0] = 2;
+    content[0] = 3;
     let error = read_one(&reframed(&content)).unwrap_err();
     assert_eq!((error.kind(), error.code()), (Kind::Invalid, "FORMAT_UNKNOWN"));
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use serde_json::{Value as Json, json};
 
@@ -11,20 +13,32 @@ use crate::change::layout::is_system_table;
 use crate::cli::comparison::{Progress, counted, number};
 use crate::cli::exit::Failure;
 use crate::cli::output::{print_line, printable};
-use crate::error::Result;
+use crate::cli::runtime::stop_on_signals;
+use crate::codes;
+use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::SqliteStore;
 
 /// A line names no more changes of one commit.
 const MOST_CHANGES: usize = 4;
 
+static STOP: LazyLock<Option<Arc<AtomicBool>>> = LazyLock::new(|| stop_on_signals().ok());
+
 /// Runs `work` under a progress line.
 pub(super) fn with_progress<T>(
     json: bool,
     work: impl FnOnce(ShowProgress<'_>) -> Result<T>,
 ) -> Result<T> {
+    LazyLock::force(&STOP);
     let mut line = Progress::new(json);
     let result = work(&mut |what, done, all| {
+        // Ending with an error deletes the copies that are being built.
+        if STOP.as_ref().is_some_and(|stop| stop.load(Ordering::Relaxed)) {
+            return Err(Error::retry(
+                codes::BACKUP_INTERRUPTED,
+                "a signal has stopped the command",
+            ));
+        }
         line.status(&match (done, all) {
             (0, 0) => format!("{what} …"),
             (_, 0) => format!("{} {what}", number(done)),

@@ -126,7 +126,7 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     } else {
         print_line(format_args!(
             "committed as version {}; each restored table has the digest of that moment\n\
-             to undo it, restore with --position {}",
+             to undo it, restore from the backup of {url} with --position {}",
             position.version,
             position.version.0.saturating_sub(1)
         ))?;
@@ -138,7 +138,7 @@ fn print_preview(preview: &Preview, url: &str, json: bool) -> Result<()> {
     if json {
         return print_line(json!({
             "type": "preview", "steps": preview.steps, "rows": rows_json(&preview.rows),
-            "bytes": preview.bytes,
+            "bytes": preview.bytes, "loses_rowids": preview.loses_rowids,
         }));
     }
     if preview.is_empty() {
@@ -154,6 +154,11 @@ fn print_preview(preview: &Preview, url: &str, json: bool) -> Result<()> {
     }
     if preview.steps.is_empty() && preview.rows.is_empty() {
         print_line("  set counters or user_version")?;
+    }
+    if preview.loses_rowids {
+        print_line(
+            "hidden rowids are not restored in format 1: rebuild a full-text index that refers to them",
+        )?;
     }
     Ok(())
 }

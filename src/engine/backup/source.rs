@@ -48,8 +48,7 @@ impl Database {
         progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
     ) -> Result<()> {
         let mut snapshot = self.shared().serving.snapshot()?;
-        let (length, free) = snapshot.file_extent()?;
-        let needed = length.saturating_sub(free + snapshot.log_extent()?.0) + SPARE_BYTES;
+        let needed = snapshot.bytes_without_log()? + SPARE_BYTES;
         // A copy that fills the disk would stop the writes that it is meant to protect.
         let disk = rustix::fs::statvfs(self.scratch_folder()?);
         if disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < needed) {

@@ -27,6 +27,7 @@ use super::manager::report::Activity;
 use crate::change::Tag;
 use crate::change::member::{Contact, NodeView};
 use crate::codes;
+use crate::engine::backup::recover_as_candidate;
 use crate::engine::database::Database;
 use crate::engine::leader::own_disk_leader::OwnDiskLeader;
 use crate::engine::leader::promote::{SEAL_TIMEOUT, take_replica};
@@ -67,12 +68,16 @@ impl Candidacy {
         let name = &database.options().name;
 
         // Step 1. Asking records nothing, so a refusal up to step 2 leaves the current leader alone.
-        let ballots = self.canvass(database);
+        let mut ballots = self.canvass(database);
         // The manager may still know this node by the id of a data directory that it has lost.
         if ballots[0].view.contact.id != self.wanted.leader.id {
             return Err(refusal(ElectionBlocker::NotMember));
         }
         self.ensure_nearly_caught_up(&ballots)?;
+        // A restored copy has epochs of its own, and the term of step 2 must be above those.
+        if self.is_database_new(&ballots)? && recover_as_candidate(database)? {
+            ballots = self.canvass(database);
+        }
 
         // Step 2. Of the candidates that have read the same revision, compare-and-set lets one go on.
         self.wanted.promotion.tag = Tag(random()?);
@@ -92,6 +97,18 @@ impl Candidacy {
         let attempt =
             Attempt { database, manager, mandate: self.mandate, revision, proposed, granted };
         while_clients_wait(database.shared(), || attempt.take_over(&ballots))
+    }
+
+    /// Whether no member has a copy. Before the first epoch, a silent member may be the one that has.
+    fn is_database_new(&self, ballots: &[PreVoteReply]) -> Result<bool> {
+        if self.record.complete.is_some() || ballots.iter().any(|ballot| !ballot.view.is_empty()) {
+            return Ok(false);
+        }
+        let is_silent =
+            |member: &&Contact| ballots.iter().all(|it| it.view.contact.id != member.id);
+        let silent = self.wanted.members.iter().filter(is_silent);
+        let names: Vec<String> = silent.map(|member| member.name.clone()).collect();
+        if names.is_empty() { Ok(true) } else { Err(refusal(ElectionBlocker::Missing(names))) }
     }
 
     /// Refuses a candidate that would keep writes waiting for long in step 4. Safety does not depend on this.

@@ -109,6 +109,7 @@ async fn confirm_until_news(shared: &Shared) {
             beat,
             wait: true,
             is_able: Some(shared.is_able()),
+            knows_format_2: Some(true),
         };
         let timeout = IDLE_FETCH + 10 * HEARTBEAT;
         let fetched =

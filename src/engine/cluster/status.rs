@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::manager::duty::ElectionInput;
+use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
 use super::operations::CopyDetails;
@@ -197,7 +198,9 @@ impl Cluster {
             if !node.answers {
                 let failure = manager.presence.failure(name);
                 let why = failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                if failure.is_some_and(|why| is_token_refused(&why)) {
+                if why.contains(OF_ANOTHER_CLUSTER) {
+                    status.note(None, &format!("{name} is not of this cluster{why}"), REJOIN);
+                } else if failure.is_some_and(|why| is_token_refused(&why)) {
                     let hint = "set auth.node_token here to a token that the other nodes know, with the scope replicate";
                     status.note(None, &format!("{name} refuses this node{why}"), hint);
                 } else if status.manager.is_some() {

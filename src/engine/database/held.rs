@@ -147,6 +147,7 @@ fn in_words(
     match change {
         Change::Row(row) => row_in_words(&reader.table(row.table).name, before, after),
         Change::Schema(step) => step_in_words(step),
+        note if note.is_vacuum() => "VACUUM".into(),
         _ if change.note() == Some(RowNote::Ignores) => "  with OR IGNORE".into(),
         _ if change.note() == Some(RowNote::Fired) => "  which fired a trigger".into(),
         Change::Sequence { table, after, .. } => format!("sequence of {table}: {after:?}"),

@@ -14,6 +14,7 @@
 //!   change of the roster.
 //! - A new roster is synced before another thread sees it. The roster of a granted epoch never changes.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::transitions::{depose, ensure_not_managed, try_lock_role, why_deposed};
@@ -30,7 +31,7 @@ use crate::protocol::acknowledge::confirmations::{Confirmed, is_confirmation, ne
 use crate::protocol::acknowledge::{Level, roster};
 use crate::protocol::order::succession::{Succession, judge};
 use crate::store::Source;
-use crate::transport::message::Beat;
+use crate::transport::message::{Beat, KnowsFormat2};
 use crate::transport::readers::Report;
 
 /// A degraded leader waits for followers again when they are no further behind than this.
@@ -127,7 +128,18 @@ pub(super) async fn handle_confirmation(
 }
 
 /// Registers a follower, listed or not, for `status` and for the log's retention.
-pub(super) fn register(shared: &Shared, follower: &NodeView) -> Result<()> {
+pub(super) fn register(
+    shared: &Shared,
+    follower: &NodeView,
+    knows_format_2: KnowsFormat2,
+) -> Result<()> {
+    if knows_format_2.is_none() && shared.is_format_2.load(Ordering::Relaxed) {
+        return Err(Error::invalid(
+            codes::FORMAT_UNKNOWN,
+            "the database is in format 2, which release 0.2.0 cannot read",
+        )
+        .hint("upgrade the follower"));
+    }
     if follower.contact.name.len() + follower.contact.url.len() > MAX_CONTACT_BYTES {
         return Err(Error::invalid(
             codes::NODE_NAME_INVALID,
@@ -138,7 +150,9 @@ pub(super) fn register(shared: &Shared, follower: &NodeView) -> Result<()> {
     let report = Report { position: follower.position, ..Report::default() };
     let head = shared.position().version;
     let expiry = shared.options.reader_expiry;
-    lock(&shared.readers).record(&follower.contact.name, &report, head, shared.now(), expiry);
+    let mut readers = lock(&shared.readers);
+    readers.record(&follower.contact.name, &report, head, shared.now(), expiry);
+    readers.set_upgraded(&follower.contact.name, knows_format_2 == Some(true));
     Ok(())
 }
 

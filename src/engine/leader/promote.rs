@@ -331,6 +331,9 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
         // This copy is about to undo commits that it has confirmed, so its old id must no longer vouch for them.
         become_new_member(&follower.shared)?;
         follower.shared.membership.state().redirect = Some(peer.url.clone());
-        catch_up(follower, peer)
+        catch_up(follower, peer)?;
+        // In a cluster the next fetch may stay open for a minute.
+        follower.shared.membership.state().disputed = None;
+        Ok(())
     })
 }

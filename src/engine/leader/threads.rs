@@ -134,7 +134,12 @@ impl PeerProber {
         if !only_news || self.confirmed.as_ref() != Some(&view) {
             // Progress also depends on the nodes in between, so this follower promises none.
             let is_able = if shared.is_able() { None } else { Some(false) };
-            let request = PeerRequest::Confirm { view: view.clone(), beat: self.beat, is_able };
+            let request = PeerRequest::Confirm {
+                view: view.clone(),
+                beat: self.beat,
+                is_able,
+                knows_format_2: Some(true),
+            };
             let answer =
                 run_blocking(shared.membership.link.call::<Beat>(&url, &request, HELLO_TIMEOUT));
             let Ok(beat) = answer else { return HEARTBEAT };
@@ -158,6 +163,7 @@ fn report_progress(database: &Database) {
         view: shared.own_view(),
         beat: Beat::default(),
         is_able: Some(shared.is_able()),
+        knows_format_2: Some(true),
     };
     let _ = run_blocking(shared.membership.link.call::<Beat>(&url, &request, HELLO_TIMEOUT));
 }
@@ -200,7 +206,12 @@ fn look_for_successor(database: &Database) {
         if other.record.leads && (is_unrelated || is_replaced) {
             // A former leader on a new disk knows of no other node, and that of a relay may have no address that it
             // trusts. This view makes it follow, or ask an operator.
-            let request = PeerRequest::Confirm { view: me, beat: Beat::default(), is_able: None };
+            let request = PeerRequest::Confirm {
+                view: me,
+                beat: Beat::default(),
+                is_able: None,
+                knows_format_2: Some(true),
+            };
             let _ = run_blocking(shared.membership.link.call::<Beat>(url, &request, HELLO_TIMEOUT));
             continue;
         }

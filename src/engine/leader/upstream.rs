@@ -78,6 +78,7 @@ impl PeerUpstream {
             beat,
             wait,
             is_able: Some(self.shared.is_able()),
+            knows_format_2: Some(true),
         };
         let response: FetchResponse = call(&self.shared, url, &request)?;
         let source = RemoteSource::new(&self.shared, url, response, me.position.version, sent);
@@ -108,7 +109,12 @@ impl PeerUpstream {
         };
         if let Some(error) = dispute(verdict, url) {
             // Either history may have acknowledged writes, so only `resolve` chooses.
-            state.disputed = Some(PinnedSource::of(url, view));
+            if state.disputed.replace(PinnedSource::of(url, view)).is_none() {
+                tracing::warn!(database = %self.shared.options.name, "{}; an operator must decide", error.message());
+            }
+            if self.shared.membership.is_managed() {
+                return Err(error.hint("`syncline resolve --keep peer` here follows the cluster, and holds what only this copy has"));
+            }
             return Err(error);
         }
         // A route through this node is a loop of followers.

@@ -24,11 +24,12 @@ use crate::engine::options::WorkingCopy;
 use crate::engine::replica::{Location, Replica};
 use crate::engine::state::Shared;
 use crate::engine::state::health::State;
+use crate::engine::write::format::copies_are_upgraded;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::disk::{Disk, FileId};
-use crate::store::sqlite::{Checkpointer, SqliteStore, Sync};
+use crate::store::sqlite::{CHECKPOINT_TRIES, Checkpointer, SqliteStore, Sync};
 use crate::store::{ServerStore, Source, Store};
 
 /// How many bytes of commits are flushed in one transaction of the backing database.
@@ -349,6 +350,11 @@ impl Leader for BackedLeader {
         }
         self.set_sync(if level == Level::Memory { Sync::Normal } else { Sync::Full })?;
         self.ensure_same_file()?;
+        // Readers read the log in the backing file itself.
+        let may_compress = copies_are_upgraded(&self.shared);
+        if let Some(file) = self.file_mut() {
+            file.compresses_log = may_compress;
+        }
         self.replica.begin().map_err(|error| self.explain_fence(error))
     }
 
@@ -432,6 +438,21 @@ impl Leader for BackedLeader {
             Backing::Server(_) => self.adopt_from_server(),
             _ => <dyn Leader>::adopt_stored_rows(self),
         }
+    }
+
+    fn vacuum(&mut self) -> Result<()> {
+        self.flush()?;
+        if !self.backing.is_itself() {
+            self.replica.vacuum()?;
+        }
+        self.file_mut().map_or(Ok(()), SqliteStore::vacuum)?;
+        for _ in 0..CHECKPOINT_TRIES {
+            self.checkpoint_fully()?;
+            if self.file().is_none() || self.checkpointed.is_some() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     fn close(&mut self) -> Result<()> {

@@ -82,7 +82,10 @@ impl Database {
         let shared = self.shared();
         let head = self.position().version;
         let expiry = shared.options.reader_expiry;
-        lock(&shared.readers).record(node, report, head, shared.now(), expiry);
+        let mut readers = lock(&shared.readers);
+        readers.record(node, report, head, shared.now(), expiry);
+        // Readers of 0.2.0 send no proof.
+        readers.set_upgraded(node, report.proof.is_some());
     }
 
     /// The writer's thread decides, because a reader can see a commit a moment before the writer publishes it.

@@ -86,7 +86,12 @@ impl NodeOrigin {
     /// Registers a destination with the node, which then keeps its log for it.
     pub fn pass_on(&self, report: &DestinationReport) -> Result<()> {
         let view = view_of(&report.node, report.position);
-        let request = PeerRequest::Confirm { view, beat: Beat::default(), is_able: None };
+        let request = PeerRequest::Confirm {
+            view,
+            beat: Beat::default(),
+            is_able: None,
+            knows_format_2: Some(false),
+        };
         self.call::<Beat>(&request)?;
         Ok(())
     }
@@ -108,7 +113,13 @@ impl LogOrigin for NodeOrigin {
         let mut view = view_of(&self.name, Position { epoch: theirs.position.epoch, ..after });
         view.lineage = theirs.lineage;
         view.record.roster = theirs.record.roster;
-        let request = PeerRequest::Fetch { view, beat, wait: true, is_able: None };
+        let request = PeerRequest::Fetch {
+            view,
+            beat,
+            wait: true,
+            is_able: None,
+            knows_format_2: Some(false),
+        };
         let response: FetchResponse = self.call(&request)?;
 
         // With another chain hash at this version, the frames continue another history.

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::{clear_next_copy, copy_path, make_current, remove_database};
+use super::files::{clear_next_copy, copy_failed, copy_path, make_current, remove_database};
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
 use crate::change::Version;
@@ -123,7 +123,21 @@ impl Replica {
             self.count_heal(INCREMENTAL);
         }
         self.publish();
+        if self.store.is_vacuum_due {
+            self.vacuum_as_copy().map_err(HealError::Copy)?;
+        }
         Ok(if self.store.position() == position { CatchUp::InStep } else { CatchUp::Behind })
+    }
+
+    /// A copy that cannot vacuum is still a right one, so only a failing disk stops it.
+    fn vacuum_as_copy(&mut self) -> Result<()> {
+        match self.vacuum() {
+            Err(error) if error.kind() != Kind::Storage => {
+                tracing::warn!(database = %self.shared.options.name, %error, "this copy keeps its free pages");
+                Ok(())
+            }
+            done => done,
+        }
     }
 
     /// Undoes and holds the commits after `to`. A copy in memory holds them where they outlive the process.
@@ -179,6 +193,15 @@ impl Replica {
             Replica::open(shared, Some(number), Encoding::default()).map_err(HealError::Copy)?;
         // A backing file names its writer.
         fresh.store.release().and_then(|()| fresh.replace(live)).map_err(HealError::Copy)
+    }
+
+    /// Serves a synced `file` of the data directory in the place of an empty copy.
+    pub fn adopt_file(shared: &Arc<Shared>, live: &mut Option<Replica>, file: &Path) -> Result<()> {
+        assert!(shared.own_view().is_empty(), "what only a live copy has would be lost");
+        let options = &shared.options;
+        let number = clear_next_copy(options)?;
+        options.disk.rename(file, &copy_path(options, number)).map_err(copy_failed)?;
+        Replica::open(shared, Some(number), Encoding::default())?.replace(live)
     }
 
     /// An empty copy where the options want it.

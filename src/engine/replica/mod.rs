@@ -19,13 +19,13 @@ use std::time::Duration;
 
 use crate::change::{Timestamp, Version};
 use crate::codes;
-use crate::engine::options::WorkingCopy;
+use crate::engine::options::{FormatUpgrade, WorkingCopy};
 use crate::engine::sql::stream::Settings;
 use crate::engine::state::freshness::age_of;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
-use crate::store::sqlite::{SqliteStore, Sync};
+use crate::store::sqlite::{CHECKPOINT_TRIES, SqliteStore, Sync};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Encoding, Source, Store};
 use files::{copy_path, current_copy, current_number};
@@ -76,7 +76,10 @@ impl Replica {
         // A backing database has every commit, so a copy beside it may lose its end when the power fails.
         let sync = if shared.membership.has_own_disk() { Sync::Full } else { Sync::Normal };
         let limit = options.limits.commit_bytes;
-        let store = SqliteStore::open_for(encoding, disk, &path, sync, limit)?;
+        let mut store = SqliteStore::open_for(encoding, disk, &path, sync, limit)?;
+        // Copy 0 may have been a backing file, which readers of an older version still have open.
+        let is_private = number.is_some_and(|number| number > 0 || options.replication.own_disk);
+        store.compresses_log = is_private && options.format_upgrade != FormatUpgrade::Never;
         store.follow()?;
         store.checkpoint_by_itself()?;
         Ok(Replica::new(shared, store, number.map_or(Location::Memory, Location::DataDir)))
@@ -151,6 +154,7 @@ impl Replica {
     /// Announces lineage and position. All of it is durable, here or at the source.
     pub fn publish(&self) {
         self.shared.note_epochs(self.store.lineage());
+        self.shared.is_format_2.store(self.store.replicates_rowids(), Ordering::Relaxed);
         // Held over both, so that a view never pairs one history's position with another's lineage.
         let mut lineage = lock(&self.shared.lineage);
         lineage.clone_from(self.store.lineage());
@@ -179,6 +183,18 @@ impl Replica {
     /// nothing reads the lease of such a copy.
     pub fn sync(&mut self) -> Result<()> {
         self.store.renew(self.shared.now())
+    }
+
+    /// Gives free pages back. If a long read holds the checkpoint up, the file shrinks at a later one.
+    pub fn vacuum(&mut self) -> Result<()> {
+        assert_ne!(self.location, Location::External, "its owner checkpoints such a file");
+        self.store.vacuum()?;
+        for _ in 0..CHECKPOINT_TRIES {
+            if self.store.checkpoint_rest(true)? {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Recounts every stored row.

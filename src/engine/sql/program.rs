@@ -83,14 +83,18 @@ impl ClassifiedProgram {
         })
     }
 
-    /// Whether it leaves neither a transaction nor a setting on the connection, as far as its text tells.
+    /// Whether it leaves neither a transaction nor a setting on the connection, as far as its text tells. A VACUUM
+    /// cannot run in a group either.
     pub fn ends_by_itself(&self) -> bool {
         let opens = self.has_control(|c| matches!(c, Control::Begin(_) | Control::Savepoint(_)));
         let ends = self.has_control(|c| {
             matches!(c, Control::Commit | Control::Rollback | Control::Release(_))
         });
         (!opens || ends)
-            && !self.kinds.iter().any(|kind| matches!(kind, StatementKind::Pragma { .. }))
+            && !self
+                .kinds
+                .iter()
+                .any(|kind| matches!(kind, StatementKind::Pragma { .. } | StatementKind::Vacuum))
     }
 }
 

@@ -86,6 +86,8 @@ pub(crate) struct Shared {
     pub addresses: AddressBook,
     /// Whether other nodes have published to a topic in this database.
     pub hosts_queue: AtomicBool,
+    /// Whether hidden rowids are replicated.
+    pub is_format_2: AtomicBool,
     pub write_rules: Box<dyn WriteRules>,
     pub coordination: coordination::Coordination,
     pub counters: Counters,
@@ -148,6 +150,7 @@ impl Shared {
             position: watch::Sender::default(),
             lineage: Mutex::default(),
             hosts_queue: AtomicBool::default(),
+            is_format_2: AtomicBool::default(),
             durable: AtomicU64::new(0),
             highest_epoch: AtomicU64::new(0),
             intact_since: AtomicU64::new(0),

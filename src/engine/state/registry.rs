@@ -1,7 +1,7 @@
 //! The readers that a writer has heard of, and for which it keeps its log.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use crate::change::{Position, Timestamp, Version};
 use crate::transport::readers::Report;
@@ -36,6 +36,9 @@ pub struct ReaderStatus {
 #[derive(Default)]
 pub(crate) struct Registry {
     readers: BTreeMap<String, ReaderStatus>,
+    /// Those of them whose last report came from a program later than 0.2.0.
+    upgraded: BTreeSet<String>,
+    listens_since: Option<Instant>,
     /// The oldest version in the writer's log, as far as this process knows.
     log_start: Version,
     /// How many readers the log has stopped reaching, since start.
@@ -65,6 +68,33 @@ impl Registry {
 
     pub fn knows(&self, node: &str) -> bool {
         self.readers.contains_key(node)
+    }
+
+    /// Call it after [`record`](Self::record), with what that report has shown.
+    pub fn set_upgraded(&mut self, node: &str, is_upgraded: bool) {
+        self.upgraded.retain(|known| self.readers.contains_key(known));
+        if !is_upgraded {
+            self.upgraded.remove(node);
+        } else if self.knows(node) && !self.is_upgraded(node) {
+            self.upgraded.insert(node.to_owned());
+        }
+    }
+
+    pub fn is_upgraded(&self, node: &str) -> bool {
+        self.upgraded.contains(node)
+    }
+
+    pub fn are_all_upgraded(&self) -> bool {
+        self.readers.keys().all(|node| self.is_upgraded(node))
+    }
+
+    /// Call it when this node begins to write, for copies report only from then on.
+    pub fn begin_listening(&mut self) {
+        self.listens_since = Some(Instant::now());
+    }
+
+    pub fn listened_for(&self) -> Duration {
+        self.listens_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns whether it was known.

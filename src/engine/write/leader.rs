@@ -55,6 +55,11 @@ pub(crate) trait Leader: Any + Send {
     /// Makes a commit of the rows that were changed outside Syncline.
     fn adopt(&mut self) -> Result<()>;
 
+    /// Gives the free pages of this node's files back. Called between groups.
+    fn vacuum(&mut self) -> Result<()> {
+        self.replica().vacuum()
+    }
+
     /// Makes everything durable, and gives up the epoch.
     fn close(&mut self) -> Result<()>;
 }

@@ -7,8 +7,9 @@
 //!
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
 //! write rows, and `recounter` checks the stored rows in the background.
-//! `locks` and `prepared` are the tables behind locks and spanning transactions.
+//! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
 
+pub(super) mod format;
 mod group;
 pub(super) mod idempotency;
 mod intake;

@@ -25,7 +25,7 @@ use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::sqlite::text::{Begin, Control, StatementKind, begins_with};
+use crate::store::sqlite::text::{Begin, Control, StatementKind, begins_with, is_plain_vacuum};
 use crate::store::sqlite::{
     Budget, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
     check_name,
@@ -253,6 +253,9 @@ impl<'a> Runner<'a> {
         if let StatementKind::Control(control) = kind {
             return self.control(control);
         }
+        if *kind == StatementKind::Vacuum && is_plain_vacuum(&statement.sql) {
+            return self.vacuum();
+        }
         let opened = if self.transaction.is_some() {
             TransactionKind::Writing
         } else {
@@ -271,6 +274,35 @@ impl<'a> Runner<'a> {
         };
         self.stream.audit.schema |= ran.is_ok() && is_schema;
         ran
+    }
+
+    /// The commit comes first, so that the other copies vacuum while this one does.
+    fn vacuum(&mut self) -> Stepped {
+        if self.stream.rights < Rights::Schema {
+            self.stream.audit.denied = true;
+            return Err(Rights::Schema.missing().into());
+        }
+        if self.transaction.is_some() {
+            return Err(Error::invalid(
+                codes::SQLITE_ERROR,
+                "cannot VACUUM from within a transaction",
+            )
+            .into());
+        }
+        assert_eq!(self.mode, RunMode::Alone, "no group is open");
+        self.check_fences()?;
+        self.leader.store().ensure_room_for_vacuum()?;
+
+        let at = self.leader.shared().now();
+        self.leader.in_own_unit(self.level, |store| {
+            store.ask_copies_to_vacuum();
+            Ok(((), at))
+        })?;
+        self.receipt = Some(self.leader.store().position());
+        self.stream.receipt = self.receipt;
+        self.stream.audit.schema = true;
+        self.leader.vacuum()?;
+        Ok(StatementResult::default())
     }
 
     /// The rest of an aborted transaction must not commit statement by statement.

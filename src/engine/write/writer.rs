@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
+use super::format::FormatSwitch;
 use super::idempotency::answered_before;
 use super::intake::Intake;
 use super::job::{JobResult, TransactionAfter, WriteJob, WriterMessage};
@@ -47,6 +48,7 @@ pub(super) struct Writer {
     pub worked: Instant,
     renewed: Instant,
     flushed: Instant,
+    format_switch: FormatSwitch,
 }
 
 impl Writer {
@@ -54,8 +56,16 @@ impl Writer {
         let now = Instant::now();
         // Inherited locks count their time from here.
         leader.shared().lock_time();
-        let mut writer =
-            Writer { leader, intake, open: None, worked: now, renewed: now, flushed: now };
+        lock(&leader.shared().readers).begin_listening();
+        let mut writer = Writer {
+            leader,
+            intake,
+            open: None,
+            worked: now,
+            renewed: now,
+            flushed: now,
+            format_switch: FormatSwitch::default(),
+        };
         writer.note_prepared();
         writer
     }
@@ -186,6 +196,7 @@ impl Writer {
         if self.intake.queue.is_empty() {
             return;
         }
+        self.switch_format_if_due();
         while self.open.is_none()
             && !self.intake.is_prepared
             && let Some(job) = self.intake.queue.front()
@@ -197,6 +208,7 @@ impl Writer {
             for job in alone {
                 self.run_alone(job);
             }
+            self.switch_format_if_due();
             if receiver.is_some() && self.intake.has_tasks() {
                 break;
             }
@@ -304,11 +316,19 @@ impl Writer {
         }
     }
 
+    /// A prepared part is a body in the present format.
+    fn switch_format_if_due(&mut self) {
+        if self.open.is_none() && !self.intake.is_prepared {
+            self.format_switch.run_if_due(self.leader.as_mut());
+        }
+    }
+
     /// Renews the lease and flushes, when it is time.
     fn flush_and_renew(&mut self) {
         if self.open.is_some() {
             return;
         }
+        self.switch_format_if_due();
         let now = Instant::now();
         if self.leader.has_unflushed() && now >= self.flushed + self.shared().options.flush_every {
             self.flushed = now;

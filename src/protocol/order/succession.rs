@@ -3,7 +3,7 @@
 //! A follower never undoes a commit because its source lacks it: a shorter log is behind, not different. It undoes
 //! only what conflicts with a later epoch.
 
-use crate::change::member::{NodeView, rank};
+use crate::change::member::{NodeView, rank, recoveries};
 
 /// What a node makes of another node's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum Succession {
     Behind,
     /// This node is sealed for a promotion that the other has not reached.
     Sealed,
-    /// It lacks commits that its own leader once had on disk.
+    /// It lacks commits that its own leader once had on disk, or that came after the backup from which it started.
     Restored,
     /// Neither history contains the other's promotion. An operator decides.
     Split,
@@ -30,6 +30,10 @@ pub fn judge(mine: &NodeView, theirs: &NodeView) -> Succession {
         let may_take = mine.lineage.0.is_empty() || (mine.is_empty() && !theirs.is_empty());
         return if may_take { Succession::Follow } else { Succession::Unrelated };
     }
+    // A failover undoes only what was never acknowledged. A backup may lack anything.
+    if was_recovered_since(mine, theirs) && mine.fork_with(theirs) < mine.position.version {
+        return Succession::Restored;
+    }
     let descends = |later: &NodeView, earlier: &NodeView| {
         later.promotion_of(earlier.term()) == earlier.promotion()
     };
@@ -38,6 +42,7 @@ pub fn judge(mine: &NodeView, theirs: &NodeView) -> Succession {
     });
     // A manager orders all epochs, also those that were tried and left out of the history.
     let is_ordered = was_promised || theirs.record.roster.granted.is_some();
+    let is_ordered = is_ordered || was_recovered_since(mine, theirs);
     if !descends(theirs, mine) && !descends(mine, theirs) && !is_ordered {
         Succession::Split
     } else if !mine.promise_allows(theirs) {
@@ -49,6 +54,12 @@ pub fn judge(mine: &NodeView, theirs: &NodeView) -> Succession {
     } else {
         Succession::Follow
     }
+}
+
+/// Whether the history of `other` was started from a backup, after the epoch of `node`.
+fn was_recovered_since(node: &NodeView, other: &NodeView) -> bool {
+    node.lineage.0.first() == other.lineage.0.first()
+        && recoveries(other.position.epoch) > recoveries(node.position.epoch)
 }
 
 /// Whether the `witness` has commits that the leader of `other` has lost from its disk. Within one term all epochs
@@ -75,5 +86,7 @@ pub fn deposed_by(leader: &NodeView, other: &NodeView) -> Option<Deposed> {
     if was_wiped || shows_restore(other, leader) {
         return Some(Deposed::LostCommits);
     }
-    (follows && other.term() > leader.term()).then_some(Deposed::Superseded)
+    let is_superseded =
+        (follows && other.term() > leader.term()) || was_recovered_since(leader, other);
+    is_superseded.then_some(Deposed::Superseded)
 }

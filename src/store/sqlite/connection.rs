@@ -124,6 +124,23 @@ pub(crate) fn open_encoded(
     Ok(connection)
 }
 
+/// A database for `vacuum` to build, which may attach the original. Its file has no name, so a crash leaves nothing.
+pub(crate) fn open_nameless(disk: &dyn Disk, beside: &Path) -> Result<Connection> {
+    let mut path = beside.as_os_str().to_owned();
+    path.push(format!("-vacuum-{:016x}", getrandom::u64().expect("the system has random numbers")));
+    let path = Path::new(&path);
+    let connection =
+        open(disk, path, OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE)?;
+    let _ = disk.remove(path);
+    connection.set_limit(Limit::SQLITE_LIMIT_ATTACHED, 1).map_err(from_rusqlite)?;
+    let db = Db::of(&connection);
+    db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+    db.execute_batch(
+        "PRAGMA main.journal_mode = OFF; PRAGMA main.synchronous = OFF; PRAGMA temp_store = FILE",
+    )?;
+    Ok(connection)
+}
+
 pub(crate) fn open_readonly(disk: &dyn Disk, path: &Path) -> Result<Connection> {
     let connection = open(disk, path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     let db = Db::of(&connection);

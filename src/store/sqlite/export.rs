@@ -88,6 +88,17 @@ impl SqliteStore {
         Err(Error::corrupt(codes::SOURCE_DAMAGED, format!("SQLite's own check finds: {finding}")))
     }
 
+    /// Brings a copy to format 2 without a commit, so its position no longer holds. It is only compared afterwards.
+    pub(crate) fn switch_scratch_copy(&mut self) -> Result<()> {
+        self.begin()?;
+        self.begin_unit(false)?;
+        self.create_rowids_table()?;
+        self.end_plain_writes()?;
+        self.db.execute_batch("COMMIT")?;
+        self.rollback()?;
+        self.count_again()
+    }
+
     pub(crate) fn drop_log(&mut self) -> Result<()> {
         self.db.execute_batch("BEGIN")?;
         log::delete_to(self.db, self.position.version)?;

@@ -16,6 +16,7 @@
 //! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
@@ -48,6 +49,7 @@ mod source;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+mod vacuum;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -75,6 +77,7 @@ pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use schema::layout::layout_columns;
+pub(crate) use vacuum::CHECKPOINT_TRIES;
 pub(crate) use write::group::{Point, broken_key};
 pub(crate) use write::run::StatementFailure;
 pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};
@@ -132,6 +135,10 @@ pub struct SqliteStore {
     /// No held commit has a later version; none if it must be read again.
     newest_held: Option<Version>,
     releases_held: bool,
+    /// Whether large commits are stored compressed, which release 0.2.0 cannot read.
+    pub(crate) compresses_log: bool,
+    /// An applied commit has asked for a [`vacuum`](Self::vacuum).
+    pub(crate) is_vacuum_due: bool,
     group: Option<write::group::OpenGroup>,
     unit: Option<write::group::OpenUnit>,
     path: PathBuf,

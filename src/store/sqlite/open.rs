@@ -80,6 +80,8 @@ impl SqliteStore {
             sequences: None,
             newest_held: None,
             releases_held: false,
+            compresses_log: false,
+            is_vacuum_due: false,
             rows: Default::default(),
             writer_share: None,
             group: None,

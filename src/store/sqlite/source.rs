@@ -11,6 +11,7 @@ use super::raw::Db;
 use super::schema::sequences::Sequences;
 use super::schema::{self, Schema, SchemaEntry};
 use super::{ReadConnection, SqliteStore, connection, recount};
+use crate::change::layout::ROWIDS_TABLE;
 use crate::change::{Chain, Commit, DatabaseDigest, KeyKind, ObjectKind, Version};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -167,13 +168,13 @@ pub(crate) fn snapshot(
         let standing = standing(db)?;
         let schema = Schema::load(db)?;
         let is_table = |e: &&SchemaEntry| e.object.kind == ObjectKind::Table && !e.is_virtual();
-        for entry in schema.entries.iter().filter(is_table) {
+        let mut tables: Vec<&SchemaEntry> = schema.entries.iter().filter(is_table).collect();
+        // The copy must know the format before it derives a table's key.
+        tables.sort_by_key(|entry| entry.object.name != ROWIDS_TABLE);
+        for entry in tables {
             each(SnapshotItem::Object(&entry.object))?;
             let mut shape = schema.shapes[&entry.object.name].clone();
-            let has_hidden_rowid = matches!(shape.key, KeyKind::Columns(_))
-                && !shape.without_rowid
-                && shape.rowid_name().is_some();
-            if rowids == Rowids::All && has_hidden_rowid {
+            if rowids == Rowids::All && shape.has_hidden_rowid() {
                 shape.key = KeyKind::Rowid;
             }
             recount::each_row(db, &shape, |rowid, values| {

@@ -62,3 +62,22 @@ fn a_backup_in_s3_takes_large_objects_and_long_listings_and_names_an_outage() {
     node.sql("INSERT INTO t VALUES (0)");
     wait_until("the outage is named", || problem().contains("s3://backups/shop/"));
 }
+
+#[test]
+fn a_store_that_stalls_holds_up_no_write_and_no_shutdown_and_is_not_claimed() {
+    // The kernel accepts its connections, and nothing ever answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let place = format!(
+        "s3://backups/shop?endpoint=http://{}&region=us-east-1",
+        silent.local_addr().unwrap()
+    );
+    let site = Site::new();
+    let mut node = site.node("a", &format!("backup = {{ to = '{place}', every = '50ms' }}"));
+    node.start_with(&LOGIN.map(|(name, value)| (name, value.to_owned())));
+    node.wait_ready();
+    let _request = silent.accept().unwrap();
+    node.sql("CREATE TABLE t (v)");
+    wait_until("its age grows", || node.status()["backup"]["age_ms"].as_u64() > Some(200));
+    assert!(node.status()["backup"]["version"].is_null());
+    node.stop();
+}

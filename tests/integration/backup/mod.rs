@@ -3,8 +3,11 @@
 mod buckets;
 mod files;
 mod moments;
+mod recovery;
+mod rowids;
 mod running;
 mod shipping;
+mod space;
 
 use std::path::Path;
 

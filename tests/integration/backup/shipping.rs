@@ -40,7 +40,7 @@ fn a_failing_place_shows_in_the_status_and_the_log_is_kept_for_it() {
     node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
     wait_backed_up(&node);
     let status = format!("status http://{}", node.admin);
-    assert!(succeed(&status).contains("has all commits"));
+    assert!(succeed(&status).contains("has stored all commits"));
 
     std::fs::rename(&place, &away).unwrap();
     std::fs::write(&place, "no folder").unwrap();

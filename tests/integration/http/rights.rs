@@ -121,7 +121,7 @@ const SCHEMA: &[&str] = &[
 const BLOCKED: &[&str] = &[
     "CREATE TEMP TABLE u (x)",
     "ATTACH ':memory:' AS other",
-    "VACUUM",
+    "VACUUM INTO 'copy.db'",
     "DELETE FROM _syncline_state",
     "PRAGMA writable_schema = ON",
     // It would run ANALYZE where the authorizer does not check it.

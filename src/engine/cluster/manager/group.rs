@@ -277,7 +277,9 @@ impl Manager {
         // The logs of two groups cannot be merged. A node of this group shares at least one voter with it.
         let is_our_voter = |theirs: &Contact| voters.iter().any(|voter| voter.id == theirs.id);
         if !their_voters.is_empty() && !their_voters.iter().any(is_our_voter) {
-            return Err(refusal("it belongs to another cluster".into()));
+            return Err(
+                refusal("it belongs to another cluster".into()).hint(super::presence::REJOIN)
+            );
         }
 
         // A new directory replaces the voter of its name. If that voter still runs, the name was given twice by mistake.

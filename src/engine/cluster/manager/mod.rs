@@ -32,7 +32,7 @@ pub mod duty;
 mod formation;
 mod group;
 mod network;
-mod presence;
+pub(super) mod presence;
 #[doc(hidden)]
 pub mod report;
 

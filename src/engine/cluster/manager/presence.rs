@@ -26,6 +26,12 @@ use crate::error::Result;
 use crate::transport::channel::Channels;
 use crate::transport::message::refused;
 
+pub(in crate::engine::cluster) const OF_ANOTHER_CLUSTER: &str =
+    "the node there belongs to another cluster";
+
+/// An old data directory may have the only copy of acknowledged writes, so it must not be emptied.
+pub(in crate::engine::cluster) const REJOIN: &str = "if a data directory is from before this cluster was formed, stop its node, run `syncline cluster reset` there alone, and start it; its databases are kept";
+
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -265,7 +271,7 @@ impl Presence {
         if voters.is_empty() || voters.iter().any(|voter| known_ids.contains(&voter.id)) {
             return Ok(());
         }
-        Err(refused(url, "the node there belongs to another cluster"))
+        Err(refused(url, OF_ANOTHER_CLUSTER))
     }
 
     fn record_reply(&self, name: &str, sent: Instant, reply: HeartbeatReply) {

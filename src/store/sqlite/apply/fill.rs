@@ -128,7 +128,10 @@ impl SqliteStore {
         self.capture.flush_digests(&mut self.ledger);
         let step = SchemaStep::Create(object.clone());
         apply_schema::apply(self.db, self.client.authorizer(), &step)?;
-        let shape = schema::shape(self.db, object)?;
+        if step.begins_format_2() {
+            state::require_layout_2(self.db)?;
+        }
+        let shape = schema::shape(self.db, object, self.schema.replicates_rowids())?;
         self.ledger.set(&object.name, TableDigest::empty(shape.fingerprint()));
         self.schema.shapes.insert(object.name.clone(), shape);
         self.capture.set_schema(self.db, &self.schema);

@@ -105,7 +105,8 @@ impl SqliteStore {
             self.apply_body(&mut reader, commit.body(), header.version, header.at)?;
         } else {
             history::each_part(commit, parts, |body| {
-                log::append_part(self.db, header.version, body)?;
+                log::append_part(self.db, header.version, body, self.compresses_log)?;
+                *self.group().in_parts.entry(header.version).or_default() += body.len() as u64;
                 self.apply_body(&mut reader, body, header.version, header.at)
             })?;
         }
@@ -134,6 +135,7 @@ impl SqliteStore {
                 }
                 Change::Schema(step) => self.apply_step(&step)?,
                 note if note.note().is_some() => {}
+                note if note.is_vacuum() => self.is_vacuum_due = true,
                 Change::Sequence { table, after, .. } => sequences::set(self.db, &table, after)?,
                 Change::Setting { name, after, .. } => self.set_setting(&name, after)?,
                 Change::Request { id, response } => {
@@ -252,6 +254,9 @@ impl SqliteStore {
         self.capture.flush_digests(&mut self.ledger);
         let mode = std::mem::replace(&mut self.capture.mode, CaptureMode::Off);
         apply_schema::apply(self.db, self.client.authorizer(), step)?;
+        if step.begins_format_2() {
+            state::require_layout_2(self.db)?;
+        }
         let before = std::mem::take(&mut self.schema);
         self.reload_schema()?;
         apply_schema::check_outcome(step, &before, &self.schema)?;

@@ -372,8 +372,13 @@ impl StatementRunner {
 fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     let kind = StatementKind::of(sql);
     if kind == StatementKind::Vacuum {
-        return Err(Error::new(Kind::Forbidden, codes::BLOCKED, "VACUUM is not open to clients").hint(
-            "it renumbers the rows of tables without a key; back up and restore to shrink a file",
+        return Err(Error::new(
+            Kind::Forbidden,
+            codes::BLOCKED,
+            "only a plain VACUUM is open to clients, and only to those that may write",
+        )
+        .hint(
+            "send VACUUM alone, with the scope ddl; `syncline export` does what VACUUM INTO does",
         ));
     }
     // SQLite would execute the first statement while preparing it.

@@ -73,6 +73,12 @@ impl ReadConnection {
         log::extent(self.db)
     }
 
+    /// The bytes of a copy without the log and without free pages, about.
+    pub fn bytes_without_log(&self) -> Result<u64> {
+        let (length, free) = self.file_extent()?;
+        Ok(length.saturating_sub(free + log::stored_bytes(self.db)?))
+    }
+
     fn pragma(&self, name: &str) -> Result<u64> {
         Ok(self.db.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0) as u64)
     }

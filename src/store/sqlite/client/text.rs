@@ -150,6 +150,18 @@ impl StatementKind {
     }
 }
 
+/// `VACUUM` or `VACUUM main`, and nothing more.
+pub(crate) fn is_plain_vacuum(sql: &str) -> bool {
+    let words: Vec<_> = tokens(sql).filter(|token| token.text != ";").take(3).collect();
+    match &words[..] {
+        [verb] => verb.is("VACUUM"),
+        [verb, schema] => {
+            verb.is("VACUUM") && schema.name().is_some_and(|it| it.eq_ignore_ascii_case("main"))
+        }
+        _ => false,
+    }
+}
+
 /// Shorthand for a caller that only needs [`StatementKind::Control`].
 pub(crate) fn control(sql: &str) -> Option<Control> {
     let StatementKind::Control(control) = StatementKind::of(sql) else { return None };

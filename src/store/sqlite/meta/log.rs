@@ -1,6 +1,11 @@
 //! The log: commits in order, written in the transaction of their rows.
 //!
 //! Its rows are those of [`frames`]; the body of a large commit lies in `_syncline_part`.
+//!
+//! A part, or a row with a large commit, may be stored as a zstd frame. Its magic number is no possible length of a
+//! commit's frame, and no kind of entry. All sizes count the bytes before compression.
+
+use std::borrow::Cow;
 
 use super::state::{self, int};
 use crate::change::{Chain, Commit, Position, Timestamp, ValueRef, Version};
@@ -9,6 +14,42 @@ use crate::store::frames;
 use crate::store::sqlite::connection;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::trim::Trim;
+
+/// A smaller commit is never compressed.
+const LARGE: usize = 32 << 10;
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
+/// Compresses what shrinks by a quarter or more, and then marks the file.
+fn pack(db: Db, plain: &[u8], may_compress: bool) -> Result<Cow<'_, [u8]>> {
+    let packed = may_compress.then(|| zstd::bulk::compress(plain, 1).ok()).flatten();
+    let Some(packed) = packed.filter(|packed| packed.len() < plain.len() / 4 * 3) else {
+        return Ok(Cow::Borrowed(plain));
+    };
+    state::require_layout_2(db)?;
+    Ok(Cow::Owned(packed))
+}
+
+/// `version` is for the error.
+fn unpack(stored: &[u8], version: Version) -> Result<Cow<'_, [u8]>> {
+    if !stored.starts_with(&ZSTD_MAGIC) {
+        return Ok(Cow::Borrowed(stored));
+    }
+    let length = zstd::zstd_safe::get_frame_content_size(stored).ok().flatten();
+    let length = length.filter(|length| *length <= connection::LOG_LIMIT as u64);
+    let plain = length.and_then(|length| zstd::bulk::decompress(stored, length as usize).ok());
+    plain.map(Cow::Owned).ok_or_else(|| frames::damaged(version))
+}
+
+fn commits_of(row: &RawStatement, version: Version) -> Result<Vec<Commit>> {
+    frames::read(&unpack(row.blob(0)?, version)?)
+}
+
+/// The bytes that the log takes in the file, about. It reads every row's header.
+pub(crate) fn stored_bytes(db: Db) -> Result<u64> {
+    let sql = "SELECT (SELECT total(length(frames)) FROM main._syncline_log) \
+               + (SELECT total(length(body)) FROM main._syncline_part)";
+    Ok(db.query_i64(sql, &[])?.unwrap_or(0) as u64)
+}
 
 /// The commits after `after`, at most about `bytes` of them, but at least one if there is one.
 pub(crate) fn after(db: Db, after: Version, bytes: usize) -> Result<Vec<Commit>> {
@@ -19,7 +60,8 @@ pub(crate) fn after(db: Db, after: Version, bytes: usize) -> Result<Vec<Commit>>
     stmt.bind(1, int(after.0))?;
     let mut size = 0;
     while size < bytes && stmt.step()? {
-        commits.extend(frames::read(stmt.blob(0)?)?.into_iter().filter(|c| c.version() > after));
+        commits
+            .extend(commits_of(&stmt, after.next())?.into_iter().filter(|c| c.version() > after));
         size += stmt.i64(1) as usize;
     }
     Ok(commits)
@@ -30,7 +72,7 @@ pub(crate) fn part(db: Db, version: Version, index: u32) -> Result<Vec<u8>> {
     let sql =
         "SELECT body FROM main._syncline_part WHERE version = ?1 ORDER BY id LIMIT 1 OFFSET ?2";
     let args = [int(version.0), int(index.into())];
-    let found = db.query_row(sql, &args, |row| Ok(row.blob(0)?.to_vec()))?;
+    let found = db.query_row(sql, &args, |row| Ok(unpack(row.blob(0)?, version)?.into_owned()))?;
     found.ok_or_else(|| frames::damaged(version))
 }
 
@@ -44,7 +86,7 @@ pub(crate) fn chain_at(db: Db, head: &Position, version: Version) -> Result<Opti
 
 pub(crate) fn commit_at(db: Db, version: Version) -> Result<Option<Commit>> {
     let sql = "SELECT frames FROM main._syncline_log WHERE version >= ?1 ORDER BY version LIMIT 1";
-    let commits = db.query_row(sql, &[int(version.0)], |row| frames::read(row.blob(0)?))?;
+    let commits = db.query_row(sql, &[int(version.0)], |row| commits_of(row, version))?;
     Ok(commits.into_iter().flatten().find(|commit| commit.version() == version))
 }
 
@@ -90,13 +132,13 @@ fn delete(db: Db, which: &str, version: Version) -> Result<()> {
 /// Deletes the commits after `version`; a row that holds both sides of it is written again.
 pub(crate) fn delete_after(db: Db, version: Version) -> Result<()> {
     let sql = "SELECT frames FROM main._syncline_log WHERE version > ?1 AND first <= ?1";
-    let row = db.query_row(sql, &[int(version.0)], |row| frames::read(row.blob(0)?))?;
+    let row = db.query_row(sql, &[int(version.0)], |row| commits_of(row, version))?;
     let kept: Vec<Commit> = row.into_iter().flatten().filter(|c| c.version() <= version).collect();
     delete(db, "version > ?1", version)?;
     if kept.is_empty() {
         return Ok(());
     }
-    let bytes = insert(&mut prepare_insert(db)?, &kept, 0)?;
+    let bytes = insert(db, &mut prepare_insert(db)?, &kept, 0, false)?;
     state::grow_log(db, bytes as i64)
 }
 
@@ -108,10 +150,18 @@ pub(crate) fn prepare_insert(db: Db) -> Result<RawStatement> {
 }
 
 /// Stores a row, and gives its size.
-pub(crate) fn insert(stmt: &mut RawStatement, commits: &[Commit], in_parts: u64) -> Result<u64> {
+pub(crate) fn insert(
+    db: Db,
+    stmt: &mut RawStatement,
+    commits: &[Commit],
+    in_parts: u64,
+    may_compress: bool,
+) -> Result<u64> {
     let (first, last) = (&commits[0], &commits[commits.len() - 1]);
     let frames = frames::write(commits);
     let size = frames.len() as u64 + in_parts;
+    let is_large = commits.iter().any(|commit| commit.frame().len() >= LARGE);
+    let frames = pack(db, &frames, may_compress && is_large)?;
     stmt.execute(&[
         int(last.version().0),
         int(first.version().0),
@@ -124,11 +174,12 @@ pub(crate) fn insert(stmt: &mut RawStatement, commits: &[Commit], in_parts: u64)
 }
 
 /// Stores one part of a large commit.
-pub(crate) fn append_part(db: Db, version: Version, body: &[u8]) -> Result<()> {
+pub(crate) fn append_part(db: Db, version: Version, body: &[u8], may_compress: bool) -> Result<()> {
+    let body = pack(db, body, may_compress)?;
     let sql = "INSERT INTO main._syncline_part (version, body) VALUES (?1, ?2)";
     // One entry may be a row before and after, each as large as a client's value may be.
     let limit = connection::set_length_limit(db, connection::LOG_LIMIT);
-    let stored = db.execute(sql, &[int(version.0), ValueRef::Blob(body)]);
+    let stored = db.execute(sql, &[int(version.0), ValueRef::Blob(&body)]);
     connection::set_length_limit(db, limit);
     stored
 }

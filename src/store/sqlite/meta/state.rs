@@ -23,8 +23,10 @@ use crate::store::answers::EACH;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
 
-/// The version of the tables below.
+/// The version of the tables below, in a new file.
 const LAYOUT: i64 = 1;
+/// The log may be compressed, and the database may be in format 2. Release 0.2.0 refuses such a file.
+const LAYOUT_2: i64 = 2;
 
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS _syncline_state (
@@ -93,6 +95,10 @@ pub(crate) fn make_durable(db: Db) -> Result<()> {
     }
 }
 
+pub(crate) fn require_layout_2(db: Db) -> Result<()> {
+    update_position(db, "layout = ?1", &[ValueRef::Integer(LAYOUT_2)])
+}
+
 pub(crate) fn exists(db: Db) -> Result<bool> {
     let sql = "SELECT 1 FROM main.sqlite_schema WHERE name = '_syncline_state'";
     Ok(db.query_i64(sql, &[])?.is_some())
@@ -123,10 +129,10 @@ pub(crate) const WRITE_TABLE: &str = "INSERT INTO main._syncline_state (name, ro
 pub(crate) const DELETE_TABLE: &str = "DELETE FROM main._syncline_state WHERE name = ?1";
 
 pub(crate) fn read_position(row: &RawStatement) -> Result<PositionRow> {
-    if row.i64(12) != LAYOUT {
+    if !(LAYOUT..=LAYOUT_2).contains(&row.i64(12)) {
         return Err(Error::invalid(
             codes::LAYOUT_UNKNOWN,
-            format!("the database has layout {}; this build knows layout {LAYOUT}", row.i64(12)),
+            format!("the database has layout {}; this build knows up to {LAYOUT_2}", row.i64(12)),
         )
         .hint("open it with the version of Syncline that wrote it, or upgrade this one"));
     }

@@ -21,13 +21,14 @@ pub(crate) mod steps;
 pub(crate) mod tables;
 mod values;
 
+use super::source::{self, Rowids};
 use super::tests::{assert_replicates, assert_same, dump, empty, holder, integrity};
 use super::{Budget, Point, SqliteStore, Statement, StatementFailure, Sync};
 use crate::change::{Commit, Tag, Timestamp, Version};
 use crate::codes;
 use crate::store::vfs::MemoryDisk;
 use crate::store::vfs::rng::Rng;
-use crate::store::{Source, Store};
+use crate::store::{SnapshotItem, Source, Store};
 use crate::support::tier::{is_long, seed_asked_for, sized};
 
 /// What is drawn from.
@@ -304,5 +305,45 @@ fn whatever_sql_does_the_log_tells_it_all() {
     while transactions < wanted {
         transactions += checked(seed);
         seed += 1;
+    }
+}
+
+/// Vacuums, and checks that nothing but the free pages has changed.
+fn vacuum_and_compare(store: &mut SqliteStore) {
+    let everything = |store: &mut SqliteStore| {
+        let mut lines = vec![format!("{:?}", store.after(Version(0), usize::MAX).unwrap())];
+        let mut note = |item: SnapshotItem<'_>| {
+            lines.push(format!("{item:?}").replace("Real(-0.0)", "Real(0.0)"));
+            Ok(())
+        };
+        source::snapshot(store.db(), Rowids::All, &mut note).unwrap();
+        lines.sort();
+        lines
+    };
+    let before = everything(store);
+    store.vacuum().unwrap();
+    assert_same(&everything(store), &before, "after VACUUM");
+    assert_eq!(store.db().query_i64("PRAGMA freelist_count", &[]).unwrap(), Some(0));
+    integrity(store);
+}
+
+#[test]
+fn whatever_sql_does_survives_a_vacuum_and_the_switch_to_format_2() {
+    let seeds = seed_asked_for().map_or(1..=sized(8, 60, 3_000), |seed| seed..=seed);
+    for seed in seeds {
+        let mut life = live(fresh(seed), seed, 6);
+        vacuum_and_compare(&mut life.store);
+        life.store.begin().unwrap();
+        life.store.switch_to_format_2(Timestamp(1)).unwrap();
+        life.store.commit().unwrap();
+        life.note("-- format 2");
+        life.check();
+        for _ in 0..6 {
+            life.group(|life| life.transaction(Life::statements));
+        }
+        vacuum_and_compare(&mut life.store);
+        assert!(!life.store.needs_rowids());
+        assert_replicates(&mut life.store);
+        life.check_rewind();
     }
 }

@@ -9,7 +9,7 @@ use crate::change::layout::is_system_table;
 use crate::change::{Digest, Object, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::{SqliteStore, is_virtual_sql, text};
 
 /// Tables and views, each with its indexes and triggers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +46,18 @@ impl TableSelection {
                     .hint("choose an earlier moment: `syncline backup list --schema` shows when tables came and went"));
             }
         }
+        // A full-text index over a table would no longer fit its rows.
+        let is_over_selected = |object: &&&Object| {
+            let names_selected =
+                |word: &&str| selected.contains(&word.trim_matches('\'').to_ascii_lowercase());
+            let words = text::names(&object.sql, usize::MAX);
+            let content =
+                words.windows(3).filter(|it| it[0].eq_ignore_ascii_case("content") && it[1] == "=");
+            is_virtual_sql(object) && content.map(|it| &it[2]).any(names_selected)
+        };
+        let indexes: Vec<String> =
+            known.iter().filter(is_over_selected).map(|it| it.name.to_ascii_lowercase()).collect();
+        selected.extend(indexes);
         for store in [now, then] {
             for shadow in store.shadow_tables()? {
                 let owner = shadow.rsplit_once('_').map_or("", |(owner, _)| owner);

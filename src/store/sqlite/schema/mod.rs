@@ -25,8 +25,9 @@ pub(super) mod sequences;
 use std::collections::{BTreeMap, HashMap};
 
 use self::keys::key_kind;
-use super::client::text::{has_prefix, has_word};
+use super::client::text::{has_prefix, has_word, names};
 use super::raw::Db;
+use crate::change::layout::{ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, ValueRef};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -176,26 +177,53 @@ pub(crate) struct Schema {
     pub stores_like: bool,
     /// How many entries are Syncline's own.
     pub ours: usize,
+    /// A virtual table, a trigger or a view may depend on hidden rowids, and those are not replicated.
+    pub needs_rowids: bool,
 }
 
 impl Schema {
     pub fn load(db: Db) -> Result<Schema> {
         let (entries, ours) = all_entries(db)?;
         let has_virtual = entries.iter().any(SchemaEntry::is_virtual);
+        let replicates_rowids = entries.iter().any(|entry| entry.object.name == ROWIDS_TABLE);
         let mut shapes = HashMap::new();
         for entry in &entries {
             if entry.object.kind == ObjectKind::Table && !entry.is_virtual() {
-                shapes.insert(entry.object.name.clone(), shape(db, &entry.object)?);
+                let shape = shape(db, &entry.object, replicates_rowids)?;
+                shapes.insert(entry.object.name.clone(), shape);
             }
         }
+        let needs_rowids = shapes.values().any(is_keyed_anew) && entries.iter().any(may_use_rowids);
         let stores_like = entries.iter().any(|entry| may_store_like(&entry.object, &shapes));
         let makes_tables = |entry: &SchemaEntry| {
             let sql = entry.object.sql.to_ascii_lowercase();
             entry.is_virtual() && (sql.contains("fts3") || sql.contains("fts4"))
         };
         let cookie = if entries.iter().any(makes_tables) { cookie(db)? } else { None };
-        Ok(Schema { entries, shapes, has_virtual, cookie, stores_like, ours })
+        Ok(Schema { entries, shapes, has_virtual, cookie, stores_like, ours, needs_rowids })
     }
+
+    /// Whether the database is in format 2.
+    pub fn replicates_rowids(&self) -> bool {
+        self.shapes.contains_key(ROWIDS_TABLE)
+    }
+}
+
+/// Whether format 2 keys this table by its rowid, and format 1 does not.
+pub(crate) fn is_keyed_anew(shape: &TableShape) -> bool {
+    shape.has_hidden_rowid() && !is_system_table(&shape.name)
+}
+
+/// The text of a virtual table does not show whether the application fills it with another table's rowids.
+fn may_use_rowids(entry: &SchemaEntry) -> bool {
+    let Object { kind, sql, .. } = &entry.object;
+    let names_rowid = || {
+        let is_rowid = |name: &&str| {
+            ["rowid", "_rowid_", "oid"].iter().any(|it| it.eq_ignore_ascii_case(name))
+        };
+        names(sql, usize::MAX).iter().any(is_rowid)
+    };
+    entry.is_virtual() || (matches!(kind, ObjectKind::Trigger | ObjectKind::View) && names_rowid())
 }
 
 /// A number that changes with every schema change.
@@ -233,7 +261,7 @@ pub(crate) fn keeps_values(db: Db, old: &TableShape, new: &TableShape) -> Result
     Ok(kept && (!added || !has_defaults(db, new, before.len())?))
 }
 
-pub(crate) fn shape(db: Db, table: &Object) -> Result<TableShape> {
+pub(crate) fn shape(db: Db, table: &Object, replicates_rowids: bool) -> Result<TableShape> {
     let name = ValueRef::Text(&table.name);
     let sql = "SELECT name, type, \"notnull\", pk, hidden FROM pragma_table_xinfo(?1, 'main')";
     let columns = db.query_all(sql, &[name], |row| {
@@ -251,8 +279,11 @@ pub(crate) fn shape(db: Db, table: &Object) -> Result<TableShape> {
     let key = key_kind(db, &table.name, &columns, without_rowid)?;
     let autoincrement = matches!(key, KeyKind::Alias(_))
         && table.sql.to_ascii_uppercase().contains("AUTOINCREMENT");
-    let shape =
+    let mut shape =
         TableShape { name: table.name.clone(), columns, without_rowid, strict, key, autoincrement };
+    if replicates_rowids && is_keyed_anew(&shape) {
+        shape.key = KeyKind::Rowid;
+    }
     if shape.keyed_by_rowid() && shape.rowid_name().is_none() {
         return Err(Error::invalid(
             codes::ROWID_SHADOWED,

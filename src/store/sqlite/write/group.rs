@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 use crate::change::{
     Commit, DeclaredTable, Header, LineageEntry, Position, RequestId, Tag, Timestamp, ValueRef,
+    Version,
 };
 use crate::codes;
 use crate::error::{Error, Result};
@@ -36,6 +37,8 @@ pub(crate) struct OpenGroup {
     pub at: Timestamp,
     /// Bytes that it added to the log.
     pub logged: u64,
+    /// The bytes of each commit whose body it stored in parts.
+    pub in_parts: BTreeMap<Version, u64>,
     /// A rollback of the group must reload the schema.
     schema_changed: bool,
     ledger: usize,
@@ -105,6 +108,7 @@ impl SqliteStore {
             commits: Vec::new(),
             at,
             logged: 0,
+            in_parts: BTreeMap::new(),
             schema_changed: false,
             ledger,
         });
@@ -317,7 +321,14 @@ impl SqliteStore {
         let version = head.version.next();
         debug_assert!(epoch >= head.epoch, "the epoch never falls");
         let header = Header { previous: head.chain, epoch, tag, version, at, digest };
-        self.capture.spool.seal(header, |part| log::append_part(self.db, version, part))
+        let length = self.capture.spool.len();
+        let store_part =
+            |part: &[u8]| log::append_part(self.db, version, part, self.compresses_log);
+        let commit = self.capture.spool.seal(header, store_part)?;
+        if commit.parts() > 0 {
+            self.group().in_parts.insert(version, length);
+        }
+        Ok(commit)
     }
 
     pub(super) fn read_sequences(&mut self) -> Result<Sequences> {
@@ -406,15 +417,9 @@ impl SqliteStore {
     /// Appends commits; the parts of large ones are there already.
     pub(crate) fn append_log(&mut self, commits: &[Commit]) -> Result<()> {
         for row in frames::rows(commits) {
-            let in_parts = match row[0].parts() {
-                0 => 0,
-                _ => {
-                    let sql =
-                        "SELECT sum(length(body)) FROM main._syncline_part WHERE version = ?1";
-                    self.db.query_i64(sql, &[int(row[0].version().0)])?.unwrap_or(0)
-                }
-            };
-            let size = log::insert(&mut self.statements.insert_log, row, in_parts as u64)?;
+            let in_parts = self.group().in_parts.remove(&row[0].version()).unwrap_or(0);
+            let insert = &mut self.statements.insert_log;
+            let size = log::insert(self.db, insert, row, in_parts, self.compresses_log)?;
             self.group().logged += size;
         }
         Ok(())

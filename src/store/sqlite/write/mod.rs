@@ -7,6 +7,7 @@
 //! | [`schema_steps`] | captures schema changes |
 //! | [`replay`] | commits a held commit again |
 //! | [`restate`] | adopts or repairs rows that were changed externally |
+//! | [`rowids`] | switches a database to format 2 |
 //! | [`rows`], [`keyed_table`] | single rows by key, for merging, locks and prepared transactions |
 //! | [`many_writers`], [`writer_share`] | the schemas that many writers accept |
 //! | [`generated_keys`] | keeps the keys that many writers generate apart |
@@ -17,6 +18,7 @@ pub(super) mod keyed_table;
 mod many_writers;
 mod replay;
 mod restate;
+mod rowids;
 mod rows;
 pub(super) mod run;
 mod schema_steps;

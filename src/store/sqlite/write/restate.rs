@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::change::{
-    Commit, DatabaseDigest, DeclaredTable, ObjectKind, SchemaStep, TableDigest, Timestamp, Version,
-    quoted,
+    Commit, DatabaseDigest, DeclaredTable, Fingerprint, ObjectKind, SchemaStep, TableDigest,
+    Timestamp, Version, quoted,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -38,25 +38,28 @@ impl SqliteStore {
         // Recreating a table would reset its AUTOINCREMENT counter to its highest row.
         self.unit().watch.sequence = true;
         for (name, found) in self.mismatched_tables()? {
-            let of_table: Vec<_> = self
-                .schema
-                .entries
-                .iter()
-                .map(|entry| entry.object.clone())
-                .filter(|object| object.table.eq_ignore_ascii_case(&name))
-                .filter(|object| object.kind != ObjectKind::View)
-                .collect();
-            let table = of_table.iter().find(|object| object.kind == ObjectKind::Table);
-            let Some(table) = table.cloned() else { continue };
-            self.capture.flush_digests(&mut self.ledger);
-            self.capture.record_step(&SchemaStep::Drop(table.clone()));
-            self.capture.record_step(&SchemaStep::Create(table.clone()));
-            self.ledger.set(&name, TableDigest::empty(found.fingerprint));
-            self.capture.record_table(self.db, &name)?;
-            self.capture.flush_digests(&mut self.ledger);
-            for object in of_table.into_iter().filter(|object| object.kind != ObjectKind::Table) {
-                self.capture.record_step(&SchemaStep::Create(object));
-            }
+            self.restate_table(&name, found.fingerprint)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn restate_table(&mut self, name: &str, fingerprint: Fingerprint) -> Result<()> {
+        let of_table: Vec<_> = self
+            .objects()
+            .filter(|object| object.table.eq_ignore_ascii_case(name))
+            .filter(|object| object.kind != ObjectKind::View)
+            .cloned()
+            .collect();
+        let table = of_table.iter().find(|object| object.kind == ObjectKind::Table);
+        let Some(table) = table.cloned() else { return Ok(()) };
+        self.capture.flush_digests(&mut self.ledger);
+        self.capture.record_step(&SchemaStep::Drop(table.clone()));
+        self.capture.record_step(&SchemaStep::Create(table));
+        self.ledger.set(name, TableDigest::empty(fingerprint));
+        self.capture.record_table(self.db, name)?;
+        self.capture.flush_digests(&mut self.ledger);
+        for object in of_table.into_iter().filter(|object| object.kind != ObjectKind::Table) {
+            self.capture.record_step(&SchemaStep::Create(object));
         }
         Ok(())
     }

@@ -1,0 +1,114 @@
+//! Decides when a database may use what release 0.2.0 cannot read: replicated rowids, and a compressed backing file.
+//!
+//! By itself a leader switches only a database whose schema needs it. Until then, older nodes can still join it.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::leader::Leader;
+use crate::engine::options::FormatUpgrade;
+use crate::engine::state::health::State;
+use crate::engine::state::leadership::FOLLOWER_SILENCE;
+use crate::engine::state::{Shared, lock};
+use crate::error::Result;
+use crate::protocol::acknowledge::Level;
+
+/// No roster lists readers, or followers in memory. Readers that run have reported so long after a writer's start.
+const READERS_REPORT_WITHIN: Duration = Duration::from_secs(10);
+
+/// A switch that fails has read whole tables, and writes have waited for it.
+const RETRY_SWITCH: Duration = Duration::from_secs(600);
+
+/// Whether every reader and follower has shown that it is later than 0.2.0, or the operator has said so.
+pub(in crate::engine) fn copies_are_upgraded(shared: &Shared) -> bool {
+    let options = &shared.options;
+    if options.format_upgrade != FormatUpgrade::Auto {
+        return options.format_upgrade == FormatUpgrade::Now;
+    }
+    let has_own_disk = shared.membership.has_own_disk();
+    // Readers cannot report to a writer without an address.
+    if !has_own_disk && options.advertise.is_empty() {
+        return false;
+    }
+    let is_first_epoch = lock(&shared.lineage).0.len() <= 1;
+    let state = shared.membership.state();
+    let registry = lock(&shared.readers);
+    let report_within = if has_own_disk { FOLLOWER_SILENCE } else { READERS_REPORT_WITHIN };
+    if !is_first_epoch && registry.listened_for() < report_within {
+        return false;
+    }
+    let followers = &state.file.record.roster.followers;
+    registry.are_all_upgraded() && followers.iter().all(|it| registry.is_upgraded(&it.contact.name))
+}
+
+/// A writer's progress towards format 2.
+#[derive(Default)]
+pub(super) struct FormatSwitch {
+    failed_at: Option<Instant>,
+    /// What was logged last.
+    obstacle: &'static str,
+}
+
+impl FormatSwitch {
+    /// Call it between groups, while no part is prepared.
+    pub fn run_if_due(&mut self, leader: &mut (dyn Leader + 'static)) {
+        let is_forced = leader.shared().options.format_upgrade == FormatUpgrade::Now;
+        let store = leader.store();
+        let is_wanted = store.needs_rowids() || (is_forced && !store.replicates_rowids());
+        if !is_wanted || self.failed_at.is_some_and(|at| at.elapsed() < RETRY_SWITCH) {
+            return;
+        }
+        let shared = leader.shared().clone();
+        let name = &shared.options.name;
+        if let Some(obstacle) = obstacle(&shared) {
+            if std::mem::replace(&mut self.obstacle, obstacle) != obstacle {
+                tracing::warn!(database = %name, "hidden rowids are not replicated, so a full-text index may find wrong rows at other copies: {obstacle}");
+            }
+            return;
+        }
+        if shared.state() != State::Ok || shared.membership.disk.is_low() {
+            return;
+        }
+        match switch(leader) {
+            Ok(()) => {
+                tracing::info!(database = %name, position = %shared.position(), "switched to format 2: rowids are replicated")
+            }
+            Err(error) => {
+                self.failed_at = Some(Instant::now());
+                tracing::warn!(database = %name, %error, "could not switch to format 2");
+            }
+        }
+    }
+}
+
+fn obstacle(shared: &Shared) -> Option<&'static str> {
+    let options = &shared.options;
+    match options.format_upgrade {
+        _ if shared.write_rules.has_shared_log() => Some("many writers each have their own"),
+        _ if options.backing.file().is_none() => Some("PostgreSQL does not store them"),
+        FormatUpgrade::Now => None,
+        FormatUpgrade::Never => Some("format_upgrade is \"never\""),
+        // The destinations of a queue need not report either.
+        FormatUpgrade::Auto
+            if options.replication.queue.is_some() || options.advertise.is_empty() =>
+        {
+            Some("once no copy runs 0.2.0, set format_upgrade = \"now\"")
+        }
+        FormatUpgrade::Auto if !copies_are_upgraded(shared) => {
+            Some("this ends when every copy has shown that it is later than 0.2.0")
+        }
+        FormatUpgrade::Auto => None,
+    }
+}
+
+fn switch(leader: &mut (dyn Leader + 'static)) -> Result<()> {
+    leader.begin(Level::Disk)?;
+    let at = leader.shared().now();
+    let sealed = leader.store().switch_to_format_2(at).map_err(|error| leader.failed(error));
+    if let Err(error) = sealed.and_then(|()| leader.commit(Level::Disk)) {
+        leader.store().rollback()?;
+        return Err(error);
+    }
+    leader.shared().is_format_2.store(true, Ordering::Relaxed);
+    Ok(())
+}
