@@ -13,6 +13,7 @@
 //! | `cluster` | three nodes under `quorum` | etcd and hiqlite with three members |
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
+//! | `backup` | a continuous backup, and its restore | Litestream; the same node without a backup |
 //! | `previous` | `quorum`, `relay` and `writers` | another version of Syncline |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
@@ -36,6 +37,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 mod apply;
 mod backed;
 mod backed_reader;
+mod backup;
 mod block;
 mod cluster;
 mod constant;
@@ -159,6 +161,8 @@ enum Bench {
     Relay(relay::Args),
     /// Many writers.
     Writers(writers::Args),
+    /// A continuous backup.
+    Backup(backup::Args),
     /// This program beside another version of it.
     Previous(previous::Args),
     /// Comparing and syncing two databases.
@@ -210,6 +214,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Cluster(args) => cluster::run(settings, &args),
         Bench::Relay(args) => relay::run(settings, &args),
         Bench::Writers(args) => writers::run(settings, &args),
+        Bench::Backup(args) => backup::run(settings, &args),
         Bench::Previous(args) => previous::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),

@@ -132,6 +132,12 @@ const SECTIONS: &[Section] = &[
         prefixes: &["writers"],
     },
     Section {
+        title: "Backups",
+        introduction: "Both back up the flights to a folder once a second, and get the same updates of uniformly random rows.\n\
+            The rate of inserts is the median of 21 measurements of 4 s natively, and of 11 with the delay.",
+        prefixes: &["backup"],
+    },
+    Section {
         title: "Diff and sync",
         introduction: "Whole runs of the commands. Through a gateway, the figure is what crosses the network.",
         prefixes: &["diff", "sync"],
