@@ -5,9 +5,9 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 
 use serde_json::{Value as Json, json};
 
-use super::{backup_to, exported, refused, succeed, version, wait_backed_up};
+use super::{backup_to, exported, refused, run, succeed, version, wait_backed_up};
 use crate::support::peers::{Peer, Site};
-use crate::support::trio::{Trio, insist, numbers, status};
+use crate::support::trio::{Trio, http, insist, numbers, status};
 use crate::support::wait_until;
 
 fn number(node: &Peer, sql: &str) -> i64 {
@@ -149,6 +149,36 @@ fn a_difference_beyond_the_commit_limit_is_refused() {
     let restore = format!("restore {place} --position {moment} --into http://{} --yes", node.admin);
     assert!(refused(&restore, 2, "COMMIT_TOO_LARGE").contains("--tables"));
     assert_eq!(version(&node), moment + 1);
+}
+
+#[test]
+fn a_prepared_part_refuses_the_restore() {
+    let mut trio = Trio::start("leader", "").with(&["CREATE TABLE t (x)"]);
+    let file = trio.nodes[0].folder().join("moment.db");
+    succeed(&format!("export {}/main --to {}", trio.nodes[0].url(), file.display()));
+    trio.nodes[0].sql("INSERT INTO t VALUES (1)");
+
+    // The second node leads `north`, which is to decide.
+    trio.nodes[1].signal(libc::SIGSTOP);
+    let insert = json!([{"sql": "INSERT INTO t VALUES (2)"}]);
+    let body = json!({"databases": {"main": insert, "north": insert}});
+    let address = trio.nodes[0].listen;
+    let client = std::thread::spawn(move || {
+        http(address, "POST /v1/transactions", "syncline-timeout: 2s", &body)
+    });
+    wait_until("it is prepared", || {
+        status(&trio.nodes[0], "main")["prepared"]["age_ms"].as_u64() > Some(1500)
+    });
+    trio.nodes[1].kill();
+    client.join().unwrap();
+
+    let (exit, said) = run(&format!(
+        "restore {} --into http://{}/main --yes",
+        file.display(),
+        trio.nodes[0].admin
+    ));
+    assert!(exit != 0 && said.contains("decision of a spanning transaction"), "{said}");
+    assert_eq!(number(&trio.nodes[0], "SELECT count(*) FROM t"), 1);
 }
 
 /// `[backup]` covers every database, and a follower passes the restore on.
