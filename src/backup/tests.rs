@@ -258,7 +258,13 @@ fn every_kept_moment_survives_faults_merges_and_expiry() {
             }
         }
         let catalog = Catalog::load(job.archive).unwrap();
-        assert!(catalog.history.ranges[0].first().version > Version(1), "something has expired");
+        // The clock also goes back, so some histories are too short for a second snapshot to grow old.
+        let lasted = leader.now().since(leader.truth()[1].1);
+        let has_expired = catalog.history.ranges[0].first().version > Version(1);
+        assert!(
+            has_expired || lasted < keep_for * 5 / 4,
+            "seed {seed}: nothing has expired in {lasted:?}"
+        );
     }
 }
 
