@@ -236,7 +236,14 @@ async fn everybody_gets_what_their_token_is_for_and_nothing_else() {
                     _ => *good,
                 };
                 let token = (*name != "nobody").then_some(*name);
-                let got = status(to, method, &path, token).await;
+                let mut got = status(to, method, &path, token).await;
+                // A node sends few copies at once, and those whose clients have just left may not have ended yet.
+                let is_copy = path.ends_with("/export") || path.ends_with("/snapshot");
+                let began = std::time::Instant::now();
+                while got == 503 && is_copy && began.elapsed().as_secs() < 30 {
+                    tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+                    got = status(to, method, &path, token).await;
+                }
                 if got != expected {
                     wrong.push(format!("{door} {method} {path} by {name}: {got}, not {expected}"));
                 }
