@@ -6,7 +6,7 @@
 //! superset of its options: [`THEIRS`] are those of its build script and of its features. Opening a store
 //! checks that this is the copy in use.
 //!
-//! This copy also gets a hook for generated keys, which SQLite lacks: see [`PATCHES`].
+//! This copy also gets hooks for generated keys, the time and random numbers, which SQLite lacks: see [`PATCHES`].
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -48,38 +48,27 @@ const THEIRS: &[&str] = &[
     "_POSIX_THREAD_SAFE_FUNCTIONS",
 ];
 
-/// Code to insert into `sqlite3.c`, each piece before a text that must occur exactly once.
-///
-/// `OP_NewRowid` passes each key that it generates for a table of `main` to the connection's client data
-/// `syncline_new_rowid`, if that is set (`src/store/sqlite/write/generated_keys.rs`). SQLite does not check a
-/// sequential key, and would overwrite a row that has it. So the hook can only raise such a key: all larger ones are
-/// free. A smaller result means that no key is left, and SQLite goes on as it does after the largest integer.
+/// Code to insert into `sqlite3.c`, each piece before a text that must occur exactly once: the hooks, and their calls.
 const PATCHES: &[(&str, &str)] = &[
+    ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/hooks.c")),
+    ("  if( *piTime==0 ){\n", "  synclineNow(p->pOut->db, piTime);\n"),
+    // random() and randomblob().
     (
-        "SQLITE_PRIVATE int sqlite3VdbeExec(\n",
-        r#"
-static i64 synclineNewRowid(sqlite3 *db, VdbeCursor *pC, i64 iKey){
-  struct Hook { i64 (*xKey)(struct Hook*, const char *zTable, i64 iKey); } *pHook;
-  HashElem *pElem;
-  if( db->pDbData==0 || pC->isEphemeral || pC->iDb!=0 ) return iKey;
-  pHook = sqlite3_get_clientdata(db, "syncline_new_rowid");
-  if( pHook==0 ) return iKey;
-  for(pElem=sqliteHashFirst(&db->aDb[0].pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
-    Table *pTab = sqliteHashData(pElem);
-    if( pTab->tnum==pC->pgnoRoot ) return pHook->xKey(pHook, pTab->zName, iKey);
-  }
-  /* CREATE TABLE AS fills its table before the schema has it. */
-  return pHook->xKey(pHook, 0, iKey);
-}
-"#,
+        "  sqlite3_randomness(sizeof(r), &r);\n  if( r<0 ){\n",
+        "  if( !synclineRandom(context, sizeof(r), &r) )\n",
     ),
-    // A sequential key. The OP_MemMax that follows raises an AUTOINCREMENT counter to it.
+    ("    sqlite3_randomness(n, p);\n", "    if( !synclineRandom(context, n, p) )\n"),
+    // A sequential key in OP_NewRowid. The OP_MemMax that follows raises an AUTOINCREMENT counter to it. If no key is
+    // left, SQLite goes on as it does after the largest integer.
     (
         "    if( pC->useRandomRowid ){\n",
         r"
     if( !pC->useRandomRowid ){
-      i64 iKey = synclineNewRowid(db, pC, v);
-      if( iKey>=v ){
+      i64 iKey = v;
+      rc = synclineNextKey(db, pC, &iKey);
+      if( rc ) goto abort_due_to_error;
+      if( iKey!=SMALLEST_INT64 ){
+        if( pOp->p3 && iKey<v ) pMem->u.i = v - 1;
         v = iKey;
       }else if( pOp->p3 ){
         rc = SQLITE_FULL;
@@ -93,7 +82,7 @@ static i64 synclineNewRowid(sqlite3 *db, VdbeCursor *pC, i64 iKey){
     // A random key, before SQLite looks whether it is free.
     (
         "      }while(  ((rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, (u64)v,\n",
-        "        v = synclineNewRowid(db, pC, v);\n",
+        "        v = synclineKey(db, pC, SYNCLINE_RANDOM_KEY, v);\n",
     ),
 ];
 

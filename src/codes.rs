@@ -890,7 +890,7 @@ codes! {
         "a large transaction could not be kept in a temporary file",
         "make room in the temporary directory (TMPDIR), or write less in one transaction";
     SQLITE_BUSY, retry: Yes,
-        "the database is busy or paused, or others have written since this transaction began to read",
+        "the database is busy or paused, or another transaction has changed what this one has seen (SQLITE_BUSY_SNAPSHOT)",
         "try again; begin an open transaction anew";
     SQLITE_CONSTRAINT, retry: No,
         "the write breaks a constraint",
@@ -1039,7 +1039,7 @@ codes! {
         "a script or program left a transaction open, which was rolled back",
         "end it with COMMIT";
     TRANSACTION_ROLLED_BACK, retry: No,
-        "the transaction was rolled back after an earlier error",
+        "the transaction was rolled back after an earlier error, or with a failed write that it had seen",
         "nothing of it was written; send ROLLBACK, and begin it again";
     TRANSACTION_TIMEOUT, retry: Yes,
         "the transaction was rolled back: it was idle or open for too long, or this node stopped being the writer",

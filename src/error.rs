@@ -143,6 +143,13 @@ impl Error {
         Error::new(Kind::Storage, code, message)
     }
 
+    /// The same error for another caller, without its source.
+    pub(crate) fn duplicate(&self) -> Self {
+        Self::new(self.kind(), self.code(), self.message())
+            .with_extended(self.extended())
+            .hint(self.hint_text())
+    }
+
     /// What the caller does next.
     pub fn kind(&self) -> Kind {
         self.0.kind

@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 
 use super::http::connection::{ClientConnection, ServerStage};
 use super::http::limits::HttpLimits;
+use super::http::repoll::repolled;
 use super::http::routes::Listener;
 use super::http::stall::WriteTimeout;
 use super::node::Node;
@@ -104,7 +105,7 @@ async fn serve<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_http(stream, listener, node, connection).await;
+    repolled(serve_http(stream, listener, node, connection)).await;
     if let Some(upgraded) = connection.take_continuation() {
         upgraded.await;
     }

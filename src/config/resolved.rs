@@ -109,6 +109,7 @@ impl Database {
             replication: self.replication(),
             backup: self.backup.clone(),
             format_upgrade: self.format_upgrade,
+            transactions: self.transactions,
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),

@@ -202,6 +202,8 @@ pub struct Database {
     pub writers: Option<engine::WritersOptions>,
     /// When format 2 begins.
     pub format_upgrade: engine::FormatUpgrade,
+    /// How interactive write transactions share the writer.
+    pub transactions: engine::TransactionMode,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
 }

@@ -15,7 +15,7 @@ use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{
     BackingPlace, BackupOptions, FormatUpgrade, FullMode, OnRestore, OnTimeout, Role, Ship,
-    WorkingCopy, WritersOptions,
+    TransactionMode, WorkingCopy, WritersOptions,
 };
 use crate::error::Error;
 use crate::net::discreet;
@@ -283,6 +283,12 @@ impl FromSetting for OnTimeout {
 impl FromSetting for FullMode {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         if String::parse(read, key) == "always" { Self::Always } else { Self::Compare }
+    }
+}
+
+impl FromSetting for TransactionMode {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        if String::parse(read, key) == "concurrent" { Self::Concurrent } else { Self::Serial }
     }
 }
 

@@ -27,7 +27,7 @@
 //!
 //! # Threads and tasks
 //!
-//! SQLite runs on threads of its own. A client's task only waits. Threads' names begin with `syncline-`.
+//! SQLite runs on threads of its own, but for statements of under a millisecond. Threads' names begin with `syncline-`.
 //!
 //! | thread | runs at | does | starts in |
 //! | --- | --- | --- | --- |
@@ -36,6 +36,7 @@
 //! | `reader` | every node | reads, up to `read_connections` at once | `read/pool.rs` |
 //! | `recount` | every node | recounts the stored rows | `write/recounter.rs`, `follow/follower.rs` |
 //! | `checkpointer` | the writer of `readers` | checkpoints, the mark, trimming | `readers/checkpointer.rs` |
+//! | `checkpoint` | a copy in the data directory | one checkpoint, then it ends | `crate::store::sqlite::checkpoint` |
 //! | `liaison` | a node outside a cluster | looks for a later leader; acks past a chain | `leader/threads.rs` |
 //! | `push` | a node with `push_to` | answers a follower that cannot dial | `leader/threads.rs` |
 //! | `introduce` | a node with a queue and a token | learns the addresses that it may dial | `leader/introductions.rs` |
@@ -96,7 +97,7 @@ pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, OnRestore,
-    OnTimeout, Replication, Role, Ship, WorkingCopy, WritersOptions,
+    OnTimeout, Replication, Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::{OpenTransactions, READ_FILES};

@@ -93,6 +93,16 @@ pub enum FormatUpgrade {
     Never,
 }
 
+/// How interactive write transactions share the writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum TransactionMode {
+    /// One at a time, except those that begin with `BEGIN CONCURRENT`. Once it has written, no other makes it fail.
+    #[default]
+    Serial,
+    /// Side by side. One fails with `SQLITE_BUSY_SNAPSHOT` if an answer that it has got no longer holds.
+    Concurrent,
+}
+
 /// When a full check rebuilds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FullMode {
@@ -257,6 +267,8 @@ pub struct DatabaseOptions {
     pub writer: Option<String>,
     /// When "done" is said.
     pub acknowledge: Level,
+    /// How interactive write transactions share the writer.
+    pub transactions: TransactionMode,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
     /// How often a reader polls the backing database when nothing wakes it.
@@ -314,6 +326,7 @@ impl DatabaseOptions {
             working_copy: WorkingCopy::Disk,
             writer: None,
             acknowledge: Level::Disk,
+            transactions: TransactionMode::Serial,
             flush_every: Duration::from_millis(100),
             check_every: Duration::from_secs(40),
             full_every: Duration::from_secs(300),

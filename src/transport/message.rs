@@ -131,7 +131,9 @@ pub(crate) struct FetchResponse {
 }
 
 /// Reads a field at the end of a message. Version 0.2.0 does not send it, and ignores it.
-fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(rest: D) -> Result<Option<T>, D::Error> {
+pub(crate) fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    rest: D,
+) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(rest).unwrap_or(None))
 }
 

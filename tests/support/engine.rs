@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
@@ -169,4 +170,23 @@ pub fn behind_its_back(disk: &dyn Disk, path: impl AsRef<Path>) -> rusqlite::Con
 pub fn integrity(disk: &dyn Disk, path: impl AsRef<Path>) -> String {
     let db = behind_its_back(disk, path);
     db.query_row("PRAGMA integrity_check", [], |row| row.get(0)).unwrap()
+}
+
+/// Sends a program that has to wait for the writer, and returns its future.
+pub fn queued<'a>(
+    session: &'a mut Session,
+    program: Program,
+    options: &'a RequestOptions,
+) -> Pin<Box<impl Future<Output = Result<Outcome, Error>> + 'a>> {
+    let mut running = Box::pin(session.run(program, options));
+    let polled = running.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(polled.is_pending(), "it waits for the writer");
+    running
+}
+
+/// Runs each statement in a request of its own. All must succeed.
+pub fn one_by_one(session: &mut Session, sql: &[&str]) {
+    for sql in sql {
+        ok(session, &[sql]);
+    }
 }

@@ -71,6 +71,11 @@ struct Entry<'a> {
 }
 
 impl Requester for Principal {
+    /// By token: two tokens of one subject may have different scopes.
+    fn identity(&self) -> Vec<u8> {
+        [&[1], self.token().unwrap_or_default().as_bytes()].concat()
+    }
+
     fn session(&self, database: &Database) -> Result<Session> {
         let (name, mut session) = (&database.options().name, database.session());
         ensure_may_write(self, name)?;
@@ -107,9 +112,11 @@ pub(in crate::api) async fn answer(node: &Node, call: ApiRequest) -> ApiResult {
     let (coordinator, options) = (node.coordinator.clone(), headers::options(&head.headers)?);
     // In a task of its own, so that a client that disconnects leaves nothing prepared.
     let outcomes =
-        tokio::spawn(async move { coordinator.run_for(&principal, &parts, &options).await })
-            .await
-            .map_err(|_| panicked())??;
+        tokio::spawn(
+            async move { coordinator.run_for(Arc::new(principal), &parts, &options).await },
+        )
+        .await
+        .map_err(|_| panicked())??;
     let mut json = Json::counted(&node.limits.buffers);
     json.raw(r#"{"databases":{"#);
     for (i, (name, outcome)) in databases.keys().zip(&outcomes).enumerate() {

@@ -41,7 +41,7 @@ pub(crate) fn fall_asleep(database: &Database) -> Result<()> {
     if database.role() == Role::Writer {
         // In this order: once the queue is unused, the others cannot change.
         let is_idle = lock(&database.0.writer).as_ref().is_some_and(|writer| writer.is_unused())
-            && lock(&shared.counters.writing_since).is_none()
+            && lock(&shared.counters.writing).is_none()
             && shared.position() == position
             && shared.durable() == position.version
             && !shared.membership.state().leadership.has_ended();

@@ -142,8 +142,8 @@ impl Database {
 }
 
 fn writing(shared: &Shared) -> OpenTransactions {
-    match lock(&shared.counters.writing_since).as_ref() {
-        Some(since) => OpenTransactions { count: 1, oldest: since.elapsed() },
+    match *lock(&shared.counters.writing) {
+        Some((count, since)) => OpenTransactions { count, oldest: since.elapsed() },
         None => OpenTransactions::default(),
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!            ┌─ reads only ───────────► read threads (a transaction keeps its connection)
 //! program ───┤
-//!            └─ writes, or may ───────► the writer (a transaction keeps it)
+//!            └─ writes, or may ───────► the writer (a transaction stays there)
 //! ```
 //!
 //! From its first BEGIN that is not READONLY, or its first write, a transaction of a node that is not
@@ -16,30 +16,32 @@ use std::time::{Duration, Instant};
 use super::Database;
 use super::admission::Admission;
 use super::preset::Demand;
-use crate::change::{Position, RequestId, quoted};
+use crate::change::{Position, RequestId};
 use crate::codes;
-use crate::engine::options::Role;
-use crate::engine::read::pool::{ReadResult, ReadTransaction};
+use crate::engine::options::{Role, TransactionMode};
+use crate::engine::read::pool::ReadResult;
 use crate::engine::read::row_stream::Sink;
+use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
+use crate::engine::sql::journal::{conflict, is_conflict};
 use crate::engine::sql::program::{
     ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome, transaction_aborted,
 };
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
-use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::state::task::closing;
 use crate::engine::write::idempotency::IdempotentRequest;
 use crate::engine::write::job::{
-    JobOptions, JobReply, JobResult, SystemWrite, TransactionAfter, WriteJob,
+    Continues, JobEnd, JobOptions, JobReply, JobResult, ReturnedTransaction, SystemWrite,
+    TransactionAfter, WriteJob,
 };
 use crate::engine::write::leader::outcome_unknown;
-use crate::engine::write::writer::transaction_gone;
+use crate::engine::write::transactions::transaction_gone;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::sqlite::text::{self, Control, StatementKind};
+use crate::store::sqlite::text::{self, Begin, Control, StatementKind};
 use crate::store::sqlite::{Arguments, Description, Statement};
 
 /// Options of one request, from headers or from SQL functions.
@@ -64,6 +66,13 @@ enum SessionTransaction {
     Lost(fn() -> Error),
 }
 
+/// What the writer or the read pool has made of a program.
+enum Routed {
+    Done(Outcome),
+    /// Nothing of it has run: it belongs to the other one.
+    Elsewhere(ClassifiedProgram),
+}
+
 /// A client's stream. Dropping it rolls its transaction back and frees the writer.
 pub struct Session {
     database: Database,
@@ -73,6 +82,9 @@ pub struct Session {
     may_block: bool,
     /// The level that was asked for when the last write transaction began.
     began_at: Option<Level>,
+    /// The open transaction reads on a snapshot, but began IMMEDIATE or has read at the writer. So its end vouches for its
+    /// reads as the end of a write transaction does.
+    confirms_reads: bool,
     /// Taken by the next write.
     system: Option<SystemWrite>,
 }
@@ -91,6 +103,10 @@ fn unlocked<T>(mutex: Mutex<T>) -> T {
     mutex.into_inner().unwrap_or_else(|e| e.into_inner())
 }
 
+fn in_place<T>(mutex: &mut Mutex<T>) -> &mut T {
+    mutex.get_mut().unwrap_or_else(|e| e.into_inner())
+}
+
 impl Database {
     /// A new stream.
     pub fn session(&self) -> Session {
@@ -101,6 +117,7 @@ impl Database {
             admission: None,
             may_block: false,
             began_at: None,
+            confirms_reads: false,
             system: None,
         }
     }
@@ -140,17 +157,11 @@ impl Session {
         options: &RequestOptions,
     ) -> Result<Outcome> {
         self.system = Some(system);
-        self.write(
-            ClassifiedProgram::of(Program::single(Statement::new(description, []))),
-            options,
-            None,
-        )
-        .await
-    }
-
-    /// A read-only caller never reaches the writer: the read connections refuse its writes.
-    fn is_for_the_writer(&self, program: &ClassifiedProgram) -> bool {
-        self.stream.rights > Rights::Read && !program.seems_to_read()
+        let program = Program::single(Statement::new(description, []));
+        match self.write(ClassifiedProgram::of(program), options, false).await? {
+            Routed::Done(outcome) => Ok(outcome),
+            Routed::Elsewhere(_) => unreachable!("it continues no transaction"),
+        }
     }
 
     /// Runs a program. On a node that is not the writer, a program that writes (or opens a
@@ -175,23 +186,82 @@ impl Session {
 
     async fn run_somewhere(
         &mut self,
-        program: ClassifiedProgram,
+        mut program: ClassifiedProgram,
         options: &RequestOptions,
-        sink: Option<Box<dyn Sink>>,
+        mut sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
         if matches!(program.kinds.first(), Some(StatementKind::Control(Control::Begin(_)))) {
             self.open.take_if(|open| matches!(open, SessionTransaction::Lost(_)));
         }
-        match &self.open {
-            Some(SessionTransaction::Lost(why)) => self.refuse_lost(&program, *why),
-            Some(SessionTransaction::Writing(id)) => {
-                let id = *id;
-                self.write(program, options, Some(id)).await
-            }
-            Some(SessionTransaction::Reading(_)) => self.read(program, options, sink).await,
-            None if self.is_for_the_writer(&program) => self.write(program, options, None).await,
-            None => self.read(program, options, sink).await,
+        if self.open.is_none() {
+            self.confirms_reads = self.defer_immediate(&mut program);
         }
+        let mut needs_writer = match &self.open {
+            Some(SessionTransaction::Lost(why)) => return self.refuse_lost(&program, *why),
+            Some(SessionTransaction::Writing(_)) => true,
+            Some(SessionTransaction::Reading(_)) => false,
+            // A read-only caller never reaches the writer: the read connections refuse its writes.
+            None => self.stream.rights > Rights::Read && !program.seems_to_read(),
+        };
+        let mut prefers_writer = !needs_writer && self.begins_hot_transaction(&program);
+        // At most three rounds: the writer hands a transaction back, and the read pool finds that the program writes.
+        loop {
+            let at_writer = needs_writer || prefers_writer;
+            let routed = match at_writer {
+                true => self.write(program, options, prefers_writer).await?,
+                false => self.read(program, options, sink.take()).await?,
+            };
+            match routed {
+                Routed::Done(outcome) => return Ok(outcome),
+                Routed::Elsewhere(unrun) => program = unrun,
+            }
+            needs_writer = !at_writer;
+            prefers_writer = false;
+        }
+    }
+
+    /// Where all transactions are concurrent, BEGIN IMMEDIATE does not take the writer. Returns whether it was changed.
+    fn defer_immediate(&self, program: &mut ClassifiedProgram) -> bool {
+        if self.database.options().transactions != TransactionMode::Concurrent
+            || self.stream.rights == Rights::Read
+            || !program.leaves_transaction_open()
+        {
+            return false;
+        }
+        let immediate = StatementKind::Control(Control::Begin(Begin::Immediate));
+        let Some(kind) = program.kinds.iter_mut().find(|kind| **kind == immediate) else {
+            return false;
+        };
+        *kind = StatementKind::Control(Control::Begin(Begin::Concurrent));
+        true
+    }
+
+    /// Whether the program has the first read of a concurrent transaction of a kind that often conflicts. On a snapshot,
+    /// that read would be out of date before its transaction writes.
+    fn begins_hot_transaction(&mut self, program: &ClassifiedProgram) -> bool {
+        let is_fresh = match &mut self.open {
+            Some(SessionTransaction::Reading(reading)) => {
+                let open = &in_place(reading).open;
+                open.journal.is_concurrent && !open.journal.is_readonly && open.snapshot.is_none()
+            }
+            _ => {
+                let is_concurrent = program.begins_concurrent()
+                    || self.database.options().transactions == TransactionMode::Concurrent;
+                let begins_first = matches!(program.kinds.first(), Some(StatementKind::Control(_)));
+                is_concurrent && begins_first && program.may_write_later()
+            }
+        };
+        let stays_open = !program.may_commit() && !program.has_rollback();
+        if !is_fresh || !stays_open || self.stream.rights == Rights::Read {
+            return false;
+        }
+        let first = program.iter().find(|(_, kind)| !matches!(kind, StatementKind::Control(_)));
+        let contention = &self.database.shared().contention;
+        first.is_some_and(|(step, _)| contention.is_hot(&step.statement.sql, Instant::now()))
+            && program.seems_to_read()
+            && self.stream.has_default_settings()
+            && !program.needs_own_connection()
+            && self.database.role() == Role::Writer
     }
 
     fn release_admission(&mut self) {
@@ -204,11 +274,9 @@ impl Session {
     fn refuse_lost(&mut self, program: &ClassifiedProgram, why: fn() -> Error) -> Result<Outcome> {
         self.open = (!ends_transaction(program)).then_some(SessionTransaction::Lost(why));
         match program.kinds[..] {
-            [StatementKind::Control(Control::Rollback)] => Ok(Outcome {
-                steps: vec![StepOutcome::Done(Default::default())],
-                receipt: None,
-                share: Default::default(),
-            }),
+            [StatementKind::Control(Control::Rollback)] => {
+                Ok(Outcome::of_step(StepOutcome::Done(Default::default())))
+            }
             _ => Err(why()),
         }
     }
@@ -218,7 +286,7 @@ impl Session {
         program: ClassifiedProgram,
         options: &RequestOptions,
         sink: Option<Box<dyn Sink>>,
-    ) -> Result<Outcome> {
+    ) -> Result<Routed> {
         let asked = self.read_options(options);
         let may_write = self.stream.rights > Rights::Read && program.may_write_later();
         let is_repeatable = self.open.is_none();
@@ -231,10 +299,14 @@ impl Session {
                 }
             }
             self.prepare_read(&asked, options).await?;
+            if self.confirms_reads {
+                Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
+            }
         }
         // Rows of a linearizable read must not leave before followers have confirmed them.
-        let unconfirmed = (asked.linearizable && self.database.policy() > Level::Disk)
-            .then(|| self.database.position());
+        let is_strict = asked.linearizable || (self.confirms_reads && has_end(&program));
+        let unconfirmed =
+            (is_strict && self.database.policy() > Level::Disk).then(|| self.database.position());
         let sink = sink.filter(|_| unconfirmed.is_none());
         let transaction = self.take_reading();
         let (program, read) = self.read_somewhere(program, transaction, sink).await?;
@@ -250,16 +322,16 @@ impl Session {
                         Box::pin(self.database.acknowledge_answer(before, demand)).await;
                     confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
                 }
-                Ok(outcome)
+                Ok(Routed::Done(outcome))
             }
-            None => self.write(program, options, None).await,
+            None => Ok(Routed::Elsewhere(program)),
         }
     }
 
     async fn read_somewhere(
         &self,
         program: ClassifiedProgram,
-        transaction: Option<Box<ReadTransaction>>,
+        mut transaction: Option<Box<ReadTransaction>>,
         sink: Option<Box<dyn Sink>>,
     ) -> Result<(ClassifiedProgram, ReadResult)> {
         let readers = self.database.readers();
@@ -267,9 +339,8 @@ impl Session {
             let read = readers.run_here(&program, self.stream.clone(), transaction)?;
             return Ok((program, read));
         }
-        if transaction.is_none()
-            && let Some(read) = readers.run_briefly(&program, &self.stream, sink.is_some())
-        {
+        let few = sink.is_some();
+        if let Some(read) = readers.run_briefly(&program, &self.stream, &mut transaction, few) {
             return Ok((program, read?));
         }
         readers.run(program, self.stream.clone(), transaction, sink)?.get().await
@@ -318,12 +389,13 @@ impl Session {
         .hint("send writes there; the HTTP interface forwards them by itself")
     }
 
+    /// A program that `only_reads` goes back to the read pool if the writer refuses it.
     async fn write(
         &mut self,
         program: ClassifiedProgram,
         options: &RequestOptions,
-        transaction: Option<u64>,
-    ) -> Result<Outcome> {
+        only_reads: bool,
+    ) -> Result<Routed> {
         let is_repeatable = self.open.is_none();
         if is_repeatable {
             self.admission = None;
@@ -333,7 +405,7 @@ impl Session {
             return if is_repeatable {
                 Err(self.not_writer())
             } else {
-                self.refuse_lost(&program, writer_demoted)
+                self.refuse_lost(&program, writer_demoted).map(Routed::Done)
             };
         };
         check_request(&program, options)?;
@@ -342,7 +414,7 @@ impl Session {
         let caller = self.stream.caller.as_deref();
         let request =
             options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
-        let (program, snapshot, passed) = self.take_over_reading(program)?;
+        let continues = self.continues()?;
         let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
         let by_header = options.acknowledge;
         let asked = by_header.or(self.stream.acknowledge);
@@ -356,12 +428,11 @@ impl Session {
             level: if is_linearizable { Some(level.max(self.database.policy())) } else { asked },
             timeout: options.timeout,
         };
-        let has_end =
-            program.has_control(|control| matches!(control, Control::Commit | Control::Rollback));
-        let may_stay_open = (self.open.is_some() || program.may_write_later()) && !has_end;
+        let may_stay_open =
+            (self.open.is_some() || program.may_write_later()) && !has_end(&program);
         // The writer only syncs: followers are waited for below.
         let level = level.min(Level::Disk);
-        if transaction.is_none() {
+        if !matches!(continues, Continues::Writing(_)) {
             self.began_at = asked;
         }
         let may_repeat_barrier = has_barrier && request.is_some();
@@ -372,28 +443,30 @@ impl Session {
             deadline: Instant::now() + deadline,
         };
         let stream = self.stream.clone();
-        let (job, answer) = WriteJob::new(program, stream, options, transaction, snapshot);
+        let (job, answer) = WriteJob::new(program, stream, options, continues);
         let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
-        let ran = match sent {
-            Err(refused) => Err(refused),
-            Ok(()) => match self.database.unless_stalled(answer).await {
-                Ok(Ok(JobReply { ran: Err(error), program }))
-                    if error.code() == codes::TRANSACTION_TIMEOUT =>
-                {
-                    return self.refuse_lost(&program, transaction_gone);
-                }
-                Ok(Ok(reply)) => reply.ran,
-                Ok(Err(_)) => Err(closing()),
-                Err(_) => {
-                    self.open =
-                        may_stay_open.then_some(SessionTransaction::Lost(transaction_aborted));
-                    return Err(stalled_in_write());
-                }
-            },
+        sent.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
+        let JobReply { end, program } = match self.database.unless_stalled(answer).await {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(_)) => return Err(self.unless_stepping_down(closing(), is_repeatable)),
+            Err(_) => {
+                self.open = may_stay_open.then_some(SessionTransaction::Lost(transaction_aborted));
+                return Err(stalled_in_write());
+            }
         };
-        let JobResult { mut outcome, stream, transaction } =
-            ran.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
-        outcome.steps.drain(..passed);
+        let JobResult { outcome, stream, transaction } = match end {
+            JobEnd::Ran(result) => result,
+            JobEnd::Refused(_) | JobEnd::TransactionFailed(_) if only_reads => {
+                return Ok(Routed::Elsewhere(program));
+            }
+            JobEnd::Refused(error) => return Err(self.unless_stepping_down(error, is_repeatable)),
+            JobEnd::TransactionFailed(error) => {
+                return self.transaction_failed(&program, error).map(Routed::Done);
+            }
+            JobEnd::Returned(returned) => {
+                return self.read_again(*returned).map(|()| Routed::Elsewhere(program));
+            }
+        };
         self.stream = stream;
         self.open = match transaction {
             TransactionAfter::None => None,
@@ -413,7 +486,50 @@ impl Session {
             let confirmed = Box::pin(self.database.acknowledge_answer(before, answer_demand)).await;
             confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         }
-        Ok(outcome)
+        Ok(Routed::Done(outcome))
+    }
+
+    fn continues(&mut self) -> Result<Continues> {
+        Ok(match &mut self.open {
+            Some(SessionTransaction::Writing(id)) => Continues::Writing(*id),
+            Some(SessionTransaction::Reading(reading)) => {
+                Continues::Reading(in_place(reading).journal_for_writer(&self.stream)?)
+            }
+            _ => Continues::Nothing,
+        })
+    }
+
+    /// The writer has ended the open transaction, or refused to take it over.
+    fn transaction_failed(&mut self, program: &ClassifiedProgram, error: Error) -> Result<Outcome> {
+        if error.code() == codes::TRANSACTION_TIMEOUT {
+            return self.refuse_lost(program, transaction_gone);
+        }
+        if is_conflict(&error) {
+            // As in SQLite, a serial transaction may go on reading, and a failed COMMIT leaves a ROLLBACK to be sent.
+            let goes_on = match &mut self.open {
+                Some(SessionTransaction::Reading(it)) => !in_place(it).open.journal.is_concurrent,
+                _ => false,
+            };
+            if !goes_on {
+                self.open = (!program.has_rollback()).then_some(SessionTransaction::Lost(conflict));
+            }
+            return Err(error);
+        }
+        let lost = SessionTransaction::Lost(transaction_aborted);
+        self.open = (!ends_transaction(program)).then_some(lost);
+        if program.is_only(Control::Commit) && error.kind() != Kind::Unknown {
+            return Ok(Outcome::of_step(StepOutcome::Failed(error)));
+        }
+        Err(error)
+    }
+
+    fn read_again(&mut self, returned: ReturnedTransaction) -> Result<()> {
+        self.open = Some(SessionTransaction::Lost(transaction_aborted));
+        let ReturnedTransaction { generation, reader, journal } = returned;
+        let reading = Box::new(ReadTransaction::returned(generation, reader, *journal)?);
+        self.open = Some(SessionTransaction::Reading(Mutex::new(reading)));
+        self.confirms_reads = true;
+        Ok(())
     }
 
     async fn acknowledge(
@@ -434,32 +550,6 @@ impl Session {
         // The next epoch may be what acknowledges this write.
         self.release_admission();
         self.database.acknowledge(receipt, Demand { level: asked, timeout }).await
-    }
-
-    /// A transaction that has read so far goes on at the writer: the same savepoints, and only if
-    /// nothing was committed since its snapshot. Gives how many steps were put in front.
-    fn take_over_reading(
-        &mut self,
-        mut program: ClassifiedProgram,
-    ) -> Result<(ClassifiedProgram, Option<ReadSnapshot>, usize)> {
-        let Some(SessionTransaction::Reading(open)) = &mut self.open else {
-            return Ok((program, None, 0));
-        };
-        let open = open.get_mut().unwrap_or_else(|e| e.into_inner());
-        let savepoints = open.open.savepoints.iter();
-        let begin = (!open.open.by_savepoint).then(|| unconditional("BEGIN IMMEDIATE"));
-        let mut steps: Vec<Step> = begin.into_iter().collect();
-        steps.extend(savepoints.map(|name| unconditional(&format!("SAVEPOINT {}", quoted(name)))));
-        let passed = steps.len();
-        for step in &mut program.steps {
-            if let Some(condition) = &mut step.condition {
-                shift(condition, passed);
-            }
-        }
-        let mut whole = ClassifiedProgram::of(Program { steps });
-        whole.steps.append(&mut program.steps);
-        whole.kinds.append(&mut program.kinds);
-        Ok((whole, Some(open.snapshot()?), passed))
     }
 
     /// Runs a text of several statements, stopping at the first that fails.
@@ -532,6 +622,10 @@ impl Session {
     }
 }
 
+fn has_end(program: &ClassifiedProgram) -> bool {
+    program.has_control(|control| matches!(control, Control::Commit | Control::Rollback))
+}
+
 /// Whether the program reaches a COMMIT or ROLLBACK if all its other steps fail.
 fn ends_transaction(program: &ClassifiedProgram) -> bool {
     let mut outcomes = Vec::new();
@@ -559,20 +653,6 @@ fn writer_demoted() -> Error {
     let message = "this node has stopped being the writer, and the transaction was rolled back";
     Error::new(Kind::Conflict, codes::TRANSACTION_TIMEOUT, message)
         .hint("roll back, and begin it again")
-}
-
-fn unconditional(sql: &str) -> Step {
-    Step { statement: Statement::new(sql, []), condition: None }
-}
-
-/// Makes a condition count the steps that were put in front.
-fn shift(condition: &mut Condition, by: usize) {
-    match condition {
-        Condition::Ok(step) | Condition::Error(step) => *step += by,
-        Condition::Not(not) => shift(not, by),
-        Condition::And(all) | Condition::Or(all) => all.iter_mut().for_each(|c| shift(c, by)),
-        Condition::IsAutocommit => {}
-    }
 }
 
 /// A write that brings its own id must be one transaction: its id is kept in it.

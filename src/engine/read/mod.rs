@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `pool` | connections and threads; decides where a read runs |
 //! | `run` | one program on one connection |
+//! | `transaction` | a transaction that has only read so far |
 //! | `row_stream` | rows that leave while their statement runs |
 //! | `handle` | the library's reads on the caller's thread |
 
@@ -11,3 +12,4 @@ pub(super) mod handle;
 pub(super) mod pool;
 pub(super) mod row_stream;
 mod run;
+pub(super) mod transaction;

@@ -10,25 +10,23 @@
 //! A thread that has to wait for a slow client is replaced by a spare one, and the surplus thread ends afterwards. So
 //! slow clients cost a bounded number of threads and connections, and never delay other reads.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use super::row_stream::{RowStream, Sink};
 use super::run::ReadRun;
+use super::transaction::{OpenRead, ReadTransaction};
 use crate::background::Background;
-use crate::change::Position;
 use crate::codes;
 use crate::engine::options::Limits;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Rights;
-use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::task::{Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
-use crate::store::Source;
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{Description, ReadConnection, ResultQuota};
 
@@ -54,53 +52,6 @@ pub struct OpenTransactions {
     pub count: usize,
     /// How long the oldest of them is open.
     pub oldest: Duration,
-}
-
-/// A transaction that only reads, so far, with its connection.
-pub(crate) struct ReadTransaction {
-    reader: ReadConnection,
-    generation: u64,
-    pub open: OpenRead,
-}
-
-impl ReadTransaction {
-    pub fn snapshot(&mut self) -> Result<ReadSnapshot> {
-        let mut tables = None;
-        if let Some(read) = &self.open.tables {
-            let digests = self.reader.digests()?;
-            let found =
-                digests.tables().filter(|(name, _)| read.contains(&name.to_ascii_lowercase()));
-            tables = Some(found.map(|(name, digest)| (name.to_owned(), *digest)).collect());
-        }
-        Ok(ReadSnapshot { position: self.open.snapshot, tables })
-    }
-}
-
-/// What belongs to a transaction that reads.
-#[derive(Default)]
-pub(crate) struct OpenRead {
-    /// BEGIN TRANSACTION READONLY: it may never write.
-    pub readonly: bool,
-    /// Where its snapshot stands; none until its first read.
-    pub snapshot: Option<Position>,
-    /// Among many writers: the tables that it has read, in lower case.
-    pub tables: Option<BTreeSet<String>>,
-    /// The client's open savepoints.
-    pub savepoints: Vec<String>,
-    /// It began with the first of them, and ends with it.
-    pub by_savepoint: bool,
-    /// From its first request on.
-    pub slot: Option<TransactionSlot>,
-}
-
-impl OpenRead {
-    /// To be called before each read: the first one takes the snapshot.
-    pub fn note_snapshot(&mut self, reader: &ReadConnection) -> Result<()> {
-        if self.snapshot.is_none() {
-            self.snapshot = Some(reader.position()?);
-        }
-        Ok(())
-    }
 }
 
 /// One of the [`OPEN`] slots; freed when dropped.
@@ -342,28 +293,37 @@ impl ReadPool {
     }
 
     /// The same on a thread that must not block; none if that takes too long, or gives more than a `few`
-    /// rows where only those are wanted.
+    /// rows where only those are wanted. Then `transaction` is as it was.
     pub fn run_briefly(
         &self,
         program: &ClassifiedProgram,
         stream: &Stream,
+        transaction: &mut Option<Box<ReadTransaction>>,
         few: bool,
     ) -> Option<Result<ReadResult>> {
-        let [kind] = program.kinds.as_slice() else { return None };
-        let idle = !lock(&self.pool.inner).idle.is_empty();
-        if !idle || matches!(kind, StatementKind::Control(_)) || self.follows_long_read() {
+        let has_connection = transaction.as_ref().is_some_and(|open| open.reader.is_some())
+            || !lock(&self.pool.inner).idle.is_empty();
+        if program.steps.len() != 1 || !has_connection || self.follows_long_read() {
             return None;
         }
         let (began, limit) = (Instant::now(), self.shared.options.limits.statement);
         let room = if few { self.shared.options.limits.room_for(FEW) } else { self.allowance().1 };
-        let read = self.read(program, stream.clone(), None, (limit.min(BRIEF), room), None);
+        let allowance = (limit.min(BRIEF), room);
+        let read = self.read(program, stream.clone(), transaction.take(), allowance, None);
         if began.elapsed() >= BRIEF {
             self.pool.long.store(AFTER_LONG, Ordering::Relaxed);
         }
-        let failed = |code| matches!(&read, Ok(read) if read.failed_with(code));
-        let too_long = limit > BRIEF && failed(codes::STATEMENT_TIMEOUT);
-        let too_much = few && failed(codes::RESPONSE_TOO_LARGE);
-        (!too_long && !too_much).then_some(read)
+        let needs_thread = |read: &ReadResult| {
+            let too_long = limit > BRIEF && read.failed_with(codes::STATEMENT_TIMEOUT);
+            too_long || (few && read.failed_with(codes::RESPONSE_TOO_LARGE))
+        };
+        match read {
+            Ok(read) if needs_thread(&read) => {
+                *transaction = read.transaction;
+                None
+            }
+            read => Some(read),
+        }
     }
 
     fn follows_long_read(&self) -> bool {
@@ -379,8 +339,8 @@ impl ReadPool {
     ) -> Result<TaskResult<Described>> {
         self.submit(move |readers| {
             // Describing must not take a transaction's snapshot, or its first write would conflict with later commits.
-            if let Some(reading) = transaction.as_mut().filter(|it| it.open.snapshot.is_some()) {
-                return Ok((reading.reader.client.describe(&sql), transaction));
+            if let Some((_, reader)) = transaction.as_mut().and_then(|it| it.reader.as_mut()) {
+                return Ok((reader.client.describe(&sql), transaction));
             }
             let (generation, mut reader) = readers.checkout()?;
             let described = reader.client.describe(&sql);
@@ -397,16 +357,9 @@ impl ReadPool {
         (time, room): (Duration, ResultQuota),
         row_stream: Option<RowStream>,
     ) -> Result<ReadResult> {
-        let (generation, mut reader, open) = match transaction {
-            Some(transaction) => {
-                (transaction.generation, transaction.reader, Some(transaction.open))
-            }
-            None => {
-                let (generation, reader) = self.checkout()?;
-                (generation, reader, None)
-            }
-        };
-        let readonly = open.as_ref().is_some_and(|open| open.readonly);
+        let (reader, open) = transaction.map_or((None, None), |it| (it.reader, Some(it.open)));
+        let (generation, mut reader) = reader.map_or_else(|| self.checkout(), Ok)?;
+        let readonly = open.as_ref().is_some_and(|open| open.journal.is_readonly);
         let may_write = !readonly && stream.rights > Rights::Read;
         if may_write && program.iter().any(|(step, kind)| writes(&mut reader, step, kind)) {
             let transaction = self.put_back(generation, reader, open)?;
@@ -423,7 +376,7 @@ impl ReadPool {
         Ok(ReadResult { ran: Some((outcome, stream)), transaction })
     }
 
-    /// Gives a connection back, or keeps it for its open transaction.
+    /// Gives a connection back, or keeps it for its open transaction's snapshot.
     fn put_back(
         &self,
         generation: u64,
@@ -437,7 +390,11 @@ impl ReadPool {
         if open.slot.is_none() {
             open.slot = Some(self.slot()?);
         }
-        Ok(Some(Box::new(ReadTransaction { reader, generation, open })))
+        if open.snapshot.is_none() {
+            self.checkin(generation, reader);
+            return Ok(Some(Box::new(ReadTransaction { reader: None, open })));
+        }
+        Ok(Some(Box::new(ReadTransaction { reader: Some((generation, reader)), open })))
     }
 
     fn slot(&self) -> Result<TransactionSlot> {
@@ -475,6 +432,7 @@ fn writes(reader: &mut ReadConnection, step: &Step, kind: &StatementKind) -> boo
     match kind {
         StatementKind::Control(control) => *control == Control::Begin(Begin::Immediate),
         _ if Stream::default().pragma(kind, TransactionKind::Nothing).is_some() => false,
+        _ if reader.client.is_known_to_write(sql) => true,
         _ => reader.client.prepared(sql).is_ok_and(|prepared| !prepared.readonly),
     }
 }

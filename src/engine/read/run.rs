@@ -5,9 +5,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::pool::OpenRead;
 use super::row_stream::RowStream;
-use crate::change::quoted;
+use super::transaction::OpenRead;
+use crate::engine::options::TransactionMode;
+use crate::engine::sql::journal::{AnswerHasher, Entry, Recorded};
 use crate::engine::sql::program::{ClassifiedProgram, StepOutcome, misplaced, write_in_readonly};
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Settings, Stream, TransactionKind};
@@ -15,7 +16,7 @@ use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{
-    Budget, ReadConnection, ResultQuota, Statement, StatementResult, check_name,
+    Budget, Chance, Draws, ReadConnection, ResultQuota, Statement, StatementResult,
 };
 
 /// A program on its way through a read connection.
@@ -78,18 +79,23 @@ impl ReadRun<'_> {
         }
         let opened =
             if self.open.is_some() { TransactionKind::Reading } else { TransactionKind::Nothing };
+        let settings = self.stream.settings;
         if let Some(answer) = self.stream.pragma(kind, opened) {
+            // The writer would repeat the earlier reads under the new settings.
+            if let Some(open) = self.open.as_mut().filter(|_| settings != self.stream.settings) {
+                open.journal.give_up();
+            }
             return Ok(answer);
         }
         if let Some(open) = &mut self.open {
-            open.note_snapshot(self.reader)?;
+            open.take_snapshot(self.reader)?;
             if self.shared.write_rules.tracks_reads() {
                 let read = self.reader.client.tables_read(&statement.sql)?;
                 open.tables
                     .get_or_insert_default()
                     .extend(read.iter().map(|name| name.to_ascii_lowercase()));
             }
-            if open.readonly
+            if open.journal.is_readonly
                 && self.stream.rights > Rights::Read
                 && !self.reader.client.prepared(&statement.sql)?.readonly
             {
@@ -101,15 +107,59 @@ impl ReadRun<'_> {
             let allowed = Rights::Read.allow(self.reader.client.prepared(&statement.sql)?);
             allowed.map_err(|error| self.denied(error))?;
         }
+        if let Some(open) = &mut self.open {
+            let may_write = !open.journal.is_readonly && self.stream.rights > Rights::Read;
+            if may_write && open.journal.has_room_for_statement(statement) {
+                return self.run_and_record(index, statement);
+            }
+            open.journal.give_up();
+        }
+        self.run(index, statement, None)
+    }
+
+    /// `hasher` gets the rows that go to the row stream.
+    fn run(
+        &mut self,
+        index: usize,
+        statement: &Statement,
+        mut hasher: Option<&mut AnswerHasher>,
+    ) -> Result<StatementResult> {
         let (began, time) = (Instant::now(), Some(self.time));
         let (client, deadline) = (&mut self.reader.client, &self.reader.deadline);
         match &mut self.row_stream {
             None => client.run(statement, Budget { began, time, room: &mut self.room }, deadline),
             Some(row_stream) => client.run_each(statement, (began, time), deadline, &mut |row| {
+                if let Some(hasher) = &mut hasher {
+                    hasher.row(row)?;
+                }
                 deadline.set(Some(row_stream.row(index, row)?));
                 Ok(())
             }),
         }
+    }
+
+    /// Keeps a read in its transaction's journal, so that the writer can check it before the first write.
+    fn run_and_record(&mut self, index: usize, statement: &Statement) -> Result<StatementResult> {
+        let mut hasher = AnswerHasher::default();
+        let mut chance = Chance::default();
+        let steps_before = self.reader.client.steps;
+        let ran = chance.run(self.reader.db, || self.run(index, statement, Some(&mut hasher)));
+
+        let journal = &mut self.open.as_mut().expect("a transaction is open").journal;
+        if ran.is_err() && hasher.has_rows() {
+            // The client has a part of the rows, and no answer can say which.
+            journal.give_up();
+        } else if let Some(answer) = hasher.finish(ran.as_ref()) {
+            journal.steps += self.reader.client.steps - steps_before;
+            journal.push(Entry::Statement(Box::new(Recorded {
+                statement: statement.clone(),
+                is_read: true,
+                position: self.reader.context.stream().position,
+                draws: Draws { chance, ..Draws::default() },
+                answer,
+            })));
+        }
+        ran
     }
 
     /// Notifies the caller now, for the client may disconnect before the program ends.
@@ -120,46 +170,35 @@ impl ReadRun<'_> {
     }
 
     fn control(&mut self, control: &Control) -> Result<StatementResult> {
-        let db = self.reader.db;
-        match (control, self.open.is_some()) {
-            (Control::Begin(_), true) | (Control::Commit | Control::Rollback, false) => {
-                return Err(misplaced(control));
-            }
-            (Control::Begin(Begin::Immediate), false) if self.stream.rights == Rights::Read => {
+        match (control, &mut self.open) {
+            (Control::Begin(Begin::Immediate), None) if self.stream.rights == Rights::Read => {
                 return Err(self.denied(Rights::Write.missing()));
             }
-            (Control::Begin(begin), false) => {
-                db.execute_batch("BEGIN")?;
-                let readonly = *begin == Begin::ReadOnly;
-                self.open = Some(OpenRead { readonly, ..OpenRead::default() });
+            (Control::Begin(begin), None) => self.open = Some(self.begin(*begin)),
+            (Control::Savepoint(_), None) => {
+                let mut open = self.begin(Begin::Deferred);
+                open.journal.is_opened_by_savepoint = true;
+                open.change_savepoints(control)?;
+                self.open = Some(open);
             }
-            (Control::Commit | Control::Rollback, true) => self.end()?,
-            (Control::Savepoint(name), _) => {
-                check_name(name)?;
-                db.execute_batch(&format!("SAVEPOINT {}", quoted(name)))?;
-                let first = || OpenRead { by_savepoint: true, ..OpenRead::default() };
-                self.open.get_or_insert_with(first).savepoints.push(name.clone());
-            }
-            (Control::Release(name), _) => {
-                db.execute_batch(&format!("RELEASE {}", quoted(name)))?;
-                self.savepoints_end(name, 0);
-                if db.is_autocommit() {
+            (Control::Begin(_), Some(_)) | (_, None) => return Err(misplaced(control)),
+            (Control::Commit | Control::Rollback, Some(_)) => self.end()?,
+            (_, Some(open)) => {
+                open.change_savepoints(control)?;
+                if open.journal.is_opened_by_savepoint && open.savepoints.is_empty() {
                     self.end()?;
                 }
-            }
-            (Control::RollbackTo(name), _) => {
-                db.execute_batch(&format!("ROLLBACK TO {}", quoted(name)))?;
-                self.savepoints_end(name, 1);
             }
         }
         Ok(StatementResult::default())
     }
 
-    /// Drops the savepoints after the last one of this name, and that one too if `kept` is 0.
-    fn savepoints_end(&mut self, name: &str, kept: usize) {
-        let Some(open) = &mut self.open else { return };
-        let found = open.savepoints.iter().rposition(|n| n.eq_ignore_ascii_case(name));
-        open.savepoints.truncate(found.map_or(0, |found| found + kept));
+    fn begin(&self, begin: Begin) -> OpenRead {
+        let mut open = OpenRead::default();
+        open.journal.is_readonly = begin == Begin::ReadOnly;
+        open.journal.is_concurrent = begin == Begin::Concurrent
+            || self.shared.options.transactions == TransactionMode::Concurrent;
+        open
     }
 
     fn end(&mut self) -> Result<()> {

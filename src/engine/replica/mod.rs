@@ -6,7 +6,7 @@
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
 //! | `files` | names in the data directory |
 //!
-//! SQLite checkpoints a replica by itself, unless the replica is [external](Location::External).
+//! A replica checkpoints by itself, unless the replica is [external](Location::External).
 
 pub(super) mod catch_up;
 pub(super) mod files;

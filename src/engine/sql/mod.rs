@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `program` | statements with conditions, and their outcomes |
 //! | `rebuilds` | the renames and table rebuilds in a program |
+//! | `journal`, `snapshot` | what an open transaction has run, and the state that it has seen |
 //! | `stream` | a client's settings and counters, apart from any connection |
 //! | `stream_state` | the same, serialized for forwarding |
 //! | `read_options` | the consistency that a read asks for |
 //! | `rights` | what a caller's SQL may do |
 
 pub(super) mod fence;
+pub(super) mod journal;
 pub(super) mod program;
 pub(super) mod read_options;
 mod rebuilds;

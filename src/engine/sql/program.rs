@@ -78,23 +78,40 @@ impl ClassifiedProgram {
 
     /// Whether it begins a transaction that may write later.
     pub fn may_write_later(&self) -> bool {
-        self.has_control(|c| {
-            matches!(c, Control::Begin(Begin::Deferred | Begin::Immediate) | Control::Savepoint(_))
+        self.has_control(|control| match control {
+            Control::Begin(begin) => *begin != Begin::ReadOnly,
+            other => matches!(other, Control::Savepoint(_)),
         })
     }
 
-    /// Whether it leaves neither a transaction nor a setting on the connection, as far as its text tells. A VACUUM
-    /// cannot run in a group either.
-    pub fn ends_by_itself(&self) -> bool {
+    pub fn begins_concurrent(&self) -> bool {
+        self.has_control(|control| *control == Control::Begin(Begin::Concurrent))
+    }
+
+    pub fn may_commit(&self) -> bool {
+        self.has_control(|control| matches!(control, Control::Commit | Control::Release(_)))
+    }
+
+    pub fn has_rollback(&self) -> bool {
+        self.has_control(|control| *control == Control::Rollback)
+    }
+
+    /// Whether it is this one statement, without a condition.
+    pub fn is_only(&self, control: Control) -> bool {
+        self.kinds == [StatementKind::Control(control)] && self.steps[0].condition.is_none()
+    }
+
+    /// Whether it begins a transaction and does not end it, as far as its text tells.
+    pub fn leaves_transaction_open(&self) -> bool {
         let opens = self.has_control(|c| matches!(c, Control::Begin(_) | Control::Savepoint(_)));
-        let ends = self.has_control(|c| {
-            matches!(c, Control::Commit | Control::Rollback | Control::Release(_))
-        });
-        (!opens || ends)
-            && !self
-                .kinds
-                .iter()
-                .any(|kind| matches!(kind, StatementKind::Pragma { .. } | StatementKind::Vacuum))
+        opens && !self.may_commit() && !self.has_rollback()
+    }
+
+    /// A PRAGMA may leave a setting on the connection, and a VACUUM cannot run in a transaction.
+    pub fn needs_own_connection(&self) -> bool {
+        self.kinds
+            .iter()
+            .any(|kind| matches!(kind, StatementKind::Pragma { .. } | StatementKind::Vacuum))
     }
 }
 
@@ -118,6 +135,13 @@ pub struct Outcome {
     pub receipt: Option<Position>,
     /// The memory that the rows of the steps take.
     pub share: Share,
+}
+
+impl Outcome {
+    /// Of a program of one step that has written nothing.
+    pub(crate) fn of_step(step: StepOutcome) -> Outcome {
+        Outcome { steps: vec![step], receipt: None, share: Share::default() }
+    }
 }
 
 impl Step {

@@ -1,8 +1,9 @@
-//! What a transaction has read before its first write.
+//! The state in which a transaction has read.
 
 use crate::change::{Position, TableDigest};
 use crate::store::sqlite::SqliteStore;
 
+#[derive(Clone, Default)]
 pub(crate) struct ReadSnapshot {
     /// None if it has read nothing.
     pub position: Option<Position>,
@@ -11,10 +12,15 @@ pub(crate) struct ReadSnapshot {
 }
 
 impl ReadSnapshot {
+    pub fn at(position: Position) -> ReadSnapshot {
+        ReadSnapshot { position: Some(position), tables: None }
+    }
+
+    /// Whether its reads would give the same answers now, without running them.
     pub fn is_current(&self, store: &SqliteStore) -> bool {
         let is_unchanged =
             |(name, digest): &(String, TableDigest)| store.table_digest(name) == Some(*digest);
-        self.position.is_none_or(|seen| seen.chain == store.position().chain)
+        self.position.is_none_or(|seen| seen.chain == store.head().chain)
             || self.tables.as_ref().is_some_and(|all| all.iter().all(is_unchanged))
     }
 }

@@ -17,6 +17,9 @@ pub(crate) struct Meters {
     pub commit_seconds: Histogram,
     pub group_size: Histogram,
     pub sync_seconds: Histogram,
+    pub conflicts: Counter,
+    pub repeated_statements: Counter,
+    pub writer_held_seconds: Histogram,
 }
 
 impl Meters {
@@ -27,6 +30,9 @@ impl Meters {
             commit_seconds: metrics::histogram!("syncline_commit_seconds", "database" => name.clone()),
             group_size: metrics::histogram!("syncline_group_size", "database" => name.clone()),
             sync_seconds: metrics::histogram!("syncline_sync_seconds", "database" => name.clone()),
+            conflicts: metrics::counter!("syncline_transaction_conflicts_total", "database" => name.clone()),
+            repeated_statements: metrics::counter!("syncline_statements_repeated_total", "database" => name.clone()),
+            writer_held_seconds: metrics::histogram!("syncline_writer_held_seconds", "database" => name.clone()),
             database: name,
         }
     }

@@ -11,12 +11,14 @@
 //! | `queue_view`, `addresses` | this node and its queue; which addresses in it may get a token |
 //! | `backup_view` | how far the backup is, for which a leader also keeps its log |
 //! | `coordination` | who waits for locks, and for a spanning transaction |
+//! | `contention` | which concurrent transactions often conflict |
 //! | `task` | work for another thread |
 //! | `meters`, `commit_times` | what is counted for metrics and for the console |
 
 pub(super) mod addresses;
 pub(super) mod backup_view;
 pub(super) mod commit_times;
+mod contention;
 pub(super) mod coordination;
 pub(super) mod freshness;
 pub(super) mod health;
@@ -90,6 +92,7 @@ pub(crate) struct Shared {
     pub is_format_2: AtomicBool,
     pub write_rules: Box<dyn WriteRules>,
     pub coordination: coordination::Coordination,
+    pub contention: contention::Contention,
     pub counters: Counters,
     pub meters: Meters,
     /// The exit code and reason, once the process must stop.
@@ -128,8 +131,8 @@ pub(crate) struct Counters {
     /// Bytes of the write-ahead log that wait for a checkpoint.
     pub wal_bytes: AtomicU64,
     pub commits: CommitTimes,
-    /// When the open interactive write transaction began.
-    pub writing_since: Mutex<Option<Instant>>,
+    /// How many interactive transactions are open at the writer, and when the oldest began.
+    pub writing: Mutex<Option<(usize, Instant)>>,
 }
 
 impl Shared {
@@ -165,6 +168,7 @@ impl Shared {
             backup: Mutex::default(),
             saving_hints: Mutex::default(),
             coordination: Default::default(),
+            contention: Default::default(),
             counters: Counters::default(),
             stop: watch::Sender::default(),
         }

@@ -7,7 +7,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::job::{JobResult, TransactionAfter, WriteJob};
+use super::job::{JobEnd, JobResult, TransactionAfter, WriteJob};
 use super::leader::Leader;
 use crate::buffers::Share;
 use crate::change::{Decoder, Encoder, RequestId};
@@ -144,15 +144,12 @@ fn encode(encoder: &mut Encoder, result: &StatementResult) {
     }
 }
 
-/// The stored answer, if the job is a retry.
-pub(crate) fn answered_before(
-    leader: &mut dyn Leader,
-    job: &WriteJob,
-) -> Option<Result<JobResult>> {
-    let request = job.options.request.as_ref()?;
+/// The stored answer, if the job is a retry. A request within an open transaction is none.
+pub(crate) fn answered_before(leader: &mut dyn Leader, job: &WriteJob) -> Option<JobEnd> {
+    let request = job.options.request.as_ref().filter(|_| job.transaction.is_none())?;
     let (version, response) = match leader.store().answered(&request.id) {
         Ok(found) => found?,
-        Err(error) => return Some(Err(error)),
+        Err(error) => return Some(JobEnd::Refused(error)),
     };
     let steps = steps_for(request, &response);
     let ran = steps.and_then(|steps| decode(steps, job.program.steps.len())).and_then(|steps| {
@@ -162,7 +159,7 @@ pub(crate) fn answered_before(
         let outcome = Outcome { steps, receipt, share: Share::default() };
         Ok(JobResult { outcome, stream, transaction: TransactionAfter::None })
     });
-    Some(ran)
+    Some(ran.map_or_else(JobEnd::Refused, JobEnd::Ran))
 }
 
 /// The answers in `kept`, if they are `request`'s own.

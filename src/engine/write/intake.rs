@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
-use super::job::{JobReply, JobResult, WriteJob, WriterMessage};
+use super::job::{JobEnd, JobReply, WriteJob, WriterMessage};
 use super::leader::Leader;
 use crate::codes;
 use crate::engine::state::task::{Task, closing};
-use crate::error::{Error, Result};
+use crate::error::Error;
+use crate::protocol::acknowledge::Level;
 
 /// A group waits for expected clients at most this fraction of a sync's time, …
 const LINGER: u32 = 4;
@@ -45,7 +46,7 @@ pub(super) struct Intake {
     pub waiting: Arc<QueueDepth>,
     /// Programs that wait for the writer, in order of arrival.
     pub queue: VecDeque<Box<WriteJob>>,
-    /// Programs of a transaction that has the writer.
+    /// Programs of open transactions, which the writer has yet to look at.
     pub continued: VecDeque<Box<WriteJob>>,
     pub urgent_jobs: VecDeque<Box<WriteJob>>,
     /// While it is set, `queue` has to wait.
@@ -102,13 +103,10 @@ impl Intake {
             || !self.urgent_jobs.is_empty()
     }
 
-    /// Whether work was received during a group and can be done now. New programs and tasks wait for an `open`
-    /// transaction.
-    pub fn is_due(&self, open: bool) -> bool {
-        let waits = self.is_contended() || !self.deferred.is_empty();
+    /// Whether something has arrived that does not wait for the writer to be free.
+    pub fn has_news(&self) -> bool {
         let continues = !self.continued.is_empty() || !self.within.is_empty();
-        let now = self.closing || continues || !self.abandoned.is_empty();
-        now || (waits && !open)
+        self.closing || continues || !self.abandoned.is_empty()
     }
 
     /// Whether nothing waits, and the last sync was not shared.
@@ -116,9 +114,10 @@ impl Intake {
         !self.is_contended() && self.expected <= 1 && !self.closing && !self.is_prepared
     }
 
-    /// The first of those that wait, if `fits`.
-    pub fn next_if(&mut self, fits: impl FnOnce(&WriteJob) -> bool) -> Option<Box<WriteJob>> {
-        if self.queue.front().is_some_and(|job| fits(job)) { self.queue.pop_front() } else { None }
+    /// The highest level among the next programs that could join a group.
+    pub fn highest_level(&self, most: usize) -> Option<Level> {
+        let joining = self.queue.iter().take(most).take_while(|job| !job.must_run_alone);
+        joining.map(|job| job.options.level).max()
     }
 
     /// A group of so many was committed, and is about to be answered.
@@ -138,7 +137,7 @@ impl Intake {
         let mut gap_ends = None;
         loop {
             self.take_all(receiver);
-            if !self.queue.is_empty() {
+            if !self.queue.is_empty() || !self.continued.is_empty() {
                 return true;
             }
             if members >= self.expected || self.closing || self.is_contended() {
@@ -157,12 +156,12 @@ impl Intake {
     }
 
     /// Answers a program. Its [`Caller`](crate::engine::Caller) is notified here, for the client may have gone.
-    pub fn answer(&self, job: Box<WriteJob>, mut ran: Result<JobResult>) {
-        if let Ok(ran) = &mut ran {
+    pub fn answer(&self, job: Box<WriteJob>, mut end: JobEnd) {
+        if let JobEnd::Ran(ran) = &mut end {
             ran.stream.notify_caller();
         }
         self.waiting.program_answered();
-        let _ = job.reply.send(JobReply { ran, program: job.program });
+        let _ = job.reply.send(JobReply { end, program: job.program });
     }
 
     /// Refuses what has waited for too long.
@@ -174,7 +173,9 @@ impl Intake {
         let (late, rest): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.queue).into_iter().partition(|job| late(job));
         self.queue = rest;
-        late.into_iter().for_each(|job| self.answer(job, Err(busy(self.is_prepared))));
+        for job in late {
+            self.answer(job, JobEnd::Refused(busy(self.is_prepared)));
+        }
     }
 
     pub fn refuse_all(&mut self) {
@@ -182,11 +183,13 @@ impl Intake {
         let all = all
             .chain(std::mem::take(&mut self.continued))
             .chain(std::mem::take(&mut self.urgent_jobs));
-        all.for_each(|job| self.answer(job, Err(closing())));
+        for job in all {
+            self.answer(job, JobEnd::Refused(closing()));
+        }
     }
 }
 
-pub(super) fn busy(is_prepared: bool) -> Error {
+pub(crate) fn busy(is_prepared: bool) -> Error {
     if is_prepared {
         return Error::retry(
             codes::SQLITE_BUSY,

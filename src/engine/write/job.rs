@@ -1,18 +1,19 @@
 //! What is sent to the writer, and what comes back.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
 use super::idempotency::IdempotentRequest;
 use super::leader::Leader;
 use super::run::Runner;
+use crate::engine::sql::journal::Journal;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome};
-use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::{Draws, ReadConnection};
 
 /// When a [`SystemWrite`] runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,12 +59,39 @@ pub(crate) enum TransactionAfter {
     Aborted,
 }
 
+/// A transaction that leaves the writer without having written, with a snapshot of the state that it has seen.
+pub(crate) struct ReturnedTransaction {
+    pub generation: u64,
+    pub reader: ReadConnection,
+    pub journal: Box<Journal>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "nearly all programs run")]
+pub(crate) enum JobEnd {
+    Ran(JobResult),
+    /// The program failed as a whole. A transaction that was open before it is as it was.
+    Refused(Error),
+    /// The same, but that transaction is over.
+    TransactionFailed(Error),
+    /// The program has not run: its transaction goes on at the read pool.
+    Returned(Box<ReturnedTransaction>),
+}
+
 /// The result sent back to the caller.
 pub(crate) struct JobReply {
-    pub ran: Result<JobResult>,
+    pub end: JobEnd,
     /// It goes back to the thread that made it: freeing what another thread allocated is slow, and the
     /// writer has enough to do.
     pub program: ClassifiedProgram,
+}
+
+/// The transaction that a program continues.
+pub(crate) enum Continues {
+    Nothing,
+    /// One that is open at the writer.
+    Writing(u64),
+    /// One that began by reading. It may write only if its answers still hold.
+    Reading(Box<Journal>),
 }
 
 /// A program, with the channel for its result.
@@ -73,33 +101,67 @@ pub(crate) struct WriteJob {
     pub options: JobOptions,
     /// The open transaction that it belongs to.
     pub transaction: Option<u64>,
-    /// A transaction that began by reading: it may write only if that is still current.
-    pub snapshot: Option<ReadSnapshot>,
-    /// Whether it may join a group: it ends its own transactions, continues none, and has default settings.
-    pub is_groupable: bool,
+    /// What its transaction has run before it. An open transaction lends it while the job runs.
+    pub journal: Option<Box<Journal>>,
+    /// For each step that has run, so that a group that runs again comes out the same.
+    pub draws: Vec<Draws>,
+    /// It continues a transaction or leaves one open, as far as its text tells.
+    pub is_interactive: bool,
+    /// It cannot share SQLite's transaction with others.
+    pub must_run_alone: bool,
+    /// For each statement, if it is less than the database's limit.
+    pub time_limit: Duration,
     pub reply: oneshot::Sender<JobReply>,
 }
 
 impl WriteJob {
-    pub fn is_urgent(&self) -> bool {
-        self.options.system.as_ref().is_some_and(|it| it.schedule == Schedule::Urgent)
-    }
-
     pub fn new(
         program: ClassifiedProgram,
         stream: Stream,
         options: JobOptions,
-        transaction: Option<u64>,
-        snapshot: Option<ReadSnapshot>,
+        continues: Continues,
     ) -> (Box<WriteJob>, oneshot::Receiver<JobReply>) {
         let (reply, answer) = oneshot::channel();
-        let continues = transaction.is_some() || snapshot.is_some();
-        let is_groupable = !continues
-            && stream.has_default_settings()
-            && program.ends_by_itself()
-            && options.system.as_ref().is_none_or(|it| it.schedule == Schedule::Grouped);
-        let job = WriteJob { program, stream, options, transaction, snapshot, is_groupable, reply };
-        (Box::new(job), answer)
+        let is_interactive =
+            !matches!(continues, Continues::Nothing) || program.leaves_transaction_open();
+        let must_run_alone = !stream.has_default_settings()
+            || program.needs_own_connection()
+            || options.system.as_ref().is_some_and(|it| it.schedule != Schedule::Grouped);
+        let mut job = Box::new(WriteJob {
+            program,
+            stream,
+            options,
+            transaction: None,
+            journal: None,
+            draws: Vec::new(),
+            is_interactive,
+            must_run_alone,
+            time_limit: Duration::MAX,
+            reply,
+        });
+        match continues {
+            Continues::Nothing => {}
+            Continues::Writing(id) => job.transaction = Some(id),
+            Continues::Reading(journal) => job.journal = Some(journal),
+        }
+        (job, answer)
+    }
+
+    pub fn is_urgent(&self) -> bool {
+        self.options.system.as_ref().is_some_and(|it| it.schedule == Schedule::Urgent)
+    }
+
+    /// Whether it is a single statement or a batch that can join any group.
+    pub fn is_plain(&self) -> bool {
+        !self.is_interactive && !self.must_run_alone
+    }
+
+    /// Its end after an error that takes all that it belongs to.
+    pub fn failure(&self, error: Error) -> JobEnd {
+        if self.transaction.is_some() || self.journal.is_some() {
+            return JobEnd::TransactionFailed(error);
+        }
+        JobEnd::Refused(error)
     }
 }
 

@@ -1,24 +1,31 @@
 //! A writer's side of a database: runs clients' programs on the replica, and commits them in groups.
 //!
 //! ```text
-//! session ─► write_queue ─► intake ─► writer ─┬─► group ─► run ─┬─► Leader: begin, commit
-//!                                             └─── alone ─► run ┘
+//! session ─► write_queue ─► intake ─► writer ─► schedule ─┬─► in the group ─┬─► attempt: resume, run
+//!                                                         └─► alone ────────┘
 //! ```
 //!
+//! `group` has the programs that wait for the next sync, and `transactions` those that are open. `brief` spares
+//! their short statements the way to the writer's thread.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
 //! write rows, and `recounter` checks the stored rows in the background.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
 
+mod attempt;
+mod brief;
 pub(super) mod format;
 mod group;
 pub(super) mod idempotency;
-mod intake;
+pub(super) mod intake;
 pub(super) mod job;
 pub(super) mod leader;
 pub(super) mod locks;
 pub(super) mod prepared;
 pub(super) mod recounter;
 pub(super) mod repair;
+mod resume;
 pub(super) mod run;
+mod schedule;
+pub(super) mod transactions;
 pub(super) mod write_queue;
-pub(super) mod writer;
+mod writer;

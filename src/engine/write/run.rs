@@ -5,10 +5,9 @@
 //! | grouped | a unit of the group, beside others' | shares the group's sync |
 //! | alone | a group of its own | its own sync |
 //!
-//! Programs that end their own transactions are grouped. A transaction that stays open, a stream with settings of its
-//! own, and a program that broke a group run alone.
+//! `schedule` chooses the mode for each request.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::job::SystemWrite;
@@ -27,7 +26,7 @@ use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{Begin, Control, StatementKind, begins_with, is_plain_vacuum};
 use crate::store::sqlite::{
-    Budget, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
+    Budget, Draws, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
     check_name,
 };
 
@@ -57,11 +56,17 @@ pub(crate) enum RunMode {
 pub(crate) struct WriteTransaction {
     savepoints: Vec<(String, Point)>,
     /// SAVEPOINT outside a transaction opens one, and its RELEASE commits it.
-    opened_by_savepoint: bool,
+    pub opened_by_savepoint: bool,
     /// BEGIN TRANSACTION READONLY: SQLite would let it write.
-    readonly: bool,
+    pub readonly: bool,
     /// It has changed the schema, so it is a migration and gets `limits.schema_statement`.
     pub is_migration: bool,
+}
+
+impl WriteTransaction {
+    pub fn new(readonly: bool, opened_by_savepoint: bool) -> WriteTransaction {
+        WriteTransaction { readonly, opened_by_savepoint, ..WriteTransaction::default() }
+    }
 }
 
 /// One program on its way.
@@ -82,12 +87,16 @@ pub(crate) struct Runner<'a> {
     pub answers: StoredAnswers,
     /// Syncline has rolled the client's transaction back, and the client has not ended it yet.
     pub is_aborted: bool,
+    /// Those of the statement that runs.
+    pub draws: Draws,
+    /// Shortens each statement's time.
+    pub time_limit: Duration,
 }
 
-type Stepped = Result<StatementResult, Stop>;
+pub(super) type Stepped = Result<StatementResult, Stop>;
 
 /// Why a step gave no result.
-enum Stop {
+pub(super) enum Stop {
     Step(Error),
     Group(GroupAbort),
 }
@@ -123,14 +132,18 @@ impl<'a> Runner<'a> {
             room,
             answers,
             is_aborted: false,
+            draws: Draws::default(),
+            time_limit: Duration::MAX,
         }
     }
 
-    /// Runs the steps whose conditions hold, or else `system`, which has an outcome only if it fails.
+    /// Runs the steps whose conditions hold, or else `system`, which has an outcome only if it fails. `draws`
+    /// has what each step drew if the program has run before, and gets what it draws now.
     pub fn program(
         &mut self,
         program: &ClassifiedProgram,
         system: Option<&SystemWrite>,
+        draws: &mut Vec<Draws>,
     ) -> Result<Vec<StepOutcome>, GroupAbort> {
         let context = self.leader.store().context.clone();
         let position = self.leader.store().position();
@@ -147,13 +160,17 @@ impl<'a> Runner<'a> {
             self.leader.shared().write_rules.joins_rebuilds() && self.request.is_none();
         let rebuilds = if joins_rebuilds { program.rebuilds() } else { Vec::new() };
         let mut open_rebuild = None;
+        draws.resize_with(program.steps.len(), Draws::default);
         for (place, (step, kind)) in program.iter().enumerate() {
             if let Some(rebuild) = rebuilds.iter().find(|steps| *steps.start() == place)
                 && self.begin_rebuild()?
             {
                 open_rebuild = Some(rebuild);
             }
-            let mut outcome = self.conditional(step, kind, &outcomes)?;
+            std::mem::swap(&mut self.draws, &mut draws[place]);
+            let outcome = self.conditional(step, kind, &outcomes);
+            std::mem::swap(&mut self.draws, &mut draws[place]);
+            let mut outcome = outcome?;
             if let Err(error) = self.stream.leave(&context) {
                 outcome = StepOutcome::Failed(error);
             }
@@ -217,6 +234,7 @@ impl<'a> Runner<'a> {
     /// Runs a client's statement within a system write. After the inner error, the unit can go on.
     pub fn statement(&mut self, statement: &Statement) -> Result<Result<StatementResult>> {
         self.authorize(statement)?;
+        self.draws = Draws::default();
         match self.bounded(statement, &StatementKind::Other) {
             Ok(result) => Ok(Ok(result)),
             Err(StatementFailure::Statement(error)) => Ok(Err(error)),
@@ -224,7 +242,15 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn check_fences(&mut self) -> Result<()> {
+    /// Lets the next statements of a system write count as those of a new stream.
+    pub fn reset_counters(&mut self) {
+        self.stream.last_insert_rowid = 0;
+        let mut variables = self.leader.store().context.stream();
+        variables.changes = 0;
+        variables.total_changes = 0;
+    }
+
+    pub(super) fn check_fences(&mut self) -> Result<()> {
         let mut fences = self.stream.fence.iter().chain(&self.stream.request_fence);
         fences.try_for_each(|fence| locks::check(self.leader.replica(), fence).map(drop))
     }
@@ -371,17 +397,22 @@ impl<'a> Runner<'a> {
             _ if is_in_migration => limits.schema_statement.max(limits.statement),
             _ => limits.statement,
         };
-        let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
+        let time = Some(time.min(self.time_limit));
+        let budget = Budget { began: Instant::now(), time, room: &mut self.room };
         // Between statements the log's own rows are inserted.
         let db = self.leader.store().db();
         db.set_last_insert_rowid(self.stream.last_insert_rowid);
-        let ran = self.leader.store().run(statement, budget);
+        let ran = self.leader.store().run_with(statement, budget, &mut self.draws);
         self.stream.last_insert_rowid = db.last_insert_rowid();
         ran
     }
 
     fn open(&mut self, needs_savepoint: bool) -> Result<(), Stop> {
         self.check_fences()?;
+        self.begin_unit(needs_savepoint)
+    }
+
+    pub(super) fn begin_unit(&mut self, needs_savepoint: bool) -> Result<(), Stop> {
         if self.mode == RunMode::Alone {
             self.leader.replica().set_stream(self.stream.settings)?;
             self.leader.begin(self.level)?;
@@ -492,7 +523,7 @@ impl<'a> Runner<'a> {
         })
     }
 
-    fn undo_for(&mut self, stop: Stop) -> Stepped {
+    pub(super) fn undo_for(&mut self, stop: Stop) -> Stepped {
         if let Stop::Group(_) = stop {
             return Err(stop);
         }
@@ -516,7 +547,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn in_transaction(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
+    pub(super) fn in_transaction(
+        &mut self,
+        statement: &Statement,
+        kind: &StatementKind,
+    ) -> Stepped {
         if self.open_transaction().readonly
             && !self.leader.store().client.prepared(&statement.sql)?.readonly
         {
@@ -546,13 +581,11 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn control(&mut self, control: &Control) -> Stepped {
+    pub(super) fn control(&mut self, control: &Control) -> Stepped {
         match (control, self.transaction.is_some()) {
             (Control::Begin(begin), false) => {
                 self.open(true)?;
-                let readonly = *begin == Begin::ReadOnly;
-                *self.transaction =
-                    Some(WriteTransaction { readonly, ..WriteTransaction::default() });
+                *self.transaction = Some(WriteTransaction::new(*begin == Begin::ReadOnly, false));
                 Ok(StatementResult::default())
             }
             (Control::Commit, true) => self.commit_transaction(),
@@ -565,11 +598,7 @@ impl<'a> Runner<'a> {
                 check_name(name)?;
                 if !open {
                     self.open(true)?;
-                    let opened_by_savepoint = true;
-                    *self.transaction = Some(WriteTransaction {
-                        opened_by_savepoint,
-                        ..WriteTransaction::default()
-                    });
+                    *self.transaction = Some(WriteTransaction::new(false, true));
                 }
                 self.savepoint(name)
             }

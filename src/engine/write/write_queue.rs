@@ -40,7 +40,7 @@ impl WriteQueue {
         let thread = Background::spawn(name, move |_| {
             let panicked = shared.stop_on_panic("writer", || serve(&writer, &receiver));
             // Clones of the queue may live on, and must not keep the files open.
-            lock(&writer).take().filter(|_| !panicked).map(|writer| writer.leader)
+            lock(&writer).take().filter(|_| !panicked).map(Writer::into_leader)
         });
         Ok((queue, thread.map_err(no_thread)?))
     }
@@ -58,12 +58,23 @@ impl WriteQueue {
             && self.writer.try_lock().is_ok()
     }
 
-    /// Sends a program to the writer; refused with `WRITER_BUSY` if too many wait.
-    pub fn run(&self, job: Box<WriteJob>) -> Result<()> {
-        if self.waiting.programs.fetch_add(1, Ordering::Relaxed) >= self.limit {
+    /// Sends a program to the writer, or runs it at once if it is a short statement of the resident transaction. Refused
+    /// with `WRITER_BUSY` if too many wait.
+    pub fn run(&self, mut job: Box<WriteJob>) -> Result<()> {
+        let others = self.waiting.programs.fetch_add(1, Ordering::Relaxed);
+        if others >= self.limit {
             self.waiting.program_answered();
             return Err(Error::retry(codes::WRITER_BUSY, "too many writes wait already")
                 .hint("send fewer at once, or raise limits.queue"));
+        }
+        if job.transaction.is_some()
+            && let Ok(mut writer) = self.writer.try_lock()
+            && let Some(writer) = writer.as_mut()
+        {
+            match writer.run_briefly(job, others > 0) {
+                Some(unrun) => job = unrun,
+                None => return Ok(()),
+            }
         }
         self.sender.send(WriterMessage::Run(job)).map_err(|_| closing())
     }

@@ -1,54 +1,40 @@
-//! The writer: groups of programs, and one interactive transaction at a time.
+//! The writer's loop: which job runs next, when a group commits, and when the chores are done.
 //!
 //! ```text
-//! sessions ──► queue ──► group ──► answers           all that waits together shares one sync
-//!                 │
-//!                 └────► interactive transaction     alone; the others wait up to busy_timeout
+//! serial       T1 ■·■·C│T2 ■·■·C│T3 ■·■ suspend │ sync T1, T2 │ resume ■·C│ …    nothing else writes in between
+//! concurrent   T1 ■   ■■   ■■■C                                                  each request: resume, run, suspend
+//!              T2   ■    ■■    ■■■C │ sync T1, T2                                COMMIT: resume, and stay in the group
 //! ```
+//!
+//! No statement runs during a sync. So a group that committed as soon as it had a member would cost each request of an
+//! open transaction a sync. It waits for prompt clients instead, for a few syncs' time at most.
 //!
 //! The writer has a thread of its own. A caller that may block and finds it idle takes its lock, and does the work
 //! itself.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
-use super::format::FormatSwitch;
-use super::idempotency::answered_before;
+use super::group::MAX_MEMBERS;
 use super::intake::Intake;
-use super::job::{JobResult, TransactionAfter, WriteJob, WriterMessage};
-use super::leader::{Leader, outcome_unknown};
-use super::prepared::is_prepared;
-use super::run::{GroupAbort, RunMode, Runner, WriteTransaction};
-use super::{group, locks};
-use crate::codes;
-use crate::engine::sql::program::Outcome;
-use crate::engine::sql::stream::Settings;
+use super::job::{WriteJob, WriterMessage};
+use super::leader::Leader;
+use super::locks;
+use super::schedule::{Arrivals, Scheduler};
+use crate::engine::state::task::Task;
 use crate::engine::state::{Shared, lock};
-use crate::error::{Error, Kind};
 use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::text::Control;
 
-/// Numbers transactions across all writers of the process, for a stream can outlive the writer that it began with.
-static TRANSACTIONS: AtomicU64 = AtomicU64::new(0);
-
-/// The interactive transaction that has the writer.
-struct InteractiveTransaction {
-    id: u64,
-    transaction: WriteTransaction,
-    level: Level,
-    began: Instant,
-    used: Instant,
-}
-
-/// What writes a database: a group at a time, or an interactive transaction.
 pub(super) struct Writer {
-    pub leader: Box<dyn Leader>,
-    intake: Intake,
-    open: Option<InteractiveTransaction>,
+    scheduler: Scheduler,
+    /// Work within open transactions that waits for one which runs alone.
+    postponed: Vec<(u64, Task<dyn Leader>)>,
+    /// A group has committed while chores waited for a holder. They come before the next holder.
+    are_chores_late: bool,
     pub worked: Instant,
     renewed: Instant,
     flushed: Instant,
-    format_switch: FormatSwitch,
 }
 
 impl Writer {
@@ -57,25 +43,24 @@ impl Writer {
         // Inherited locks count their time from here.
         leader.shared().lock_time();
         lock(&leader.shared().readers).begin_listening();
-        let mut writer = Writer {
-            leader,
-            intake,
-            open: None,
+        let mut scheduler = Scheduler::new(leader, intake);
+        scheduler.note_prepared();
+        Writer {
+            scheduler,
+            postponed: Vec::new(),
+            are_chores_late: false,
             worked: now,
             renewed: now,
             flushed: now,
-            format_switch: FormatSwitch::default(),
-        };
-        writer.note_prepared();
-        writer
+        }
     }
 
-    /// A prepared database takes no other writes, so that its part still fits when the decision comes.
-    fn note_prepared(&mut self) {
-        let is_prepared = is_prepared(self.leader.store());
-        if std::mem::replace(&mut self.intake.is_prepared, is_prepared) != is_prepared {
-            *lock(&self.shared().coordination.prepared_since) = is_prepared.then(Instant::now);
-        }
+    pub fn into_leader(self) -> Box<dyn Leader> {
+        self.scheduler.leader
+    }
+
+    fn shared(&self) -> &Shared {
+        self.scheduler.leader.shared()
     }
 
     /// Takes in what has arrived and works it off; false at the end.
@@ -85,284 +70,259 @@ impl Writer {
         receiver: &Receiver<WriterMessage>,
     ) -> bool {
         if let Some(message) = first {
-            self.intake.take(message);
+            self.scheduler.intake.take(message);
         }
-        self.intake.take_all(receiver);
-        while let Some(job) = self.intake.continued.pop_front() {
-            self.continue_open(job);
-        }
-        for (id, work) in std::mem::take(&mut self.intake.within) {
-            if let Some(open) = self.open.as_mut().filter(|open| open.id == id) {
-                open.used = Instant::now();
-                work(self.leader.as_mut());
-            }
-        }
-        for id in std::mem::take(&mut self.intake.abandoned) {
-            if self.open.as_ref().is_some_and(|open| open.id == id) {
-                self.abandon_open();
-            }
-        }
-        if self.intake.closing {
-            return false;
-        }
-        self.expire();
-        if self.open.is_none() {
-            for task in self.intake.take_tasks() {
-                task(self.leader.as_mut());
-            }
-            self.note_prepared();
-            while let Some(job) = self.intake.urgent_jobs.pop_front() {
-                self.run_alone(job);
-            }
-            self.work(Some(receiver));
-        }
-        self.flush_and_renew();
-        true
+        self.work(Some(receiver));
+        !self.scheduler.intake.closing
     }
 
     pub fn end(&mut self, receiver: &Receiver<WriterMessage>) {
-        self.abandon_open();
-        let _ = self.leader.flush();
-        self.intake.take_all(receiver);
-        *lock(&self.shared().coordination.prepared_since) = None;
-        self.intake.refuse_all();
-    }
-
-    fn shared(&self) -> &Shared {
-        self.leader.shared()
+        let scheduler = &mut self.scheduler;
+        for id in scheduler.transactions.ids() {
+            scheduler.discard(id);
+        }
+        scheduler.end_group(None);
+        let _ = scheduler.leader.flush();
+        scheduler.intake.take_all(receiver);
+        *lock(&scheduler.leader.shared().coordination.prepared_since) = None;
+        scheduler.intake.refuse_all();
     }
 
     /// Whether a program may run on its caller's thread: no other client could share its sync.
     pub fn may_run_inline(&self, job: &WriteJob) -> bool {
+        let Scheduler { leader, intake, group, transactions, .. } = &self.scheduler;
         // What is flushed later needs the thread to wake up in time.
-        let durable = job.options.level > Level::Memory && !self.leader.has_unflushed();
-        durable && self.open.is_none() && self.intake.is_alone() && job.is_groupable
+        let durable = job.options.level > Level::Memory && !leader.has_unflushed();
+        durable
+            && job.is_plain()
+            && transactions.is_empty()
+            && group.is_empty()
+            && intake.is_alone()
     }
 
     /// Runs it on its caller's thread.
     pub fn run_for_caller(&mut self, job: Box<WriteJob>) {
-        let shared = self.leader.shared().clone();
+        let shared = self.scheduler.leader.shared().clone();
         shared.stop_on_panic("writer", || {
-            self.intake.queue.push_back(job);
+            self.scheduler.intake.queue.push_back(job);
             self.work(None);
-            self.flush_and_renew();
         });
+    }
+
+    /// Runs a short statement on its caller's thread, or gives the job back.
+    pub fn run_briefly(
+        &mut self,
+        job: Box<WriteJob>,
+        do_others_wait: bool,
+    ) -> Option<Box<WriteJob>> {
+        let shared = self.scheduler.leader.shared().clone();
+        let mut unrun = None;
+        shared.stop_on_panic("writer", || unrun = self.scheduler.run_briefly(job, do_others_wait));
+        unrun
     }
 
     /// When the writer has to act even if no message arrives.
     pub fn next_deadline(&self) -> Instant {
-        let deadlines = self.intake.queue.iter().map(|job| job.options.deadline);
-        match &self.open {
-            open if self.intake.is_due(open.is_some()) => Instant::now(),
-            // The lease and what is not flushed have to wait for it.
-            Some(open) => deadlines.fold(self.expires(open), Instant::min),
-            None => deadlines.fold(self.due(), Instant::min),
+        let Scheduler { intake, group, transactions, .. } = &self.scheduler;
+        let is_free = transactions.holder().is_none();
+        let has_work = intake.is_contended() || (group.is_empty() && intake.has_tasks());
+        if intake.has_news() || (is_free && has_work) {
+            return Instant::now();
+        }
+        let mut deadline = transactions.next_deadline(intake.is_contended());
+        if !group.is_empty() {
+            deadline = Some(self.group_waits_until().unwrap_or_else(Instant::now));
+        } else if is_free {
+            deadline = Some(deadline.map_or(self.chores_due(), |at| at.min(self.chores_due())));
+        }
+        let refusals = intake.queue.iter().map(|job| job.options.deadline);
+        refusals.fold(deadline.expect("a holder expires"), Instant::min)
+    }
+
+    /// Works until it has to wait, a group has committed, or time limits should be looked at again.
+    fn work(&mut self, arrivals: Arrivals<'_>) {
+        let groups_before = self.scheduler.groups_ended;
+        let mut has_worked = false;
+        if self.scheduler.group.is_undone() {
+            self.scheduler.end_group(arrivals);
+        }
+        for round in 0..2 * MAX_MEMBERS {
+            if let Some(receiver) = arrivals {
+                self.scheduler.intake.take_all(receiver);
+            }
+            has_worked |= self.serve_transactions(arrivals);
+            if self.scheduler.intake.closing && self.scheduler.group.is_empty() {
+                return;
+            }
+            // After the requests that have arrived, so that a slow sync makes no client look idle.
+            if round == 0 {
+                self.expire(arrivals);
+            }
+            if self.scheduler.groups_ended != groups_before {
+                self.are_chores_late = self.has_chores();
+            }
+            self.do_chores_if_due(arrivals);
+            if self.scheduler.groups_ended != groups_before && arrivals.is_some() {
+                break;
+            }
+            if let Some(job) = self.next_job() {
+                self.scheduler.run(job, arrivals);
+                has_worked = true;
+            } else if !self.linger_or_commit(arrivals) {
+                break;
+            }
+        }
+        // An empty group would keep SQLite's write lock.
+        if self.scheduler.group.is_empty() && self.scheduler.transactions.resident().is_none() {
+            self.scheduler.end_group(arrivals);
+            self.scheduler.switch_format_if_due();
+        }
+        if has_worked || self.scheduler.groups_ended != groups_before {
+            self.worked = Instant::now();
         }
     }
 
+    fn next_job(&mut self) -> Option<Box<WriteJob>> {
+        let Scheduler { intake, transactions, .. } = &mut self.scheduler;
+        if transactions.holder().is_some() || intake.is_prepared {
+            return None;
+        }
+        intake.queue.pop_front()
+    }
+
+    /// Nothing can run now. Returns false if the thread should sleep.
+    fn linger_or_commit(&mut self, arrivals: Arrivals<'_>) -> bool {
+        if self.scheduler.group.is_empty() {
+            return false;
+        }
+        if let Some(receiver) = arrivals {
+            if self.group_waits_until().is_some_and(|until| Instant::now() < until) {
+                return false;
+            }
+            let Scheduler { intake, group, transactions, .. } = &mut self.scheduler;
+            if transactions.holder().is_none()
+                && intake.more(receiver, group.len(), &mut group.linger_ends)
+            {
+                return true;
+            }
+        }
+        self.scheduler.end_group(arrivals);
+        true
+    }
+
+    /// Until when the members wait for open transactions; none if for none.
+    fn group_waits_until(&self) -> Option<Instant> {
+        let Scheduler { intake, group, transactions, .. } = &self.scheduler;
+        let has_urgent_task = transactions.holder().is_none() && intake.is_contended();
+        if has_urgent_task || intake.closing {
+            return None;
+        }
+        transactions.last_answered().map(|answered| group.waits_until(answered))
+    }
+
+    /// Takes what has arrived for open transactions. Returns whether a request was among it.
+    fn serve_transactions(&mut self, arrivals: Arrivals<'_>) -> bool {
+        let scheduler = &mut self.scheduler;
+        let has_requests = !scheduler.intake.continued.is_empty();
+        while let Some(mut job) = scheduler.intake.continued.pop_front() {
+            let id = job.transaction.expect("it continues one");
+            if let Err(end) = scheduler.transactions.admit(&mut job) {
+                scheduler.intake.answer(job, *end);
+            } else if job.program.is_only(Control::Rollback) {
+                scheduler.roll_back(id, job);
+            } else if scheduler.transactions.holder() == Some(id) {
+                scheduler.run(job, arrivals);
+            } else {
+                scheduler.intake.queue.push_back(job);
+            }
+        }
+        for id in std::mem::take(&mut scheduler.intake.abandoned) {
+            scheduler.discard(id);
+        }
+        self.postponed.append(&mut scheduler.intake.within);
+        for (id, work) in std::mem::take(&mut self.postponed) {
+            if !scheduler.transactions.touch(id) {
+                continue;
+            }
+            match scheduler.transactions.is_another_alone(id) {
+                true => self.postponed.push((id, work)),
+                false => work(scheduler.leader.as_mut()),
+            }
+        }
+        has_requests
+    }
+
+    fn expire(&mut self, arrivals: Arrivals<'_>) {
+        let scheduler = &mut self.scheduler;
+        let now = Instant::now();
+        let expiries = scheduler.transactions.expiries(scheduler.intake.is_contended());
+        let expired: Vec<u64> = expiries.filter(|(_, at)| now >= *at).map(|(id, _)| id).collect();
+        for id in expired {
+            scheduler.discard(id);
+            scheduler.intake.within.append(&mut self.postponed);
+        }
+        if let Some(id) = scheduler.transactions.release_lapsed(now)
+            && scheduler.transactions.journal(id).is_some_and(|journal| !journal.has_written())
+        {
+            scheduler.end_group(arrivals);
+            scheduler.transactions.return_to_readers(id, scheduler.leader.store());
+        }
+        scheduler.intake.refuse_late(now);
+    }
+
     /// When the lease has to be renewed, or something flushed.
-    fn due(&self) -> Instant {
+    fn chores_due(&self) -> Instant {
         let options = &self.shared().options;
         let renew = self.renewed + options.lease / 3;
-        match self.leader.has_unflushed() {
+        match self.scheduler.leader.has_unflushed() {
             true => renew.min(self.flushed + options.flush_every),
             false => renew,
         }
     }
 
-    fn expires(&self, open: &InteractiveTransaction) -> Instant {
-        let limits = &self.shared().options.limits;
-        let idle = match self.intake.is_contended() {
-            false => limits.idle_transaction,
-            true => limits.contended_idle_transaction,
-        };
-        let total = match open.transaction.is_migration {
-            true => limits.schema_statement.max(limits.total_transaction),
-            false => limits.total_transaction,
-        };
-        (open.used + idle).min(open.began + total)
+    fn has_chores(&self) -> bool {
+        self.scheduler.intake.has_tasks() || Instant::now() >= self.chores_due()
     }
 
-    fn expire(&mut self) {
-        let now = Instant::now();
-        if self.open.as_ref().is_some_and(|open| now >= self.expires(open)) {
-            self.abandon_open();
-        }
-        self.intake.refuse_late(now);
-    }
-
-    /// Works off what waits: groups, and whatever runs alone.
-    fn work(&mut self, receiver: Option<&Receiver<WriterMessage>>) {
-        if self.intake.queue.is_empty() {
+    /// Chores need the connection to themselves, so they wait for the holder and for the group.
+    fn do_chores_if_due(&mut self, arrivals: Arrivals<'_>) {
+        let is_between_groups = self.scheduler.group.is_empty() || self.are_chores_late;
+        if self.scheduler.transactions.holder().is_some() || !is_between_groups {
             return;
         }
-        self.switch_format_if_due();
-        while self.open.is_none()
-            && !self.intake.is_prepared
-            && let Some(job) = self.intake.queue.front()
-        {
-            let alone = match job.is_groupable {
-                true => group::run(self.leader.as_mut(), &mut self.intake, receiver),
-                false => self.intake.queue.pop_front().into_iter().collect(),
-            };
-            for job in alone {
-                self.run_alone(job);
-            }
-            self.switch_format_if_due();
-            if receiver.is_some() && self.intake.has_tasks() {
-                break;
-            }
+        self.are_chores_late = false;
+        if !self.has_chores() {
+            return;
         }
-        self.worked = Instant::now();
+        let scheduler = &mut self.scheduler;
+        scheduler.end_group(arrivals);
+        for task in scheduler.intake.take_tasks() {
+            task(scheduler.leader.as_mut());
+        }
+        scheduler.note_prepared();
+        while let Some(job) = scheduler.intake.urgent_jobs.pop_front() {
+            scheduler.run(job, arrivals);
+        }
+        scheduler.switch_format_if_due();
+        self.flush_and_renew();
     }
 
-    /// Runs a program alone; if it leaves a transaction open, the transaction keeps the writer.
-    fn run_alone(&mut self, job: Box<WriteJob>) {
-        if self.open.is_some() {
-            return self.intake.queue.push_back(job);
-        }
-        if let Some(answer) = answered_before(self.leader.as_mut(), &job) {
-            return self.intake.answer(job, answer);
-        }
-        if job.snapshot.as_ref().is_some_and(|seen| !seen.is_current(self.leader.store())) {
-            return self.intake.answer(job, Err(stale_snapshot()));
-        }
-        self.run_in(job, None);
-        self.note_prepared();
-    }
-
-    /// Goes on with the open transaction.
-    fn continue_open(&mut self, job: Box<WriteJob>) {
-        match self.open.take() {
-            Some(open) if Some(open.id) == job.transaction => self.run_in(job, Some(open)),
-            other => {
-                self.open = other;
-                self.intake.answer(job, Err(transaction_gone()));
-            }
-        }
-    }
-
-    fn run_in(&mut self, mut job: Box<WriteJob>, open: Option<InteractiveTransaction>) {
-        let (id, began, level) = match &open {
-            Some(open) => (open.id, open.began, open.level),
-            None => {
-                (TRANSACTIONS.fetch_add(1, Ordering::Relaxed), Instant::now(), job.options.level)
-            }
-        };
-        let mut transaction = open.map(|open| open.transaction);
-        let (leader, request) = (self.leader.as_mut(), job.options.request.as_ref());
-        let mut runner =
-            Runner::new(leader, &mut job.stream, &mut transaction, RunMode::Alone, level, request);
-        let ran = runner.program(&job.program, job.options.system.as_ref());
-        let is_aborted = runner.is_aborted;
-        let (receipt, room) = (runner.receipt, runner.room);
-        if transaction.is_none() {
-            self.reset_settings();
-        }
-        let answer = match ran {
-            Ok(steps) => {
-                let stream = std::mem::take(&mut job.stream);
-                let transaction = match transaction {
-                    Some(_) => TransactionAfter::Open(id),
-                    None if is_aborted => TransactionAfter::Aborted,
-                    None => TransactionAfter::None,
-                };
-                let outcome = Outcome { steps, receipt, share: room.into_share() };
-                Ok(JobResult { outcome, stream, transaction })
-            }
-            Err(interrupt) => {
-                transaction = None;
-                Err(self.stopped_by(interrupt))
-            }
-        };
-        *lock(&self.leader.shared().counters.writing_since) =
-            transaction.is_some().then_some(began);
-        self.open = transaction.map(|transaction| InteractiveTransaction {
-            id,
-            transaction,
-            level,
-            began,
-            used: Instant::now(),
-        });
-        self.intake.answer(job, answer);
-    }
-
-    fn reset_settings(&mut self) {
-        if let Err(error) = self.leader.replica().set_stream(Settings::default()) {
-            self.shared().storage_failed(&error);
-        }
-    }
-
-    fn stopped_by(&mut self, interrupt: GroupAbort) -> Error {
-        let _ = self.leader.store().rollback();
-        match interrupt {
-            GroupAbort::Stop(error) | GroupAbort::Lost(error) => {
-                self.shared().storage_failed(&error);
-                outcome_unknown(&error)
-            }
-            GroupAbort::Savepoints => {
-                Error::invalid(codes::SQLITE_INTERNAL, "a lone program asked for savepoints")
-            }
-        }
-    }
-
-    fn abandon_open(&mut self) {
-        if self.open.take().is_some() {
-            *lock(&self.leader.shared().counters.writing_since) = None;
-            if let Err(error) = self.leader.store().rollback() {
-                self.shared().storage_failed(&error);
-            }
-            self.reset_settings();
-        }
-    }
-
-    /// A prepared part is a body in the present format.
-    fn switch_format_if_due(&mut self) {
-        if self.open.is_none() && !self.intake.is_prepared {
-            self.format_switch.run_if_due(self.leader.as_mut());
-        }
-    }
-
-    /// Renews the lease and flushes, when it is time.
     fn flush_and_renew(&mut self) {
-        if self.open.is_some() {
-            return;
-        }
-        self.switch_format_if_due();
+        let leader = self.scheduler.leader.as_mut();
         let now = Instant::now();
-        if self.leader.has_unflushed() && now >= self.flushed + self.shared().options.flush_every {
+        if leader.has_unflushed() && now >= self.flushed + leader.shared().options.flush_every {
             self.flushed = now;
-            if let Err(error) = self.leader.flush() {
+            if let Err(error) = leader.flush() {
                 tracing::warn!(%error, "could not flush");
             }
         }
-        if now >= self.renewed + self.shared().options.lease / 3 {
+        if now >= self.renewed + leader.shared().options.lease / 3 {
             self.renewed = now;
-            if let Err(error) = self.leader.renew() {
+            if let Err(error) = leader.renew() {
                 tracing::warn!(%error, "could not renew the lease");
-            } else if let Err(error) = locks::sweep(self.leader.as_mut()) {
+            } else if let Err(error) = locks::sweep(leader) {
                 tracing::warn!(%error, "could not delete expired locks");
             }
         }
     }
-}
-
-fn stale_snapshot() -> Error {
-    Error::new(
-        Kind::Conflict,
-        codes::SQLITE_BUSY,
-        "others have written since this transaction began to read",
-    )
-    .with_extended("SQLITE_BUSY_SNAPSHOT")
-    .hint("roll back and begin again, with BEGIN IMMEDIATE if it is going to write")
-}
-
-/// The error of a request within a transaction that was idle for too long.
-pub(crate) fn transaction_gone() -> Error {
-    Error::new(
-        Kind::Conflict,
-        codes::TRANSACTION_TIMEOUT,
-        "the transaction was idle or open for too long, and was rolled back",
-    )
-    .hint("roll back, and begin it again; keep transactions short")
 }

@@ -2,9 +2,9 @@
 //!
 //! The WAL is restarted in place, not truncated: syncing allocated blocks writes no file-system metadata.
 
-use std::cell::Cell;
-use std::ffi::{c_char, c_int, c_void};
-use std::path::Path;
+use std::cell::{Cell, RefCell};
+use std::ffi::{CStr, c_char, c_int, c_void};
+use std::path::{Path, PathBuf};
 use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use super::codes::from_rusqlite;
 use super::meta::state;
 use super::raw::Db;
 use super::{SqliteStore, connection};
+use crate::background::Background;
 use crate::change::Position;
 use crate::codes;
 use crate::error::Result;
-use crate::store::disk::Disk;
+use crate::store::disk::{Disk, FileId};
 
 /// How long the last step waits for readers of old snapshots: commits wait with it.
 const READER_TIMEOUT: Duration = Duration::from_millis(10);
@@ -28,21 +29,81 @@ const PASSES: usize = 4;
 /// The first step ends once a pass copies fewer pages than this.
 const MAX_REMAINING_PAGES: i64 = 256;
 
+/// A store that checkpoints by itself begins at so many pages. At four times as many, commits wait for the first step.
+const AUTOMATIC_PAGES: u64 = 4000;
+
 /// How far the write-ahead log has grown, as SQLite tells after each commit.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct WalLength {
     pages: Cell<u64>,
+    automatic: RefCell<Option<AutomaticCheckpoints>>,
+}
+
+/// Takes the place of SQLite's own, which copy all pages within a commit.
+struct AutomaticCheckpoints {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    identity: Option<FileId>,
+    stage: Stage,
+}
+
+enum Stage {
+    Growing,
+    FirstStep(Background),
+    /// Each commit copies what is left, until no reader keeps the log from starting over.
+    LastStep,
+}
+
+impl AutomaticCheckpoints {
+    /// As with SQLite's own, a checkpoint that fails loses nothing, and is tried again.
+    fn after_commit(&mut self, db: Db, pages: u64) {
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Growing) {
+            _ if pages < AUTOMATIC_PAGES => Stage::Growing,
+            Stage::Growing => self.begin().map_or(Stage::LastStep, Stage::FirstStep),
+            Stage::FirstStep(thread) if !thread.is_finished() && pages < 4 * AUTOMATIC_PAGES => {
+                Stage::FirstStep(thread)
+            }
+            // Dropping the thread waits for it.
+            _ => Stage::LastStep,
+        };
+        if let Stage::LastStep = self.stage {
+            // SAFETY: SQLite's own hook makes this call at this point.
+            unsafe { ffi::sqlite3_wal_checkpoint(db.0, c"main".as_ptr()) };
+        }
+    }
+
+    /// The thread has connections only while it works, for a node may have thousands of idle databases.
+    fn begin(&self) -> std::io::Result<Background> {
+        let disk = self.disk.clone();
+        let path = self.path.clone();
+        let identity = self.identity;
+        Background::spawn("syncline-checkpoint", move |_| {
+            // Another file at the path must not get this one's log.
+            let is_in_place = || disk.identity(&path).ok() == Some(identity);
+            if is_in_place()
+                && let Ok(mut checkpointer) = Checkpointer::open(&disk, &path)
+                && is_in_place()
+            {
+                let _ = checkpointer.pass();
+            }
+        })
+    }
 }
 
 unsafe extern "C" fn on_commit(
     context: *mut c_void,
-    _: *mut ffi::sqlite3,
-    _: *const c_char,
+    db: *mut ffi::sqlite3,
+    schema: *const c_char,
     pages: c_int,
 ) -> c_int {
-    // SAFETY: the context is the boxed LogLength of this connection.
-    let length = unsafe { &*context.cast::<WalLength>() };
-    length.pages.set(u64::try_from(pages).unwrap_or(0));
+    // SAFETY: the context is the boxed WalLength of this connection, and the name is NUL-terminated.
+    let (length, schema) = unsafe { (&*context.cast::<WalLength>(), CStr::from_ptr(schema)) };
+    if schema == c"main" {
+        length.pages.set(u64::try_from(pages).unwrap_or(0));
+        if let Some(automatic) = length.automatic.borrow_mut().as_mut() {
+            automatic.after_commit(Db(db), length.pages.get());
+        }
+    }
     ffi::SQLITE_OK
 }
 
@@ -110,6 +171,26 @@ pub(crate) fn position_without_log(disk: &dyn Disk, path: &Path) -> Result<Posit
 }
 
 impl SqliteStore {
+    /// From now on the store checkpoints its log by itself.
+    pub(crate) fn checkpoint_by_itself(&self) -> Result<()> {
+        // A long read makes the log grow. The limit, twice its usual size, shrinks it afterwards.
+        self.db.execute_batch("PRAGMA journal_size_limit = 33554432")?;
+        self.wal_length.automatic.replace(Some(AutomaticCheckpoints {
+            identity: self.disk.identity(&self.path).ok().flatten(),
+            disk: self.disk.clone(),
+            path: self.path.clone(),
+            stage: Stage::Growing,
+        }));
+        Ok(())
+    }
+
+    /// Waits for an automatic checkpoint that is under way, and so for its connections to close.
+    pub(super) fn wait_for_checkpoint(&self) {
+        if let Some(automatic) = self.wal_length.automatic.borrow_mut().as_mut() {
+            automatic.stage = Stage::Growing;
+        }
+    }
+
     /// The length of the WAL.
     pub(crate) fn log_pages(&self) -> u64 {
         self.wal_length.pages.get()
@@ -118,6 +199,7 @@ impl SqliteStore {
     /// Runs the last step and restarts the WAL, or truncates it if `shrink` is set. Readers can prevent that until the
     /// next checkpoint. Returns whether the whole WAL is synced to the main file.
     pub(crate) fn checkpoint_rest(&mut self, shrink: bool) -> Result<bool> {
+        self.wait_for_checkpoint();
         self.connection.busy_timeout(READER_TIMEOUT).map_err(from_rusqlite)?;
         let mode = if shrink { "TRUNCATE" } else { "RESTART" };
         let mut complete = false;

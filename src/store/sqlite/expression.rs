@@ -50,7 +50,7 @@ impl Evaluator {
 
     pub fn evaluate(&mut self, expression: &str, older: &Value, newer: &Value) -> Result<Value> {
         let (statement, mut result) = (self.prepare(expression)?, Value::Null);
-        statement.reset_step_count();
+        statement.take_step_count();
         let ran = statement.rows(&[older.as_ref(), newer.as_ref()], |row| {
             row.value(0).map(|value| result = value.to_owned())
         });

@@ -67,6 +67,7 @@ pub use client::Row;
 
 pub(crate) use checkpoint::{Checkpointer, WalLength};
 pub(crate) use client::authorizer::{check_name, only_reads};
+pub(crate) use client::chance::Chance;
 pub(crate) use client::functions::Context;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
@@ -78,8 +79,9 @@ pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use schema::layout::layout_columns;
 pub(crate) use vacuum::CHECKPOINT_TRIES;
+pub(crate) use write::generated_keys::GeneratedKeys;
 pub(crate) use write::group::{Point, broken_key};
-pub(crate) use write::run::StatementFailure;
+pub(crate) use write::run::{Draws, StatementFailure};
 pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};
 
 use crate::change::{Lineage, Position, Tag, Version};
@@ -118,6 +120,7 @@ pub struct SqliteStore {
     rows: Box<write::keyed_table::RowAccess>,
     /// Set while this copy is one of many writers.
     pub(crate) writer_share: Option<WriterShare>,
+    pub(crate) reservations: write::generated_keys::Reservations,
     pub(crate) client: StatementRunner,
     db: Db,
     connection: Connection,
@@ -180,13 +183,6 @@ impl SqliteStore {
         connection::set_client_mode(self.db, false)
     }
 
-    /// Enables SQLite's automatic checkpoints, for copies that take no client writes.
-    pub(crate) fn checkpoint_by_itself(&self) -> Result<()> {
-        // A long read makes the log grow. The limit, twice its usual size, shrinks it afterwards.
-        self.db
-            .execute_batch("PRAGMA wal_autocheckpoint = 4000; PRAGMA journal_size_limit = 33554432")
-    }
-
     /// Makes statements fail if the backing store would refuse their changes.
     pub(crate) fn set_refusals(&mut self, refusals: Arc<dyn Refusals>) {
         self.capture.set_refusals(self.db, refusals, &self.schema);
@@ -199,6 +195,7 @@ impl SqliteStore {
 
     /// Leaves everything in the main file, so that it can be moved. Fails if another connection has it open.
     pub(crate) fn close_without_log(self) -> Result<()> {
+        self.wait_for_checkpoint();
         self.db.execute_batch("PRAGMA journal_mode = DELETE")
     }
 

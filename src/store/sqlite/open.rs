@@ -84,6 +84,7 @@ impl SqliteStore {
             is_vacuum_due: false,
             rows: Default::default(),
             writer_share: None,
+            reservations: Default::default(),
             group: None,
             unit: None,
             path: path.to_owned(),

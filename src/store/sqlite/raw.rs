@@ -3,7 +3,7 @@
 //! `rusqlite::Statement` borrows its connection, so a struct cannot own both. A [`RawStatement`] does not borrow; its
 //! owner must drop it before the connection.
 
-use std::ffi::{CStr, c_int};
+use std::ffi::{CStr, c_int, c_void};
 use std::ptr;
 
 use rusqlite::ffi;
@@ -111,6 +111,17 @@ impl Db {
         if rc == ffi::SQLITE_OK { Ok(()) } else { Err(self.error(rc)) }
     }
 
+    /// Sets one of the hooks of `hooks.c`, until the guard is dropped.
+    ///
+    /// # Safety
+    ///
+    /// `data` must be what the hook of this name expects, and stay valid while the guard lives.
+    pub unsafe fn set_hook(self, name: &'static CStr, data: *mut c_void) -> Result<HookGuard> {
+        // SAFETY: the name is NUL-terminated, and SQLite copies it.
+        let rc = unsafe { ffi::sqlite3_set_clientdata(self.0, name.as_ptr(), data, None) };
+        if rc == ffi::SQLITE_OK { Ok(HookGuard { db: self, name }) } else { Err(self.error(rc)) }
+    }
+
     pub fn execute_batch(self, sql: &str) -> Result<()> {
         let mut rest = sql;
         while let (Some(mut stmt), tail) = RawStatement::prepare(self, rest, false)? {
@@ -175,6 +186,20 @@ impl Db {
 
     pub fn execute(self, sql: &str, args: &[ValueRef<'_>]) -> Result<()> {
         self.query(sql, args, |_| Ok(()))
+    }
+}
+
+pub(crate) struct HookGuard {
+    db: Db,
+    name: &'static CStr,
+}
+
+impl Drop for HookGuard {
+    fn drop(&mut self) {
+        // SAFETY: null removes the hook, which cannot fail.
+        unsafe {
+            ffi::sqlite3_set_clientdata(self.db.0, self.name.as_ptr(), ptr::null_mut(), None)
+        };
     }
 }
 
@@ -376,10 +401,12 @@ impl RawStatement {
         unsafe { ffi::sqlite3_stmt_status(self.stmt, ffi::SQLITE_STMTSTATUS_REPREPARE, 1) != 0 }
     }
 
-    /// A progress handler counts a statement's steps over all its runs, up to this call.
-    pub fn reset_step_count(&mut self) {
+    /// The steps of SQLite's virtual machine since the last call. A progress handler counts from that call, too.
+    pub fn take_step_count(&mut self) -> u64 {
         // SAFETY: plain getter, which sets its counter back.
-        unsafe { ffi::sqlite3_stmt_status(self.stmt, ffi::SQLITE_STMTSTATUS_VM_STEP, 1) };
+        let steps =
+            unsafe { ffi::sqlite3_stmt_status(self.stmt, ffi::SQLITE_STMTSTATUS_VM_STEP, 1) };
+        u64::from(steps.cast_unsigned())
     }
 
     /// Whether it is EXPLAIN or EXPLAIN QUERY PLAN.

@@ -14,11 +14,16 @@ const SCHEMA: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS entries (transfer)",
 ];
 
+/// So many clients move money between the same two databases through one node, so that their transactions join.
+const JOINING: usize = 4;
+
 /// One database pays, and one or two receive. Returns their numbers too.
-fn transfer(id: i64, chance: &mut Random) -> (Vec<usize>, Json) {
+fn transfer(id: i64, is_joining: bool, chance: &mut Random) -> (Vec<usize>, Json) {
     let (from, payees, amount) = (chance.below(4), 1 + chance.below(2), chance.below(40) as i64);
-    let (involved, mut body): (Vec<_>, _) =
-        ((from..=from + payees).map(|d| d % 4).collect(), json!({}));
+    let (from, payees) = if is_joining { (from % 2, 1) } else { (from, payees) };
+    let databases = if is_joining { 2 } else { 4 };
+    let involved: Vec<_> = (from..=from + payees).map(|d| d % databases).collect();
+    let mut body = json!({});
     for &d in &involved {
         let change = if d == from { -amount * payees as i64 } else { amount };
         let update = format!(
@@ -56,7 +61,8 @@ fn the_bank_keeps_its_money(preset: &'static str, kills: usize) {
     );
     let client = |client: usize, turn: usize| {
         let id = (turn * 10 + client) as i64;
-        let ((involved, body), mut node) = (transfer(id, &mut chance.lock().unwrap()), client);
+        let (involved, body) = transfer(id, client < JOINING, &mut chance.lock().unwrap());
+        let mut node = client.max(JOINING);
         let is_committed = retry("a transfer ends", || {
             node += 1;
             match http(
@@ -72,7 +78,7 @@ fn the_bank_keeps_its_money(preset: &'static str, kills: usize) {
         });
         done.lock().unwrap().extend(is_committed.then_some((id, involved)));
     };
-    under_load(3, client, || {
+    under_load(JOINING + 3, client, || {
         for round in 0..kills {
             let victim = trio.leader(DATABASES[round % 4]);
             kill_and_restart(&mut trio, victim);

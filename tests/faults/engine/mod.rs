@@ -1,4 +1,5 @@
-//! The library on disks that fail or lose power.
+//! The library on disks that fail or lose power, and under clients that race.
 
 mod failing_disk;
+mod interleaved;
 mod power_loss;

@@ -104,7 +104,12 @@ fn write(database: &Database, thread: i64, seed: u64, known: &Known) {
                 }
             }
             Err(error) => {
-                let expected = ["OUTCOME_UNKNOWN", "STORAGE_FAILED", "SQL_PARSE_ERROR"];
+                let expected = [
+                    "OUTCOME_UNKNOWN",
+                    "STORAGE_FAILED",
+                    "SQL_PARSE_ERROR",
+                    "TRANSACTION_ROLLED_BACK",
+                ];
                 assert!(expected.contains(&error.code()), "{error:?}");
                 return;
             }
@@ -140,7 +145,7 @@ fn put(
         Ok(outcome) => Ok(outcome.receipt),
         Err(error) => Err(error),
     };
-    let receipt = match chance.below(4) {
+    let receipt = match chance.below(5) {
         0 => {
             let steps = [
                 Statement::new("BEGIN", []),
@@ -151,8 +156,10 @@ fn put(
             let steps = steps.map(|statement| Step { statement, condition: None });
             send(Program { steps: steps.into() })?
         }
-        1 => {
-            send(program(&["BEGIN IMMEDIATE"]))?;
+        1 | 2 => {
+            send(program(&[chance.pick(&["BEGIN IMMEDIATE", "BEGIN CONCURRENT"])]))?;
+            let own = with_arguments("SELECT value FROM a WHERE slot = ?1", [Value::Integer(slot)]);
+            send(own)?;
             send(with_arguments(upsert, arguments()))?;
             send(program(&["COMMIT"]))?
         }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use syncline::change::RequestId;
+use syncline::change::{RequestId, Value};
 use syncline::engine::{
     Condition, Coordinator, Database, DatabaseOptions, Outcome, RequestOptions, Statement,
     StepOutcome, TransactionPart,
@@ -369,4 +369,99 @@ fn locks_and_transactions_work_on_postgresql() {
     let shop = open();
     assert_eq!(shop.databases[0].locks().unwrap().len(), 1);
     repeats_have_no_second_effect(&shop);
+}
+
+impl Shop {
+    /// Runs the transactions so that all wait in one line, behind one that writes the row 0 of `a`, `b` and `c`.
+    fn run_in_line(
+        &self,
+        all: Vec<(Vec<TransactionPart>, Option<u64>)>,
+    ) -> Vec<Result<Vec<Outcome>>> {
+        let first =
+            ["a", "b", "c"].map(|name| part(name, &["REPLACE INTO t VALUES (0, 0)"])).into();
+        let mut blocker = self.databases[0].session();
+        ok(&mut blocker, &["BEGIN IMMEDIATE"]);
+        let run = |(parts, key): (Vec<TransactionPart>, Option<u64>)| async move {
+            let request = key.map(|sequence| RequestId { client: "c".into(), sequence });
+            self.coordinator.run(&parts, &RequestOptions { request, ..Default::default() }).await
+        };
+        let mut outcomes = self.runtime.block_on(async {
+            let all = [(first, None)].into_iter().chain(all).map(|it| Box::pin(run(it)));
+            let mut all: Vec<_> = all.collect();
+            for future in &mut all {
+                assert!(future.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            }
+            drop(blocker);
+            futures_util::future::join_all(all).await
+        });
+        outcomes.remove(0).unwrap();
+        outcomes
+    }
+}
+
+/// Inserts the row `id` everywhere, except that it fails in `failing`.
+fn insert_everywhere(id: u64, failing: &str) -> Vec<TransactionPart> {
+    let insert = format!("INSERT INTO t VALUES ({id}, last_insert_rowid()) RETURNING id, n");
+    let parts = ["a", "b", "c"].map(|name| match name == failing {
+        true => part(name, &[&insert, "INSERT INTO t VALUES (0, 0)"]),
+        false => part(name, &[&insert]),
+    });
+    parts.into()
+}
+
+fn first_rows(outcomes: &[Outcome]) -> Vec<Vec<Value>> {
+    let first_row = |outcome: &Outcome| match &outcome.steps[0] {
+        StepOutcome::Done(result) => result.rows[0].clone(),
+        other => panic!("{other:?}"),
+    };
+    outcomes.iter().map(first_row).collect()
+}
+
+#[test]
+fn transactions_that_wait_together_share_their_commits_and_keep_their_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let shop = Shop::open(dir.path());
+    let all = || (1..=10).map(|id| (insert_everywhere(id, ""), Some(id))).collect();
+    let before = shop.databases[2].position().version.0;
+    // The second time, each key has come before.
+    for _ in 0..2 {
+        for (id, outcomes) in (1..).zip(shop.run_in_line(all())) {
+            let outcomes = outcomes.unwrap();
+            assert_eq!(first_rows(&outcomes), vec![[id, 0].map(Value::Integer); 3]);
+            for (database, outcome) in shop.databases.iter().zip(&outcomes) {
+                assert!(outcome.receipt.unwrap().version <= database.position().version);
+            }
+        }
+        assert_eq!(shop.counts(), [11; 3]);
+    }
+    assert_eq!(shop.databases[2].position().version.0, before + 3, "two in front, and one for all");
+    shop.databases.iter().for_each(|it| assert_proved(it, it.position()));
+}
+
+#[test]
+fn a_member_that_fails_anywhere_is_taken_out_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let shop = Shop::open(dir.path());
+    let failing = ["", "a", "", "b", "c", "", "c"];
+    let mut all: Vec<_> =
+        (1..).zip(failing).map(|(id, it)| (insert_everywhere(id, it), Some(id))).collect();
+    // The same transaction again, with its key, and then another one with that key.
+    all.push((insert_everywhere(1, ""), Some(1)));
+    all.push((insert_everywhere(9, ""), Some(1)));
+    let codes: Vec<&str> = shop
+        .run_in_line(all)
+        .iter()
+        .map(|it| it.as_ref().map_or_else(|error| error.code(), |_| ""))
+        .collect();
+    let refused = "SQLITE_CONSTRAINT";
+    assert_eq!(
+        codes,
+        ["", refused, "", refused, refused, "", refused, "", "IDEMPOTENCY_KEY_REUSED"]
+    );
+    assert_eq!(shop.counts(), [4; 3]);
+    for database in &shop.databases {
+        let ids = rows(&mut database.session(), "SELECT id FROM t");
+        assert_eq!(ids, [0, 1, 3, 6].map(|id| [Value::Integer(id)]));
+        assert_proved(database, database.position());
+    }
 }

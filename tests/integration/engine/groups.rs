@@ -5,10 +5,7 @@
 //! transaction, so that they really share a group. Afterwards each of the fifty is there once, in the
 //! rows and in the log: a reader that applies the log ends with the same digest.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -29,13 +26,9 @@ fn together(writer: &Database, jobs: Vec<(Program, RequestOptions)>) -> Vec<Answ
     let mut blocker = writer.session();
     ok(&mut blocker, &["BEGIN IMMEDIATE"]);
     let mut sessions: Vec<Session> = jobs.iter().map(|_| writer.session()).collect();
-    let mut waiting: Vec<Pin<Box<dyn Future<Output = Answer> + '_>>> = Vec::new();
+    let mut waiting = Vec::new();
     for (session, (program, options)) in sessions.iter_mut().zip(&jobs) {
-        let mut running: Pin<Box<dyn Future<Output = Answer>>> =
-            Box::pin(session.run(program.clone(), options));
-        let polled = running.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        assert!(matches!(polled, Poll::Pending), "it waits for the writer");
-        waiting.push(running);
+        waiting.push(queued(session, program.clone(), options));
     }
     ok(&mut blocker, &["COMMIT"]);
     waiting.into_iter().map(wait).collect()

@@ -1,6 +1,7 @@
 //! The library: a writer and its readers in this process.
 
 mod callers;
+mod concurrent;
 mod demotion;
 mod groups;
 mod held;
@@ -13,5 +14,6 @@ mod replaced_copies;
 mod restored_at_start;
 mod restores;
 mod retries;
+mod shared_syncs;
 mod transactions;
 mod verify;

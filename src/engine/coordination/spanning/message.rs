@@ -14,6 +14,7 @@ use crate::engine::sql::program::{Condition, Step, StepOutcome};
 use crate::engine::write::prepared::PreparedId;
 use crate::error::{Error, Result};
 use crate::store::sqlite::{Arguments, Statement, StatementResult};
+use crate::transport::message::if_sent;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct PhaseRequest {
@@ -41,14 +42,35 @@ pub(crate) enum Phase {
     Finish { id: PreparedId, commit: bool },
     /// Writes nothing: waits until the database is not prepared, and looks up the key.
     Recall,
+    /// As `Prepare`, for several transactions. The first participant leaves out those that fail. A later one then
+    /// prepares nothing. Release 0.2.0 refuses this and the next phase with `REQUEST_INVALID`.
+    PrepareJointly { members: Vec<JointMember>, decider: String, is_first: bool },
+    /// As `Decide`, for several transactions. If one fails, or its key came before, it writes nothing.
+    DecideJointly { members: Vec<JointMember>, prepared: Vec<PreparedId> },
+}
+
+/// What one of several transactions does in a database. Only the decider gets `key` and `earlier`.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct JointMember {
+    pub steps: Vec<PartStep>,
+    pub key: Option<(RequestId, String)>,
+    pub earlier: Vec<StepResult>,
 }
 
 impl Phase {
+    pub fn runs_statements(&self) -> bool {
+        use Phase::{Decide, DecideJointly, Prepare, PrepareJointly};
+        matches!(
+            self,
+            Prepare { .. } | Decide { .. } | PrepareJointly { .. } | DecideJointly { .. }
+        )
+    }
+
     /// The databases that it affects, beside the one at which it runs.
     pub fn databases(&self) -> Vec<&str> {
         match self {
-            Phase::Prepare { decider, .. } => vec![decider],
-            Phase::Decide { prepared, .. } => {
+            Phase::Prepare { decider, .. } | Phase::PrepareJointly { decider, .. } => vec![decider],
+            Phase::Decide { prepared, .. } | Phase::DecideJointly { prepared, .. } => {
                 prepared.iter().map(|id| id.database.as_str()).collect()
             }
             Phase::Confirm(id) | Phase::Inquire(id) | Phase::Finish { id, .. } => {
@@ -66,10 +88,13 @@ pub(crate) struct PhaseReply {
     pub results: Vec<StepResult>,
     /// The answer to `Prepare`.
     pub prepared: Option<PreparedId>,
-    /// The answer to `Inquire`.
+    /// The answer to `Inquire` and to `DecideJointly`.
     pub is_committed: bool,
     /// The key came before, and `results` are those of the whole transaction.
     pub is_repeated: bool,
+    /// The places of the members of a joint phase that have failed. `results` has the steps of the others.
+    #[serde(deserialize_with = "if_sent")]
+    pub failed_members: Option<Vec<usize>>,
 }
 
 /// A statement with its condition, which names only steps of the same part.

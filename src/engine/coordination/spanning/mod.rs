@@ -23,7 +23,9 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `plan` | pure: the order of the parts, and the conditions between them |
-//! | `commit` | the coordinator's steps |
+//! | `round` | the coordinator's steps |
+//! | `commit`, `joint` | a round for one transaction; for several, which share its three commits |
+//! | `line` | which transactions join |
 //! | `message`, `route` | the phases, and their way to a database's leader |
 //! | `participant` | what a leader does in each phase |
 //! | `recover` | finishes a part without its coordinator |
@@ -37,10 +39,13 @@
 //! failover that loses acknowledged writes: these take back the parts of one database alone.
 
 mod commit;
+mod joint;
+mod line;
 mod message;
 mod participant;
 mod plan;
 mod recover;
+mod round;
 mod route;
 
 use std::sync::Arc;
@@ -50,6 +55,7 @@ use crate::engine::database::Database;
 use crate::engine::database::session::{RequestOptions, Session};
 use crate::engine::sql::program::Outcome;
 use crate::error::Result;
+use line::Lines;
 pub(crate) use message::{Phase, PhaseRequest};
 pub use plan::TransactionPart;
 pub(crate) use recover::ensure_awaits;
@@ -60,14 +66,17 @@ use route::{Router, ThisNode};
 ///
 /// While it lives, it also finishes the transactions that a crash or a dropped future has left prepared.
 #[derive(Clone)]
-pub struct Coordinator(Arc<Router>);
+pub struct Coordinator {
+    router: Arc<Router>,
+    lines: Arc<Lines>,
+}
 
 impl Coordinator {
     /// The databases may have any role. Panics outside a Tokio runtime.
     pub fn start(databases: impl IntoIterator<Item = Database>) -> Coordinator {
         let router = Arc::new(Router::new(databases.into_iter()));
         tokio::spawn(recover::watch(Arc::downgrade(&router)));
-        Coordinator(router)
+        Coordinator { router, lines: Arc::default() }
     }
 
     /// Commits all parts or none, and returns an outcome for each. Only after `OUTCOME_UNKNOWN` can either be true.
@@ -78,22 +87,22 @@ impl Coordinator {
         parts: &[TransactionPart],
         options: &RequestOptions,
     ) -> Result<Vec<Outcome>> {
-        self.run_for(&ThisNode, parts, options).await
+        self.run_for(Arc::new(ThisNode), parts, options).await
     }
 
     pub(crate) async fn run_for(
         &self,
-        requester: &dyn Requester,
+        requester: Arc<dyn Requester>,
         parts: &[TransactionPart],
         options: &RequestOptions,
     ) -> Result<Vec<Outcome>> {
-        commit::run(&self.0, requester, parts, options).await
+        line::run(&self.router, &self.lines, requester, parts, options).await
     }
 
     /// Ends a [prepared transaction](crate::engine::PreparedTransaction) as its decider says, and returns whether it was
     /// committed. If the decider gives no answer, `fallback` decides for this database alone.
     pub async fn end(&self, database: &str, id: i64, fallback: Option<bool>) -> Result<bool> {
-        self.end_for(&ThisNode, self.0.database(database)?, id, fallback).await
+        self.end_for(&ThisNode, self.router.database(database)?, id, fallback).await
     }
 
     pub(crate) async fn end_for(
@@ -105,7 +114,7 @@ impl Coordinator {
     ) -> Result<bool> {
         match database.blocking(Database::prepared).await? {
             Some(row) if row.id.version == id => {
-                recover::end(&self.0, requester, database, row, fallback).await
+                recover::end(&self.router, requester, database, row, fallback).await
             }
             _ => Err(message::not_prepared(id)),
         }
@@ -118,7 +127,7 @@ impl Coordinator {
         session: Session,
         request: PhaseRequest,
     ) -> Vec<u8> {
-        let reply = self.0.run_here(database, session, Arc::new(request)).await;
+        let reply = self.router.run_here(database, session, Arc::new(request)).await;
         let reply = reply.map_err(|error| Fault::from(&error));
         postcard::to_stdvec(&reply).expect("it is plain data")
     }

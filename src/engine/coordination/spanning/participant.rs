@@ -6,19 +6,22 @@
 use std::sync::Arc;
 
 use super::message::{
-    PartStep, Phase, PhaseReply, PhaseRequest, StepResult, aborted, invalid, not_prepared,
-    outcome_of, result_of,
+    JointMember, PartStep, Phase, PhaseReply, PhaseRequest, StepResult, aborted, invalid,
+    not_prepared, outcome_of, result_of,
 };
 use crate::codes;
 use crate::engine::coordination::system_write::{SystemCall, SystemOutcome};
 use crate::engine::database::Database;
 use crate::engine::database::session::{RequestOptions, Session};
-use crate::engine::sql::program::StepOutcome;
+use crate::engine::sql::journal::is_from_sql;
+use crate::engine::sql::program::{Program, StepOutcome};
+use crate::engine::write::idempotency::{IdempotentRequest, StoredAnswers};
 use crate::engine::write::job::Schedule;
 use crate::engine::write::prepared::{PreparedId, decide, find, finish, prepare};
 use crate::engine::write::run::Runner;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::StatementKind;
+use crate::store::sqlite::{Statement, StatementResult};
 
 /// A prepared part is stored as one row.
 const MAX_PART_BYTES: usize = 8 << 20;
@@ -41,7 +44,7 @@ pub(super) async fn answer(
     let schedule = match request.phase {
         // These end the wait of a prepared database, so they must not queue behind the writes that it blocks.
         Phase::Confirm(_) | Phase::Inquire(_) | Phase::Finish { .. } => Schedule::Urgent,
-        Phase::Prepare { .. } | Phase::Decide { .. } | Phase::Recall => Schedule::Alone,
+        _ => Schedule::Alone,
     };
     let call = SystemCall { session, schedule, options, description };
     let (outcome, position) =
@@ -70,7 +73,7 @@ fn run(runner: &mut Runner<'_>, phase: &Phase) -> Result<PhaseReply> {
             let outcomes = run_steps(runner, steps)?;
             record_commit(runner, prepared)?;
             if runner.request.is_some() {
-                store_results(runner, earlier, &outcomes);
+                store_results(&mut runner.answers, earlier, &outcomes);
             }
             reply.results = outcomes.into_iter().map(result_of).collect();
         }
@@ -85,6 +88,18 @@ fn run(runner: &mut Runner<'_>, phase: &Phase) -> Result<PhaseReply> {
         }
         Phase::Finish { id, commit } => finish(runner.leader.store(), id, *commit)?,
         Phase::Recall => {}
+        Phase::PrepareJointly { members, decider, is_first } => {
+            let may_leave_out = if *is_first { members.len().saturating_sub(1) } else { 0 };
+            if run_members(runner, members, may_leave_out, &mut reply)? {
+                reply.prepared = Some(store_as_prepared(runner, decider)?);
+            }
+        }
+        Phase::DecideJointly { members, prepared } => {
+            reply.is_committed = run_members(runner, members, 0, &mut reply)?;
+            if reply.is_committed {
+                record_commit(runner, prepared)?;
+            }
+        }
     }
     Ok(reply)
 }
@@ -103,13 +118,73 @@ fn record_commit(runner: &mut Runner<'_>, prepared: &[PreparedId]) -> Result<()>
 }
 
 /// Stores the results of all parts under the idempotency key, in the order in which the parts ran.
-fn store_results(runner: &mut Runner<'_>, earlier: &[StepResult], own: &[StepOutcome]) {
+fn store_results(answers: &mut StoredAnswers, earlier: &[StepResult], own: &[StepOutcome]) {
     for result in earlier {
-        runner.answers.push(&outcome_of(result.clone()));
+        answers.push(&outcome_of(result.clone()));
     }
     for outcome in own {
-        runner.answers.push(outcome);
+        answers.push(outcome);
     }
+}
+
+/// Runs all members, so that one reply names all that fail. If more than `may_leave_out` do, it undoes the others too, and
+/// returns false.
+fn run_members(
+    runner: &mut Runner<'_>,
+    members: &[JointMember],
+    may_leave_out: usize,
+    reply: &mut PhaseReply,
+) -> Result<bool> {
+    let mut failed = Vec::new();
+    let before_all = runner.leader.store().begin_nested()?;
+    for (place, member) in members.iter().enumerate() {
+        let before = runner.leader.store().begin_nested()?;
+        let outcomes = run_member(runner, member)?;
+        runner.leader.store().end_nested(&before, outcomes.is_some())?;
+        match outcomes {
+            Some(outcomes) => reply.results.extend(outcomes.into_iter().map(result_of)),
+            None => failed.push(place),
+        }
+    }
+    let is_kept = failed.len() <= may_leave_out;
+    runner.leader.store().end_nested(&before_all, is_kept)?;
+    reply.failed_members = Some(failed);
+    Ok(is_kept)
+}
+
+/// None if the member has failed, and must be undone.
+fn run_member(runner: &mut Runner<'_>, member: &JointMember) -> Result<Option<Vec<StepOutcome>>> {
+    if let Some((id, _)) = &member.key
+        && runner.leader.store().answered(id)?.is_some()
+    {
+        return Ok(None);
+    }
+    runner.reset_counters();
+    let outcomes = match run_steps(runner, &member.steps) {
+        Ok(outcomes) => outcomes,
+        Err(error) if runner.leader.store().db().is_autocommit() => return Err(error),
+        Err(error) if matches!(error.kind(), Kind::Storage | Kind::Corrupt) => return Err(error),
+        Err(_) => return Ok(None),
+    };
+    // The members share the limits of one response, which must not decide a condition.
+    let has_met_limit = outcomes
+        .iter()
+        .any(|outcome| matches!(outcome, StepOutcome::Failed(error) if !is_from_sql(error)));
+    if has_met_limit || runner.leader.store().db().has_broken_keys() {
+        return Ok(None);
+    }
+    // The same fingerprint and answer as `Decide` stores, since a retry runs alone.
+    if let Some((id, fingerprint)) = &member.key {
+        let description = Program::single(Statement::new(fingerprint.as_str(), []));
+        let request =
+            IdempotentRequest::of(id, runner.stream.caller.as_deref(), &description.steps);
+        let mut answers = StoredAnswers::to(Some(&request));
+        store_results(&mut answers, &member.earlier, &outcomes);
+        let response = answers.ending_with(&StatementResult::default());
+        let now = runner.leader.shared().now();
+        runner.leader.store().keep_response(id, &response, now)?;
+    }
+    Ok(Some(outcomes))
 }
 
 fn run_steps(runner: &mut Runner<'_>, steps: &[PartStep]) -> Result<Vec<StepOutcome>> {

@@ -2,7 +2,7 @@
 //!
 //! A prepared database takes no other writes, so preparing is like taking a lock. Transactions that take their locks in
 //! one order cannot deadlock, and that order is by name. The exception is a part whose conditions ask about another
-//! part: it has to run after that one. `commit` gives such a part a short timeout.
+//! part: it has to run after that one. `round` gives such a part a short timeout.
 //!
 //! The client numbers the steps through all parts. A leader sees only its own part, so [`localize`] numbers those steps
 //! from 0, and replaces each question about another part by its answer.
@@ -118,8 +118,8 @@ fn order_parts(parts: &[TransactionPart], dependencies: &[BTreeSet<usize>]) -> R
     Ok(order)
 }
 
-impl Plan<'_> {
-    pub fn new(parts: &[TransactionPart]) -> Result<Plan<'_>> {
+impl<'a> Plan<'a> {
+    pub fn new(parts: &'a [TransactionPart]) -> Result<Plan<'a>> {
         // A database that is named twice would wait for its own prepared part.
         let names: BTreeSet<_> = parts.iter().map(|part| &part.database).collect();
         if names.len() != parts.len() || !(1..=MAX_PARTS).contains(&parts.len()) {
@@ -153,6 +153,10 @@ impl Plan<'_> {
     /// The parts that prepare, in their order.
     pub fn participants(&self) -> &[usize] {
         &self.order[..self.order.len() - 1]
+    }
+
+    pub fn databases_in_order(&self) -> Vec<&'a str> {
+        self.order.iter().map(|part| self.parts[*part].database.as_str()).collect()
     }
 
     pub fn step_count(&self) -> usize {

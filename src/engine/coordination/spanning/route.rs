@@ -26,7 +26,10 @@ use crate::net::http_client::{HttpClient, Lost};
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// On whose behalf a phase runs.
-pub(crate) trait Requester: Sync {
+pub(crate) trait Requester: Send + Sync {
+    /// Equal for callers whose transactions may run under one token.
+    fn identity(&self) -> Vec<u8>;
+
     fn session(&self, database: &Database) -> Result<Session>;
 
     /// Shown to another node.
@@ -37,6 +40,10 @@ pub(crate) trait Requester: Sync {
 pub(super) struct ThisNode;
 
 impl Requester for ThisNode {
+    fn identity(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
     fn session(&self, database: &Database) -> Result<Session> {
         Ok(database.session())
     }
@@ -81,7 +88,9 @@ impl Router {
         request: Arc<PhaseRequest>,
     ) -> Result<PhaseReply> {
         // A node that could not ask for the decision must not promise to wait for it.
-        if let Phase::Prepare { decider, .. } = &request.phase {
+        if let Phase::Prepare { decider, .. } | Phase::PrepareJointly { decider, .. } =
+            &request.phase
+        {
             self.database(decider)?;
         }
         participant::answer(database, session, request).await
@@ -136,7 +145,7 @@ impl Router {
 
         // The leader may wait once for its writer and once for the acknowledgement, and run statements in between.
         let mut reply_timeout = request.timeout * 2;
-        if matches!(request.phase, Phase::Prepare { .. } | Phase::Decide { .. }) {
+        if request.phase.runs_statements() {
             reply_timeout += options.limits.total_transaction;
         }
         let body = postcard::to_stdvec(request).expect("it is plain data");

@@ -6,12 +6,14 @@
 //! | [`text`] | classifies and splits SQL text |
 //! | [`authorizer`] | what a statement may do, and what it does |
 //! | [`functions`], [`like`] | Syncline's SQL functions and views |
+//! | [`chance`] | keeps a statement's time and random numbers |
 //! | [`quota`] | limits the size of results |
 //! | [`reader`] | a read-only connection |
 //!
 //! A statement's text is inspected only when it is prepared. [`Prepared`] caches the findings.
 
 pub(super) mod authorizer;
+pub(super) mod chance;
 pub(super) mod functions;
 pub(super) mod like;
 pub(super) mod quota;
@@ -192,6 +194,8 @@ pub(crate) struct StatementRunner {
     /// An oversized statement, evicted when a different one is prepared.
     long: Option<Arc<str>>,
     like: Like,
+    /// The steps of SQLite's virtual machine that all runs have taken: a measure of work that ignores the machine's load.
+    pub steps: u64,
 }
 
 impl StatementRunner {
@@ -205,6 +209,7 @@ impl StatementRunner {
             uses: 0,
             long: None,
             like: Like::default(),
+            steps: 0,
         }
     }
 
@@ -238,6 +243,11 @@ impl StatementRunner {
         };
         prepared.used = self.uses;
         Ok(prepared)
+    }
+
+    /// Whether the statement wrote when it was last prepared. Does not look at the schema.
+    pub fn is_known_to_write(&self, sql: &str) -> bool {
+        self.statements.get(sql).is_some_and(|kept| !kept.readonly && !kept.changes_schema())
     }
 
     /// The tables that a statement reads, also through views.
@@ -353,6 +363,8 @@ impl StatementRunner {
             .map(|()| columns(&prepared.stmt));
         deadline.set(None);
         prepared.stmt.reset();
+        let is_insert = prepared.facts.is_insert();
+        self.steps += prepared.stmt.take_step_count();
         let refusal = authorizer.leave();
         let columns = match (ran, refusal) {
             (_, Some(refusal)) => return Err(refusal),
@@ -363,7 +375,7 @@ impl StatementRunner {
             columns,
             rows: Vec::new(),
             affected,
-            last_insert_rowid: prepared.facts.is_insert().then(|| db.last_insert_rowid()),
+            last_insert_rowid: is_insert.then(|| db.last_insert_rowid()),
             duration: began.elapsed(),
         })
     }

@@ -76,7 +76,7 @@ fn in_answer(value: &Value) -> usize {
     }
 }
 
-fn in_memory(value: &Value) -> usize {
+pub(super) fn in_memory(value: &Value) -> usize {
     size_of::<Value>()
         + match value {
             Value::Text(text) => text.len(),

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::quota::in_memory;
 use crate::change::Value;
 
 /// The arguments of one statement.
@@ -33,6 +34,18 @@ impl Statement {
     pub fn new(sql: impl Into<Arc<str>>, arguments: impl Into<Vec<Value>>) -> Self {
         let arguments = Arguments::Positional(arguments.into());
         Statement { sql: sql.into(), arguments, want_rows: true }
+    }
+
+    /// The memory that its text and its arguments take.
+    pub(crate) fn bytes(&self) -> usize {
+        let arguments: usize = match &self.arguments {
+            Arguments::None => 0,
+            Arguments::Positional(values) => values.iter().map(in_memory).sum(),
+            Arguments::Named(values) => {
+                values.iter().map(|(name, value)| name.len() + in_memory(value)).sum()
+            }
+        };
+        self.sql.len() + arguments
     }
 }
 

@@ -187,6 +187,8 @@ pub(crate) enum Begin {
     Deferred,
     /// Takes it at once (IMMEDIATE or EXCLUSIVE).
     Immediate,
+    /// Does not keep it between requests.
+    Concurrent,
     /// Never writes: BEGIN TRANSACTION READONLY of the JavaScript client.
     ReadOnly,
 }
@@ -247,13 +249,14 @@ impl Words<'_> {
 
     fn begin(&mut self) -> Begin {
         let immediate = self.take("IMMEDIATE") || self.take("EXCLUSIVE");
-        // libSQL adds READONLY and CONCURRENT. CONCURRENT behaves like DEFERRED here.
+        // libSQL adds READONLY and CONCURRENT.
         let readonly = !immediate && self.take("READONLY");
-        let _ = self.take("DEFERRED") || self.take("CONCURRENT");
+        let concurrent = !self.take("DEFERRED") && self.take("CONCURRENT");
         let name = self.transaction();
         match (immediate, readonly || name.is_some_and(|n| n.eq_ignore_ascii_case("READONLY"))) {
             (true, _) => Begin::Immediate,
             (false, true) => Begin::ReadOnly,
+            (false, false) if concurrent => Begin::Concurrent,
             (false, false) => Begin::Deferred,
         }
     }
@@ -517,7 +520,7 @@ mod tests {
             ("ROLLBACK TO b;", Some(RollbackTo("b".into()))),
             ("SAVEPOINT c", Some(Savepoint("c".into()))),
             ("RELEASE SAVEPOINT c", Some(Release("c".into()))),
-            ("BEGIN CONCURRENT", Some(Begin(super::Begin::Deferred))),
+            ("BEGIN CONCURRENT", Some(Begin(super::Begin::Concurrent))),
             ("BEGIN EXCLUSIVE TRANSACTION", Some(Begin(super::Begin::Immediate))),
             ("ROLLBACK TRANSACTION x TO y", Some(RollbackTo("y".into()))),
             ("; COMMIT TRANSACTION x ; ;", Some(Commit)),

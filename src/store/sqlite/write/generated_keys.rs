@@ -1,16 +1,20 @@
-//! Keeps the keys that many writers generate apart.
+//! Chooses the keys that clients' statements generate. SQLite proposes the largest key plus one, and asks a hook
+//! (`hooks.c`), which takes the first of these that applies:
 //!
-//! Keys come in blocks of 4,096, and a block's number modulo 64 is the slot of its writer. The first round of 64 blocks
-//! is left to keys that clients choose. SQLite proposes a key as usual, and the hook that `build.rs` adds to it raises
-//! that key to the next one in this writer's blocks.
+//! 1. **A repeated statement gets the keys that it had**, because its client has seen them. If a row has such a key by
+//!    now, the statement gets a new one, and the loss is noted.
+//! 2. **A new key lies above all [reserved](Reservations) ones.** Their rows are absent while their transactions are
+//!    suspended. With no such transaction, keys are SQLite's own.
+//! 3. **Among many writers, it also lies in this writer's blocks.** Keys come in blocks of 4,096, and a block's number
+//!    modulo 64 is the slot of its writer. The first round of 64 blocks is left to keys that clients choose.
 //!
 //! The hook is set only while a client's statement runs, so applying and merging never meet it.
 
-use std::cell::Cell;
-use std::ffi::{CStr, c_char, c_void};
+use std::collections::VecDeque;
+use std::ffi::{CStr, c_char, c_int, c_void};
 use std::ptr;
 
-use rusqlite::ffi;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::writer_share::refused;
 use crate::change::KeyKind;
@@ -27,6 +31,87 @@ const HOOK_NAME: &CStr = c"syncline_new_rowid";
 /// Tells SQLite that no key is left. It then fails under AUTOINCREMENT, and otherwise proposes random keys.
 const NO_KEY_LEFT: i64 = i64::MIN;
 
+/// The shadow tables whose keys are the rowids of their virtual table. The others hold its inner nodes.
+const SHADOWS_WITH_ROWIDS: [&str; 3] = ["_content", "_docsize", "_rowid"];
+
+/// A statement's triggers write to several tables in turn, so a key may continue one of so many last runs.
+const OPEN_RUNS: usize = 8;
+
+/// The hash of a table's name. Root pages move, and two tables with one hash would only get gaps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct TableId(u64);
+
+/// Consecutive keys of one table.
+#[derive(Clone, Copy)]
+struct KeyRun {
+    table: TableId,
+    first: i64,
+    last: i64,
+}
+
+/// The keys that a statement has generated, in order.
+#[derive(Clone, Default)]
+pub(crate) struct GeneratedKeys {
+    runs: Vec<KeyRun>,
+    /// When it was repeated, another row had one of its keys.
+    pub has_lost_key: bool,
+}
+
+impl GeneratedKeys {
+    pub fn bytes(&self) -> usize {
+        size_of_val(self.runs.as_slice())
+    }
+
+    fn push(&mut self, table: TableId, key: i64) {
+        let latest = self.runs.iter_mut().rev().take(OPEN_RUNS).find(|run| run.table == table);
+        match latest {
+            Some(run) if run.last.checked_add(1) == Some(key) => run.last = key,
+            _ => self.runs.push(KeyRun { table, first: key, last: key }),
+        }
+    }
+}
+
+/// For each suspended transaction, the largest key that it has generated in each table.
+#[derive(Default)]
+pub(crate) struct Reservations(Vec<Reservation>);
+
+struct Reservation {
+    transaction: u64,
+    table: TableId,
+    largest: i64,
+}
+
+impl Reservations {
+    pub fn reserve<'a>(&mut self, transaction: u64, keys: impl Iterator<Item = &'a GeneratedKeys>) {
+        #[cfg(feature = "planted")]
+        if crate::planted("key-given-twice") {
+            return;
+        }
+        let start = self.0.len();
+        for run in keys.flat_map(|keys| &keys.runs) {
+            match self.0[start..].iter_mut().find(|own| own.table == run.table) {
+                Some(own) => own.largest = own.largest.max(run.last),
+                None => {
+                    self.0.push(Reservation { transaction, table: run.table, largest: run.last })
+                }
+            }
+        }
+    }
+
+    pub fn release(&mut self, transaction: u64) {
+        self.0.retain(|reservation| reservation.transaction != transaction);
+    }
+
+    /// The smallest key from `candidate` on that is above all reserved ones.
+    fn first_free(&self, table: TableId, candidate: i64) -> Option<i64> {
+        let of_table = self.0.iter().filter(|reservation| reservation.table == table);
+        match of_table.map(|reservation| reservation.largest).max() {
+            Some(largest) if largest >= candidate => largest.checked_add(1),
+            _ => Some(candidate),
+        }
+    }
+}
+
 /// The smallest key from `candidate` on that lies in the blocks of `slot`.
 fn own_key(candidate: i64, slot: u32) -> Option<i64> {
     let key = candidate.max(ROUND);
@@ -34,77 +119,142 @@ fn own_key(candidate: i64, slot: u32) -> Option<i64> {
     if past_block_start < BLOCK { Some(key) } else { key.checked_add(ROUND - past_block_start) }
 }
 
-/// Runs a client's statement so that it generates keys in the blocks of `slot`.
-///
-/// Also returns an error if the statement needed a key and the writer has no slot. The caller must then undo the unit.
-pub(super) fn in_own_blocks<T>(
-    db: Db,
-    schema: &Schema,
-    slot: Option<u32>,
-    statement: impl FnOnce() -> Result<T>,
-) -> (Result<T>, Option<Error>) {
-    let hook = Hook { on_key, db, schema, slot, lacked_slot: Cell::new(false) };
-    // SAFETY: `hook` does not move, and removes the pointer when it is dropped.
-    let code = unsafe { set_hook(db, ptr::from_ref(&hook).cast_mut().cast()) };
-    if code != ffi::SQLITE_OK {
-        return (Err(db.error(code)), None);
-    }
-    let result = statement();
-    if !hook.lacked_slot.get() {
-        return (result, None);
-    }
-    let what = "generated keys of more than 64 writers".into();
-    (result, Some(refused(what, "`syncline cluster remove` a writer that is gone")))
+/// Which keys belong to this writer.
+#[derive(Clone, Copy)]
+pub(super) enum KeySpace {
+    Whole,
+    /// It is one of many writers, and may lack a slot.
+    Blocks(Option<u32>),
 }
 
-#[repr(C)]
-struct Hook<'a> {
-    /// SQLite knows only this field, which must be the first.
-    on_key: unsafe extern "C" fn(*const c_void, *const c_char, i64) -> i64,
-    db: Db,
-    schema: &'a Schema,
-    slot: Option<u32>,
-    lacked_slot: Cell<bool>,
+/// What a store's new keys must respect.
+pub(super) struct KeyRules<'a> {
+    pub schema: &'a Schema,
+    pub reservations: &'a Reservations,
+    pub space: KeySpace,
 }
 
-impl Hook<'_> {
-    /// Whether other writers receive the rowids of `table`. The schema has no shapes of `sqlite_*` and `_syncline_*`.
-    fn replicates_rowids(&self, table: &CStr) -> bool {
-        let shape = table.to_str().ok().and_then(|name| self.schema.shapes.get(name));
-        shape.is_some_and(|shape| {
+impl KeyRules<'_> {
+    /// Runs a client's statement. `keys` has those of its last run, if any, and gets those of this one.
+    ///
+    /// Also returns an error if the statement needed a key and the writer has no slot. The caller must then undo the unit.
+    pub fn run<T>(
+        self,
+        db: Db,
+        keys: &mut GeneratedKeys,
+        statement: impl FnOnce() -> Result<T>,
+    ) -> (Result<T>, Option<Error>) {
+        let earlier = std::mem::take(keys).runs.into();
+        let mut hook = Hook { on_key, rules: self, earlier, keys, lacked_slot: false };
+        // SAFETY: `hook` stays in place, and is not used, until the guard has been dropped.
+        let guard = unsafe { db.set_hook(HOOK_NAME, ptr::from_mut(&mut hook).cast()) };
+        let result = guard.and_then(|_guard| statement());
+        if !hook.lacked_slot {
+            return (result, None);
+        }
+        let what = "generated keys of more than 64 writers".into();
+        (result, Some(refused(what, "`syncline cluster remove` a writer that is gone")))
+    }
+
+    /// Whether other writers receive the rowids of `table`.
+    fn replicates_rowids(&self, table: &str) -> bool {
+        self.schema.shapes.get(table).is_some_and(|shape| {
             !matches!(shape.key, KeyKind::Columns(_)) && !has_prefix(&shape.name, "syncline_")
         })
     }
 }
 
-impl Drop for Hook<'_> {
-    fn drop(&mut self) {
-        // SAFETY: null removes the hook, which cannot fail.
-        unsafe { set_hook(self.db, ptr::null_mut()) };
+/// Why SQLite asks.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[expect(dead_code, reason = "hooks.c makes them")]
+enum Proposal {
+    /// All keys from this one on are free. SQLite looks up a smaller choice.
+    Next,
+    /// SQLite looks up the choice, and asks again if it is taken.
+    Random,
+    /// As `Next`, after a choice that was taken.
+    Taken,
+}
+
+#[repr(C)]
+struct Hook<'a> {
+    /// SQLite knows only this field, which must be the first.
+    on_key: unsafe extern "C" fn(*mut c_void, *const c_char, c_int, Proposal, i64) -> i64,
+    rules: KeyRules<'a>,
+    /// The keys of the last run that this one has not taken yet.
+    earlier: VecDeque<KeyRun>,
+    keys: &'a mut GeneratedKeys,
+    lacked_slot: bool,
+}
+
+impl Hook<'_> {
+    /// `name` is none for the table that CREATE TABLE AS fills, whose only key is its rowid.
+    fn choose(&mut self, name: Option<&str>, proposal: Proposal, candidate: i64) -> Option<i64> {
+        let table = TableId(xxh3_64(name.unwrap_or_default().as_bytes()));
+        #[cfg(feature = "planted")]
+        if proposal == Proposal::Taken && crate::planted("taken-key-reused") {
+            return self.keys.runs.last().map(|run| run.last);
+        }
+        if proposal == Proposal::Taken {
+            self.keys.has_lost_key = true;
+        } else if let Some(key) = self.take_earlier(table) {
+            self.keys.push(table, key);
+            return Some(key);
+        }
+
+        let mut key = candidate;
+        if proposal != Proposal::Random {
+            key = self.rules.reservations.first_free(table, key)?;
+        }
+        if let KeySpace::Blocks(slot) = self.rules.space
+            && name.is_none_or(|name| self.rules.replicates_rowids(name))
+        {
+            match slot {
+                Some(slot) => key = own_key(key, slot)?,
+                None => self.lacked_slot = true,
+            }
+        }
+        self.keys.push(table, key);
+        Some(key)
+    }
+
+    fn take_earlier(&mut self, table: TableId) -> Option<i64> {
+        let index = self.earlier.iter().position(|run| run.table == table)?;
+        let run = &mut self.earlier[index];
+        let key = run.first;
+        if key == run.last {
+            self.earlier.remove(index);
+        } else {
+            run.first += 1;
+        }
+        Some(key)
     }
 }
 
-/// # Safety
-///
-/// `hook` is null, or points to a [`Hook`] that stays in place until it is removed.
-unsafe fn set_hook(db: Db, hook: *mut c_void) -> i32 {
-    // SAFETY: the name is NUL-terminated, and SQLite copies it.
-    unsafe { ffi::sqlite3_set_clientdata(db.0, HOOK_NAME.as_ptr(), hook, None) }
+/// Whether a client can get a key of this table.
+fn has_visible_keys(table: &str, is_shadow: bool) -> bool {
+    if is_shadow {
+        return SHADOWS_WITH_ROWIDS.iter().any(|suffix| table.ends_with(suffix));
+    }
+    !has_prefix(table, "sqlite_") && !has_prefix(table, "_syncline_")
 }
 
-/// `table` is null for the table that CREATE TABLE AS fills, whose only key is its rowid.
-unsafe extern "C" fn on_key(hook: *const c_void, table: *const c_char, candidate: i64) -> i64 {
-    // SAFETY: SQLite passes the pointer that `in_own_blocks` has set, on the thread that runs the statement.
-    let hook = unsafe { &*hook.cast::<Hook<'_>>() };
+unsafe extern "C" fn on_key(
+    hook: *mut c_void,
+    table: *const c_char,
+    is_shadow: c_int,
+    proposal: Proposal,
+    candidate: i64,
+) -> i64 {
+    // SAFETY: SQLite passes the pointer that `KeyRules::run` has set, on the thread that runs the statement.
+    let hook = unsafe { &mut *hook.cast::<Hook<'_>>() };
     // SAFETY: a table's name is NUL-terminated.
-    if !table.is_null() && !hook.replicates_rowids(unsafe { CStr::from_ptr(table) }) {
+    let name = (!table.is_null()).then(|| unsafe { CStr::from_ptr(table) }.to_string_lossy());
+    if name.as_ref().is_some_and(|name| !has_visible_keys(name, is_shadow != 0)) {
         return candidate;
     }
-    let Some(slot) = hook.slot else {
-        hook.lacked_slot.set(true);
-        return candidate;
-    };
-    own_key(candidate, slot).unwrap_or(NO_KEY_LEFT)
+    hook.choose(name.as_deref(), proposal, candidate).unwrap_or(NO_KEY_LEFT)
 }
 
 #[cfg(test)]
@@ -183,7 +333,9 @@ mod tests {
         let sql = "CREATE TABLE copy AS SELECT * FROM t; ANALYZE t; \
                    CREATE TEMP TABLE _syncline_temp AS SELECT * FROM t";
         let db = store.db();
-        in_own_blocks(db, &store.schema, Some(SLOT), || db.execute_batch(sql)).0.unwrap();
+        let space = KeySpace::Blocks(Some(SLOT));
+        let rules = KeyRules { schema: &store.schema, reservations: &store.reservations, space };
+        rules.run(db, &mut GeneratedKeys::default(), || db.execute_batch(sql)).0.unwrap();
         assert_eq!(rowids(&store, "copy"), [FIRST, FIRST + 1]);
         for table in ["sqlite_schema", "sqlite_stat1", "_syncline_temp"] {
             assert!(rowids(&store, table).last().is_some_and(|key| *key < BLOCK), "{table}");

@@ -49,6 +49,8 @@ pub(crate) struct OpenUnit {
     savepoint: bool,
     pub watch: UnhookedChanges,
     settings: [i64; 2],
+    /// The store's copy of `sqlite_sequence` has this unit's changes.
+    has_read_sequences: bool,
     pub schema_changed: bool,
     /// Among many writers, its client must wait until it is confirmed.
     pub is_barrier: bool,
@@ -132,6 +134,15 @@ impl SqliteStore {
         }
     }
 
+    pub(crate) fn has_group(&self) -> bool {
+        self.group.is_some()
+    }
+
+    /// The position that the next unit builds on, with the commits of the open group.
+    pub(crate) fn head(&self) -> Position {
+        self.group.as_ref().map_or(self.position, |group| group.head)
+    }
+
     pub(crate) fn group(&mut self) -> &mut OpenGroup {
         self.group.as_mut().expect("a group is open")
     }
@@ -151,6 +162,7 @@ impl SqliteStore {
             savepoint,
             watch: UnhookedChanges::default(),
             settings: [0; 2],
+            has_read_sequences: false,
             schema_changed: false,
             is_barrier: false,
             dropped_counters: BTreeMap::new(),
@@ -268,10 +280,7 @@ impl SqliteStore {
         self.complete_capture()?;
         self.capture_unreported()?;
         if let (Some((id, response)), false) = (request, self.capture.spool.is_empty()) {
-            self.capture.spool.tail.request(id, response);
-            self.capture.spool.entry_ended()?;
-            let version = self.group().head.version.next();
-            self.store_request(id, response, version, at)?;
+            self.keep_response(id, response, at)?;
         }
         self.capture.flush_digests(&mut self.ledger);
         // Seal before the release, so that a failure can still undo the unit.
@@ -290,6 +299,34 @@ impl SqliteStore {
         (group.head, group.at) = (commit.position(), at);
         group.commits.push(commit);
         Ok(Some(self.group().head))
+    }
+
+    /// Stores the response to a request with the open unit, for a retry.
+    pub(crate) fn keep_response(
+        &mut self,
+        id: &RequestId,
+        response: &[u8],
+        at: Timestamp,
+    ) -> Result<()> {
+        self.capture.spool.tail.request(id, response);
+        self.capture.spool.entry_ended()?;
+        let version = self.group().head.version.next();
+        self.store_request(id, response, version, at)
+    }
+
+    /// Begins a part of the open unit that can be undone alone. After an error within it, the group must be undone.
+    pub(crate) fn begin_nested(&mut self) -> Result<Point> {
+        self.statements.savepoint.execute(&[])?;
+        Ok(self.point())
+    }
+
+    /// Ends what [`begin_nested`](Self::begin_nested) began.
+    pub(crate) fn end_nested(&mut self, point: &Point, keep: bool) -> Result<()> {
+        if !keep {
+            self.statements.rollback_to.execute(&[])?;
+            self.went_back_to(point)?;
+        }
+        self.statements.release.execute(&[])
     }
 
     /// Full-text tables buffer writes until a commit or a savepoint. Flushing after each statement lets the capture
@@ -347,6 +384,7 @@ impl SqliteStore {
             }
         }
         if watch.counts || watch.sequence {
+            self.unit().has_read_sequences = true;
             let new = self.read_sequences()?;
             let old = self.sequences.take().unwrap_or_default();
             let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
@@ -365,7 +403,9 @@ impl SqliteStore {
         let Some(unit) = self.unit.take() else { return Ok(()) };
         self.capture.mode = CaptureMode::Off;
         self.capture.clear();
-        self.sequences = None;
+        if unit.has_read_sequences || !unit.savepoint || unit.schema_changed {
+            self.sequences = None;
+        }
         self.ledger.undo_to(unit.ledger);
         if self.db.is_autocommit() {
             return Ok(());

@@ -10,9 +10,9 @@
 //! | [`rowids`] | switches a database to format 2 |
 //! | [`rows`], [`keyed_table`] | single rows by key, for merging, locks and prepared transactions |
 //! | [`many_writers`], [`writer_share`] | the schemas that many writers accept |
-//! | [`generated_keys`] | keeps the keys that many writers generate apart |
+//! | [`generated_keys`] | the keys of repeated statements, of suspended transactions and of many writers |
 
-mod generated_keys;
+pub(super) mod generated_keys;
 pub(super) mod group;
 pub(super) mod keyed_table;
 mod many_writers;

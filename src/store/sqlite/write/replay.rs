@@ -54,11 +54,8 @@ impl SqliteStore {
         if !same_changes(body, &self.captured_since(&point)?)? {
             return Err(conflict("a row that it changes is not as it was before it"));
         }
-        let version = self.group().head.version.next();
         for (id, response) in requests {
-            self.capture.spool.tail.request(&id, response);
-            self.capture.spool.entry_ended()?;
-            self.store_request(&id, response, version, at)?;
+            self.keep_response(&id, response, at)?;
         }
         Ok(())
     }

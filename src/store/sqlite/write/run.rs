@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::generated_keys::in_own_blocks;
+use super::generated_keys::{GeneratedKeys, KeyRules, KeySpace};
 use super::group::{Point, UnhookedChanges};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::codes;
@@ -12,6 +12,7 @@ use crate::store::sqlite::capture::notes::StatementNotes;
 use crate::store::sqlite::capture::{CaptureMode, CapturedTable};
 use crate::store::sqlite::client::Budget;
 use crate::store::sqlite::client::authorizer::StatementEffects;
+use crate::store::sqlite::client::chance::Chance;
 use crate::store::sqlite::client::like::stored_like;
 use crate::store::sqlite::client::statement::{Statement, StatementResult};
 use crate::store::sqlite::recount::stored_row;
@@ -28,12 +29,29 @@ pub(crate) enum StatementFailure {
     Transaction(Error),
 }
 
+/// What a statement has drawn: the time, random numbers and keys. Run again with these, it draws the same.
+#[derive(Clone, Default)]
+pub(crate) struct Draws {
+    pub chance: Chance,
+    pub keys: GeneratedKeys,
+}
+
 impl SqliteStore {
-    /// Runs one statement of a client's in the open unit.
+    #[cfg(test)]
     pub(crate) fn run(
         &mut self,
         statement: &Statement,
         budget: Budget<'_>,
+    ) -> Result<StatementResult, StatementFailure> {
+        self.run_with(statement, budget, &mut Draws::default())
+    }
+
+    /// Runs one statement of a client's in the open unit.
+    pub(crate) fn run_with(
+        &mut self,
+        statement: &Statement,
+        budget: Budget<'_>,
+        Draws { chance, keys }: &mut Draws,
     ) -> Result<StatementResult, StatementFailure> {
         let prepared = self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?;
         let (facts, readonly) = (prepared.facts, prepared.readonly);
@@ -42,7 +60,7 @@ impl SqliteStore {
         let counts_rows = !readonly && !prepared.changes_schema();
         self.context.stream().changed_before = self.db.total_changes();
         if readonly {
-            let ran = self.client.run(statement, budget, &self.deadline);
+            let ran = chance.run(self.db, || self.client.run(statement, budget, &self.deadline));
             return ran.map_err(StatementFailure::Statement);
         }
         if self.client.has_case_sensitive_like() && stores_like {
@@ -56,11 +74,13 @@ impl SqliteStore {
         self.capture.mode =
             if facts.creates || facts.alters { CaptureMode::Off } else { CaptureMode::Record };
         self.capture.notes = ignoring.map(StatementNotes::new);
-        let run = || self.client.run(statement, budget, &self.deadline);
-        let (ran, key_error) = match &self.writer_share {
-            Some(share) => in_own_blocks(self.db, &self.schema, share.slot, run),
-            None => (run(), None),
+        let space = match &self.writer_share {
+            Some(share) => KeySpace::Blocks(share.slot),
+            None => KeySpace::Whole,
         };
+        let rules = KeyRules { schema: &self.schema, reservations: &self.reservations, space };
+        let run = || chance.run(self.db, || self.client.run(statement, budget, &self.deadline));
+        let (ran, key_error) = rules.run(self.db, keys, run);
         self.capture.notes = None;
         self.capture.mode = CaptureMode::Record;
         if counts_rows {

@@ -1,0 +1,116 @@
+//! Which concurrent transactions lose conflicts so often that they should wait for each other instead.
+//!
+//! A kind of transaction is known by the text of its first statement. It gains points with each conflict and loses one
+//! with each success, so its score rises only if more than a quarter of the attempts fail. At a limit it becomes *hot*
+//! for a while, and then gets another chance.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::lock;
+
+const POINTS_FOR_CONFLICT: u32 = 3;
+const HOT_AT: u32 = 8 * POINTS_FOR_CONFLICT;
+const HOT_FOR: Duration = Duration::from_secs(2);
+/// Texts with their values written in never come again, so a full table starts over.
+const MAX_KINDS: usize = 256;
+
+#[derive(Default)]
+struct Score {
+    points: u32,
+    hot_until: Option<Instant>,
+}
+
+impl Score {
+    fn is_hot(&self, now: Instant) -> bool {
+        self.hot_until.is_some_and(|until| now < until)
+    }
+}
+
+/// The scores above zero, by the hash of the text.
+#[derive(Default)]
+pub(crate) struct Contention(Mutex<HashMap<u64, Score>>);
+
+impl Contention {
+    pub fn is_hot(&self, first_sql: &str, now: Instant) -> bool {
+        let scores = lock(&self.0);
+        !scores.is_empty() && scores.get(&key(first_sql)).is_some_and(|score| score.is_hot(now))
+    }
+
+    pub fn record_conflict(&self, first_sql: &str, now: Instant) {
+        let mut scores = lock(&self.0);
+        if scores.len() >= MAX_KINDS {
+            scores.retain(|_, score| score.is_hot(now));
+        }
+        if scores.len() >= MAX_KINDS {
+            return;
+        }
+        let score = scores.entry(key(first_sql)).or_default();
+        if score.is_hot(now) {
+            return;
+        }
+        score.points += POINTS_FOR_CONFLICT;
+        if score.points >= HOT_AT {
+            *score = Score { points: 0, hot_until: Some(now + HOT_FOR) };
+        }
+    }
+
+    pub fn record_success(&self, first_sql: &str, now: Instant) {
+        let mut scores = lock(&self.0);
+        if scores.is_empty() {
+            return;
+        }
+        let key = key(first_sql);
+        let Some(score) = scores.get_mut(&key) else { return };
+        score.points = score.points.saturating_sub(1);
+        if score.points == 0 && !score.is_hot(now) {
+            scores.remove(&key);
+        }
+    }
+}
+
+fn key(sql: &str) -> u64 {
+    xxh3_64(sql.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rare_conflicts_never_make_a_transaction_hot_and_frequent_ones_do_for_a_while() {
+        let contention = Contention::default();
+        let now = Instant::now();
+        for attempt in 0..10_000 {
+            match attempt % 5 {
+                0 => contention.record_conflict("rare", now),
+                _ => contention.record_success("rare", now),
+            }
+            assert!(!contention.is_hot("rare", now));
+        }
+        for _ in 0..8 {
+            assert!(!contention.is_hot("always", now));
+            contention.record_conflict("always", now);
+        }
+        contention.record_success("always", now);
+        assert!(contention.is_hot("always", now));
+        assert!(!contention.is_hot("always", now + HOT_FOR));
+    }
+
+    #[test]
+    fn texts_that_never_come_again_do_not_fill_the_table() {
+        let contention = Contention::default();
+        let now = Instant::now();
+        for _ in 0..8 {
+            contention.record_conflict("hot", now);
+        }
+        for id in 0..10 * MAX_KINDS {
+            contention.record_conflict(&format!("SELECT {id}"), now);
+        }
+        assert!(lock(&contention.0).len() <= MAX_KINDS);
+        assert!(contention.is_hot("hot", now));
+    }
+}

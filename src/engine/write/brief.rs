@@ -1,0 +1,90 @@
+//! Runs a short statement of the resident transaction on its caller's thread, even one that must not block.
+//!
+//! Such a statement takes a few microseconds, and waking the writer's thread and then the caller's takes ten times that.
+//! It takes no lock on the file and syncs nothing. If it needs more than a millisecond, or ends its transaction, it is
+//! undone, and the writer's thread resumes the transaction and runs it again.
+
+use std::time::{Duration, Instant};
+
+use super::attempt::{self, Interruption};
+use super::job::WriteJob;
+use super::run::GroupAbort;
+use super::schedule::Scheduler;
+use super::transactions::is_heavy;
+use crate::codes;
+use crate::engine::sql::program::StepOutcome;
+use crate::store::sqlite::text::StatementKind;
+
+const BRIEF: Duration = Duration::from_millis(1);
+/// No time limit covers preparing a statement.
+const MAX_BYTES: usize = 4 << 10;
+/// After one that took longer, so many go to the writer's thread at once.
+const AFTER_LONG: u32 = 100;
+
+impl Scheduler {
+    /// Returns the job if the writer's thread has to run it.
+    pub fn run_briefly(
+        &mut self,
+        mut job: Box<WriteJob>,
+        do_others_wait: bool,
+    ) -> Option<Box<WriteJob>> {
+        if !self.may_run_briefly(&job, do_others_wait) {
+            return Some(job);
+        }
+        if self.brief_runs_skipped > 0 {
+            self.brief_runs_skipped -= 1;
+            return Some(job);
+        }
+        assert!(self.transactions.admit(&mut job).is_ok(), "a resident transaction is open");
+        let resident = self.transactions.lend(&mut job, self.leader.store());
+        let began = Instant::now();
+        job.time_limit = BRIEF;
+        let (attempt, ran) = attempt::run(
+            self.leader.as_mut(),
+            &mut job,
+            resident,
+            self.group.mode(),
+            self.group.level(),
+        );
+        job.time_limit = Duration::MAX;
+        if began.elapsed() >= BRIEF {
+            self.brief_runs_skipped = AFTER_LONG;
+        }
+
+        let is_cut_short = |step: &StepOutcome| matches!(step, StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT);
+        match ran {
+            Ok(result)
+                if attempt.transaction.is_some() && !is_cut_short(&result.outcome.steps[0]) =>
+            {
+                self.keep_open(job, attempt, result, true);
+                None
+            }
+            Err(stop @ Interruption::Abort(GroupAbort::Stop(_))) => {
+                self.recover(job, &attempt, stop, None);
+                None
+            }
+            // The writer's thread rolls the group back before anything else.
+            _ => {
+                self.group.undo(false);
+                self.transactions.take_back(&mut job, self.leader.store());
+                job.draws.clear();
+                Some(job)
+            }
+        }
+    }
+
+    fn may_run_briefly(&self, job: &WriteJob, do_others_wait: bool) -> bool {
+        let ([step], [StatementKind::Query | StatementKind::Other]) =
+            (&job.program.steps[..], &job.program.kinds[..])
+        else {
+            return false;
+        };
+        let has_its_turn = self.transactions.holder() == job.transaction || !do_others_wait;
+        self.transactions.is_resident(job)
+            && has_its_turn
+            && step.statement.bytes() <= MAX_BYTES
+            && self.is_repeatable(job)
+            && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
+            && !self.leader.shared().membership.disk.is_low()
+    }
+}

@@ -1,0 +1,169 @@
+//! Resumes a suspended transaction: runs its statements again, and compares each answer with the one that its client got.
+//!
+//! If all are equal, the transaction is as if it had begun just now. That validates every read, predicates included,
+//! without read sets or locks. A write that answers only "one row" never conflicts with another such write.
+
+use std::time::Instant;
+
+use super::attempt::Attempt;
+use super::job::WriteJob;
+use super::run::{GroupAbort, Runner, Stop, WriteTransaction};
+use crate::engine::sql::journal::{
+    Answer, AnswerHasher, Counters, Entry, Journal, Recorded, conflict, is_from_sql,
+};
+use crate::engine::sql::program::StepOutcome;
+use crate::engine::sql::snapshot::ReadSnapshot;
+use crate::store::sqlite::text::{Control, StatementKind};
+use crate::store::sqlite::{Row, SqliteStore};
+
+/// Adds what a job has run to the journal of its transaction, which is still open.
+pub(super) fn record(
+    journal: &mut Journal,
+    job: &mut WriteJob,
+    attempt: &Attempt,
+    outcomes: &[StepOutcome],
+    store: &mut SqliteStore,
+) {
+    assert_eq!(attempt.units, 0, "all its steps belong to one transaction");
+    journal.steps += attempt.steps;
+    journal.seen = ReadSnapshot::at(store.head());
+    for (((step, kind), outcome), draws) in
+        job.program.iter().zip(outcomes).zip(job.draws.drain(..))
+    {
+        let outcome = match outcome {
+            StepOutcome::Skipped => continue,
+            StepOutcome::Done(result) => Ok(result),
+            StepOutcome::Failed(error) => Err(error),
+        };
+        match (kind, outcome) {
+            (StatementKind::Control(Control::Begin(_)), _) => {}
+            (StatementKind::Control(control), Ok(_)) => {
+                journal.push(Entry::Savepoint(control.clone()));
+            }
+            (StatementKind::Control(_), Err(error)) => {
+                if error.extended() == "SQLITE_CONSTRAINT_FOREIGNKEY" {
+                    journal.push(Entry::BrokenKey);
+                }
+            }
+            _ => {
+                let Some(answer) = Answer::of(outcome) else { continue };
+                let statement = step.statement.clone();
+                // A statement that cannot be prepared has written nothing.
+                let is_read = store.client.prepared(&statement.sql).map_or(true, |it| it.readonly);
+                let position = store.position();
+                let recorded = Recorded { statement, is_read, position, draws, answer };
+                journal.push(Entry::Statement(Box::new(recorded)));
+            }
+        }
+    }
+}
+
+impl Runner<'_> {
+    /// Opens the journal's transaction, and repeats it. After an error of a step, nothing of it is left.
+    pub(super) fn resume(&mut self, journal: &mut Journal) -> Result<(), Stop> {
+        assert!(self.transaction.is_none(), "it is suspended");
+        let are_reads_current = journal.seen.is_current(self.leader.store());
+        if journal.is_partial && !are_reads_current {
+            return Err(Stop::Step(conflict()));
+        }
+        if !journal.has_written() {
+            self.check_fences()?;
+        }
+        self.begin_unit(true)?;
+        *self.transaction =
+            Some(WriteTransaction::new(journal.is_readonly, journal.is_opened_by_savepoint));
+
+        let latest = Counters::of(self.stream);
+        let repeated = self.repeat_all(journal, are_reads_current);
+        self.stream.last_insert_rowid = latest.last_insert_rowid;
+        match repeated {
+            Ok(()) => {
+                // Triggers may have changed other rows this time.
+                self.stream.total_changes = self.leader.store().context.stream().total_changes;
+                journal.seen = ReadSnapshot::at(self.leader.store().head());
+                Ok(())
+            }
+            Err(stop) if self.transaction.take().is_some() => self.undo_for(stop).map(drop),
+            Err(stop) => Err(stop),
+        }
+    }
+
+    fn repeat_all(&mut self, journal: &mut Journal, are_reads_current: bool) -> Result<(), Stop> {
+        let context = self.leader.store().context.clone();
+        let position = self.leader.store().position();
+        self.stream.enter(&context, &self.leader.shared().options.node, position);
+        self.stream.last_insert_rowid = journal.counters.last_insert_rowid;
+        context.stream().changes = journal.counters.changes;
+        context.stream().total_changes = journal.counters.total_changes;
+
+        for entry in &mut journal.entries {
+            let is_same = match entry {
+                Entry::Savepoint(control) => self.control(control).map(|_| true)?,
+                Entry::BrokenKey => self.leader.store().db().has_broken_keys(),
+                Entry::Statement(recorded) if recorded.is_read && are_reads_current => true,
+                Entry::Statement(recorded) => {
+                    self.leader.shared().meters.repeated_statements.increment(1);
+                    context.stream().position = recorded.position;
+                    match recorded.is_read {
+                        true => self.repeat_read(recorded)?,
+                        false => self.repeat_write(recorded)?,
+                    }
+                }
+            };
+            #[cfg(feature = "planted")]
+            let is_same = is_same || crate::planted("answers-not-compared");
+            if !is_same {
+                return Err(Stop::Step(conflict()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Its rows may have gone through a cursor, and be too many to collect.
+    fn repeat_read(&mut self, recorded: &mut Recorded) -> Result<bool, Stop> {
+        let time = (Instant::now(), Some(self.leader.shared().options.limits.statement));
+        let store = self.leader.store();
+        // It could not be prepared, and now it can. Running it might write what the capture does not expect.
+        if store.client.prepared(&recorded.statement.sql).is_ok_and(|it| !it.readonly) {
+            return Ok(false);
+        }
+        let db = store.db();
+        db.set_last_insert_rowid(self.stream.last_insert_rowid);
+        store.context.stream().changed_before = db.total_changes();
+        let mut hasher = AnswerHasher::default();
+        let ran = recorded.draws.chance.run(db, || {
+            let each = &mut |row: &Row<'_>| hasher.row(row);
+            store.client.run_each(&recorded.statement, time, &store.deadline, each)
+        });
+        let answer = hasher.finish(ran.as_ref());
+        match ran.map_err(Stop::from) {
+            Err(stop @ Stop::Group(_)) => Err(stop),
+            _ => Ok(answer == Some(recorded.answer)),
+        }
+    }
+
+    fn repeat_write(&mut self, recorded: &mut Recorded) -> Result<bool, Stop> {
+        std::mem::swap(&mut self.draws, &mut recorded.draws);
+        let ran = self.in_transaction(&recorded.statement, &StatementKind::Other);
+        std::mem::swap(&mut self.draws, &mut recorded.draws);
+        // Its rows are dropped, so they leave room for the next ones.
+        if ran.as_ref().is_ok_and(|result| !result.rows.is_empty()) {
+            self.room = self.leader.shared().options.limits.room();
+        }
+        let answer = match ran {
+            Ok(result) => Answer::of(Ok(&result)),
+            // It did not end the transaction the first time. A limit's error names its cause better than a conflict.
+            Err(Stop::Group(GroupAbort::Lost(error))) if is_from_sql(&error) => {
+                return Err(Stop::Group(GroupAbort::Lost(conflict())));
+            }
+            Err(Stop::Step(error)) => match Answer::of(Err(&error)) {
+                None => return Err(Stop::Step(error)),
+                Some(_) if self.transaction.is_none() => return Err(Stop::Step(conflict())),
+                answer => answer,
+            },
+            Err(stop) => return Err(stop),
+        };
+        // A client may infer the other keys of an insert from the last one.
+        Ok(answer == Some(recorded.answer) && !recorded.draws.keys.has_lost_key)
+    }
+}

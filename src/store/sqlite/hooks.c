@@ -1,0 +1,83 @@
+/*
+** Hooks that SQLite lacks. build.rs inserts this file into its copy of sqlite3.c, and adds the calls.
+** Each hook is client data of the connection, and does nothing while that is not set.
+*/
+
+/* `Chance` in client/chance.rs. */
+struct SynclineChance {
+  i64 iNow;      /* 0 until the statement asks for the time */
+  u64 nBlock;    /* Blocks that this run has taken from the generator */
+  u32 aSeed[8];
+  u32 isSeeded;
+};
+
+static void synclineNow(sqlite3 *db, sqlite3_int64 *piTime){
+  struct SynclineChance *p = sqlite3_get_clientdata(db, "syncline_chance");
+  if( p==0 ) return;
+  if( p->iNow==0 && sqlite3OsCurrentTimeInt64(db->pVfs, &p->iNow) ) p->iNow = 0;
+  *piTime = p->iNow;
+}
+
+/* SQLite's own generator, ChaCha20, under a key of this statement. Returns 0 if the hook is not set. */
+static int synclineRandom(sqlite3_context *pCtx, i64 nByte, void *pBuf){
+  struct SynclineChance *p = sqlite3_get_clientdata(pCtx->pOut->db, "syncline_chance");
+  u32 aIn[16] = { 0x61707865, 0x3320646e, 0x79622d32, 0x6b206574 };
+  u32 aOut[16];
+  i64 i;
+  if( p==0 ) return 0;
+  if( !p->isSeeded ){
+    sqlite3_randomness(sizeof(p->aSeed), p->aSeed);
+    p->isSeeded = 1;
+  }
+  memcpy(&aIn[4], p->aSeed, sizeof(p->aSeed));
+  for(i=0; i<nByte; i+=sizeof(aOut)){
+    memcpy(&aIn[12], &p->nBlock, sizeof(p->nBlock));
+    p->nBlock++;
+    chacha_block(aOut, aIn);
+    memcpy((u8*)pBuf + i, aOut, MIN(nByte - i, (i64)sizeof(aOut)));
+  }
+  return 1;
+}
+
+/* `Hook` and `Proposal` in write/generated_keys.rs. */
+struct SynclineKeyHook {
+  i64 (*xKey)(struct SynclineKeyHook*, const char *zTable, int isShadow, int eProposal, i64 iKey);
+};
+#define SYNCLINE_NEXT_KEY   0
+#define SYNCLINE_RANDOM_KEY 1
+#define SYNCLINE_KEY_TAKEN  2
+
+/* Passes a key that SQLite proposes for a table of `main` to the hook, and returns the hook's choice. */
+static i64 synclineKey(sqlite3 *db, VdbeCursor *pC, int eProposal, i64 iKey){
+  struct SynclineKeyHook *pHook;
+  HashElem *pElem;
+  if( db->pDbData==0 || pC->isEphemeral || pC->iDb!=0 ) return iKey;
+  pHook = sqlite3_get_clientdata(db, "syncline_new_rowid");
+  if( pHook==0 ) return iKey;
+  for(pElem=sqliteHashFirst(&db->aDb[0].pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
+    Table *pTab = sqliteHashData(pElem);
+    if( pTab->tnum==pC->pgnoRoot ){
+      return pHook->xKey(pHook, pTab->zName, (pTab->tabFlags & TF_Shadow)!=0, eProposal, iKey);
+    }
+  }
+  /* CREATE TABLE AS fills its table before the schema has it. */
+  return pHook->xKey(pHook, 0, 0, eProposal, iKey);
+}
+
+/*
+** Replaces *piKey, which is above all keys of the table, by the hook's choice: SMALLEST_INT64 if no key is left.
+** SQLite does not check a generated key, and would overwrite the row that has it. So a smaller key is looked up.
+*/
+static int synclineNextKey(sqlite3 *db, VdbeCursor *pC, i64 *piKey){
+  i64 iKey = synclineKey(db, pC, SYNCLINE_NEXT_KEY, *piKey);
+  if( iKey<*piKey && iKey!=SMALLEST_INT64 ){
+    int res = 0;
+    int rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, iKey, 0, &res);
+    if( rc ) return rc;
+    pC->seekResult = 0;
+    if( res==0 ) iKey = synclineKey(db, pC, SYNCLINE_KEY_TAKEN, *piKey);
+  }
+  *piKey = iKey;
+  return SQLITE_OK;
+}
+
