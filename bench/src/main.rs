@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | `engine` | concurrent sessions in this process | a dumb group committer on plain SQLite; a plain loop |
 //! | `http` | `syncline serve` under keep-alive connections | PostgreSQL under pgbench; a constant handler |
+//! | `transactions` | transactions of several requests, serial and concurrent, on one node and under `quorum` | PostgreSQL under pgbench |
 //! | `websocket` | point reads and inserts over WebSockets, a stream each | the same over as many HTTP connections |
 //! | `cursor` | a million rows through a cursor over HTTP | rusqlite reading the same |
 //! | `read` | a point read through the library | a prepared rusqlite statement |
@@ -65,6 +66,7 @@ mod report;
 mod served;
 mod sync;
 mod table;
+mod transactions;
 mod visible;
 mod websocket;
 mod workload;
@@ -141,6 +143,8 @@ enum Bench {
     Engine(engine::Args),
     /// Durable single-row inserts and point reads over HTTP.
     Http(http::Args),
+    /// Transactions of several requests.
+    Transactions(transactions::Args),
     /// Point reads and inserts over WebSockets.
     Websocket(websocket::Args),
     /// Many rows through a cursor.
@@ -204,6 +208,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
     match command {
         Bench::Engine(args) => engine::run(settings, &args),
         Bench::Http(args) => http::run(settings, &args),
+        Bench::Transactions(args) => transactions::run(settings, &args),
         Bench::Websocket(args) => websocket::run(settings, &args),
         Bench::Cursor(args) => cursor::run(settings, &args),
         Bench::Read => read::run(settings),

@@ -34,6 +34,26 @@ const HEADLINES: &[Headline] = &[
         words: &["http: inserts, 64 at once"],
     },
     Headline {
+        title: "one node, TPC-B in 7 requests, 16 clients, concurrent",
+        baseline: "PostgreSQL",
+        words: &["transactions: one node, TPC-B, 16 clients, concurrent"],
+    },
+    Headline {
+        title: "one node, `pgbench -N` in 5 requests, 16 clients, concurrent",
+        baseline: "PostgreSQL",
+        words: &["transactions: one node, `pgbench -N`, 16 clients, concurrent"],
+    },
+    Headline {
+        title: "one node, `pgbench -N` in 5 requests, 16 clients, serial",
+        baseline: "PostgreSQL",
+        words: &["transactions: one node, `pgbench -N`, 16 clients, serial"],
+    },
+    Headline {
+        title: "`quorum`, TPC-B in 7 requests, 16 clients, concurrent",
+        baseline: "PostgreSQL with a synchronous standby",
+        words: &["transactions: `quorum`, TPC-B, 16 clients, concurrent"],
+    },
+    Headline {
         title: "the library, inserts, 1 thread",
         baseline: "plain SQLite",
         words: &["engine: 1 writer,"],
@@ -102,6 +122,13 @@ const SECTIONS: &[Section] = &[
         prefixes: &["http", "websocket", "cursor", "engine", "read", "import", "report"],
     },
     Section {
+        title: "Transactions",
+        introduction: "pgbench's tables with 800,000 accounts. Each statement, BEGIN and COMMIT too, is a request over HTTP unless\n\
+            the row says otherwise. PostgreSQL runs prepared statements at READ COMMITTED and locks the hot row. Beside `quorum`\n\
+            it has a synchronous standby. Syncline is serializable, and its clients retry after a conflict.",
+        prefixes: &["transactions"],
+    },
+    Section {
         title: "Readers",
         introduction: "A writer and its readers over a SQLite file, and over PostgreSQL. There, *plain groups* is the same\n\
             group commit through `tokio-postgres`.",
@@ -165,9 +192,6 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         "Each durable figure is taken natively, and with 3 ms added to every fsync, as on a network disk.\n"
     );
     println!("{}", summary(&rows)?);
-    println!(
-        "Writes here are single statements. Transactions of several requests are not measured.\n"
-    );
     println!("## Method\n");
     println!(
         "`bench/run` made this page in one run, on an otherwise idle machine. A figure is the median of {runs} measurements"

@@ -111,7 +111,7 @@ impl Postgres {
         }
     }
 
-    fn psql(&self, database: &str, sql: &str) -> Result<String> {
+    pub fn psql(&self, database: &str, sql: &str) -> Result<String> {
         let mut command = Command::new(self.programs.join("psql"));
         checked(command.args(self.place()).args(["-At", "-c", sql, database]))
     }
@@ -186,9 +186,22 @@ impl Postgres {
 
     /// Durable single-row inserts by `clients` clients.
     pub fn pgbench(&self, clients: usize, seconds: f64) -> Result<Figure> {
-        let script = self.dir.path().join("insert.sql");
-        let insert = "INSERT INTO bench (client, body) VALUES (:client_id, ";
-        std::fs::write(&script, format!("{insert}'{BODY}');\n"))?;
+        let insert = format!("INSERT INTO bench (client, body) VALUES (:client_id, '{BODY}');\n");
+        self.pgbench_script(&insert, clients, seconds)
+    }
+
+    /// Makes pgbench's own tables.
+    pub fn pgbench_initialize(&self, scale: u64) -> Result<()> {
+        let mut command = Command::new(self.programs.join("pgbench"));
+        checked(
+            command.args(["-i", "-q", "-s", &scale.to_string()]).args(self.place()).arg(DEFAULT),
+        )?;
+        self.psql(DEFAULT, "CHECKPOINT").map(drop)
+    }
+
+    pub fn pgbench_script(&self, text: &str, clients: usize, seconds: f64) -> Result<Figure> {
+        let script = self.dir.path().join("script.sql");
+        std::fs::write(&script, text)?;
         let mut command = Command::new(self.programs.join("pgbench"));
         command.args(["-n", "-M", "prepared", "-j", "2", "-f"]).arg(script).args(self.place());
         let seconds = seconds.ceil().max(1.0).to_string();

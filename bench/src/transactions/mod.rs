@@ -1,0 +1,219 @@
+//! Transactions of several requests beside PostgreSQL under pgbench: on one node, and under `quorum` beside a synchronous
+//! standby. Both sides pay for their clients on the same cores, over TCP on loopback, and their runs take turns.
+
+mod clients;
+mod workload;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use self::clients::{Figures, Load};
+use self::workload::{MORE_TABLES, SQLITE_CHECK, Workload, sqlite_setup};
+use crate::cluster::trio::Trio;
+use crate::node::Node;
+use crate::postgres::{DEFAULT, Postgres};
+use crate::table::{Row, median};
+use crate::{Result, Settings};
+
+/// Which measurements to take.
+#[derive(clap::Args)]
+pub struct Args {
+    /// Only the cases whose title contains all of these.
+    #[arg(long, value_delimiter = ';')]
+    only: Vec<String>,
+    /// As pgbench's: 100,000 accounts each.
+    #[arg(long, default_value_t = 8)]
+    scale: u64,
+    /// Another version of Syncline, whose serial transactions are measured too.
+    #[arg(long)]
+    previous: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Route {
+    Http,
+    Websocket,
+    Follower,
+}
+
+#[derive(Clone, Copy)]
+struct Case {
+    workload: Workload,
+    clients: usize,
+    route: Route,
+}
+
+impl Case {
+    fn title(&self, is_cluster: bool) -> String {
+        let place = if is_cluster { "`quorum`" } else { "one node" };
+        let plural = if self.clients == 1 { "" } else { "s" };
+        let route = match self.route {
+            Route::Http => "",
+            Route::Websocket => " over WebSocket",
+            Route::Follower => " through a follower",
+        };
+        format!("{place}, {}, {} client{plural}{route}", self.workload.title(), self.clients)
+    }
+}
+
+fn cases(settings: &Settings, is_cluster: bool) -> Vec<Case> {
+    let over_http = |workload, clients| Case { workload, clients, route: Route::Http };
+    let mut cases = Vec::new();
+    for workload in [Workload::Tpcb, Workload::Simple, Workload::Thinking] {
+        cases.extend([over_http(workload, 16), over_http(workload, 64)]);
+    }
+    cases.extend([Workload::HotRow, Workload::Order, Workload::Batch].map(|it| over_http(it, 16)));
+    cases.push(over_http(Workload::Tpcb, 1));
+    cases.push(Case { route: Route::Websocket, ..over_http(Workload::Tpcb, 16) });
+    if is_cluster {
+        cases.push(Case { route: Route::Follower, ..over_http(Workload::Tpcb, 16) });
+    } else if settings.delay_us == 0 {
+        cases.push(over_http(Workload::Read, 16));
+    }
+    cases
+}
+
+/// Syncline, with the tables.
+enum Site {
+    Node(Node, #[expect(dead_code, reason = "it keeps the files")] tempfile::TempDir),
+    Cluster(Trio),
+}
+
+impl Site {
+    fn start(settings: &Settings, is_cluster: bool, scale: u64) -> Result<Site> {
+        let site = if is_cluster {
+            Site::Cluster(Trio::start(settings, 1)?)
+        } else {
+            let dir = settings.fresh_dir()?;
+            Site::Node(Node::start(settings, dir.path(), None)?, dir)
+        };
+        let leader = site.node(Route::Http)?;
+        for sql in sqlite_setup(scale) {
+            leader.sql(&[&sql])?;
+        }
+        Ok(site)
+    }
+
+    fn node(&self, route: Route) -> Result<&Node> {
+        Ok(match self {
+            Site::Node(node, _) => node,
+            Site::Cluster(trio) => {
+                &trio.nodes[(trio.leader()? + usize::from(route == Route::Follower)) % 3]
+            }
+        })
+    }
+
+    fn hot_row(&self) -> Result<usize> {
+        let answer: serde_json::Value =
+            serde_json::from_str(&self.node(Route::Http)?.sql(&["SELECT n FROM hot"])?)?;
+        let value = &answer["results"][0]["response"]["result"]["rows"][0][0]["value"];
+        Ok(value.as_str().ok_or("no hot row")?.parse()?)
+    }
+
+    fn measure(
+        &self,
+        settings: &Settings,
+        case: Case,
+        begin: &'static str,
+        scale: u64,
+    ) -> Result<Figures> {
+        let address: SocketAddr = self.node(case.route)?.address;
+        let Case { workload, clients, route } = case;
+        let over_websocket = route == Route::Websocket;
+        let before = self.hot_row()?;
+        let load = Load { address, clients, workload, begin, over_websocket, scale };
+        let figures = clients::run(load, settings.duration())?;
+        if workload == Workload::HotRow && self.hot_row()? != before + figures.latencies.len() {
+            return Err("the hot row has lost an update".into());
+        }
+        Ok(figures)
+    }
+
+    fn check(&self) -> Result<()> {
+        let answer = self.node(Route::Http)?.sql(&[SQLITE_CHECK])?;
+        match answer.contains(r#""value":"1""#) {
+            true => Ok(()),
+            false => Err(format!("the sums do not agree: {answer}").into()),
+        }
+    }
+}
+
+/// All that one table of cases runs against.
+struct Sides {
+    ours: Site,
+    previous: Option<Site>,
+    postgres: Postgres,
+    _standby: Option<Postgres>,
+}
+
+/// The `transactions` command.
+pub fn run(settings: &Settings, args: &Args) -> Result<()> {
+    for is_cluster in [false, true] {
+        let mut cases = cases(settings, is_cluster);
+        cases.retain(|case| args.only.iter().all(|word| case.title(is_cluster).contains(word)));
+        if cases.is_empty() {
+            continue;
+        }
+        let postgres = Postgres::start(settings)?;
+        postgres.pgbench_initialize(args.scale)?;
+        postgres.psql(DEFAULT, &MORE_TABLES.join("; ").replace("KEY_TYPE", "bigserial"))?;
+        let standby = is_cluster.then(|| postgres.synchronous_standby(settings)).transpose()?;
+        let previous = args.previous.clone().map(|syncline| {
+            Site::start(&Settings { syncline, ..settings.clone() }, is_cluster, args.scale)
+        });
+        let ours = Site::start(settings, is_cluster, args.scale)?;
+        let sides = Sides { ours, previous: previous.transpose()?, postgres, _standby: standby };
+        for case in cases {
+            compare(settings, &sides, case, &case.title(is_cluster), args.scale)?;
+        }
+        sides.ours.check()?;
+    }
+    Ok(())
+}
+
+fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u64) -> Result<()> {
+    // A serial transaction that reads first would need retries, unless it takes the writer at once.
+    let serial = if case.workload == Workload::HotRow { "BEGIN IMMEDIATE" } else { "BEGIN" };
+    let mut modes = vec![(", serial", serial, Vec::new())];
+    if !case.workload.is_interactive() {
+        modes[0].0 = "";
+    } else if case.clients > 1 {
+        modes.push((", concurrent", "BEGIN CONCURRENT", Vec::new()));
+    }
+    let script = case.workload.pgbench_script(scale);
+    let mut theirs = Vec::new();
+    let mut previous = Vec::new();
+    for _ in 0..settings.runs {
+        for (_, begin, runs) in &mut modes {
+            runs.push(sides.ours.measure(settings, case, begin, scale)?);
+        }
+        theirs.push(sides.postgres.pgbench_script(&script, case.clients, settings.seconds)?.rate);
+        if let Some(site) = &sides.previous {
+            previous.push(site.measure(settings, case, serial, scale)?.rate);
+        }
+    }
+
+    let mut serial_rate = None;
+    for (mode, _, mut runs) in modes {
+        runs.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+        let Figures { rate, conflict_share, mut latencies } =
+            runs.swap_remove((runs.len() - 1) / 2);
+        let mut notes =
+            format!("p50 {:.1} p99 {:.1} ms", latencies.quantile(0.5), latencies.quantile(0.99));
+        match serial_rate.replace(rate) {
+            Some(serial) => {
+                notes += &format!(
+                    "; {:.2} % conflicts; {:.2} × serial",
+                    conflict_share * 100.0,
+                    rate / serial
+                );
+            }
+            None if previous.is_empty() => {}
+            None => notes += &format!("; {:.2} × the last release", rate / median(&previous)),
+        }
+        let what = format!("transactions: {title}{mode}");
+        let row = Row::rates(settings, &what, [rate, median(&theirs)], "PostgreSQL");
+        Row { notes, ..row }.publish(settings)?;
+    }
+    Ok(())
+}
