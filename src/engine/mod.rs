@@ -100,8 +100,9 @@ pub use options::{
     OnTimeout, Replication, Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
-pub use read::pool::{OpenTransactions, READ_FILES};
+pub use read::pool::READ_FILES;
 pub use read::row_stream::Sink;
+pub use read::slots::OpenTransactions;
 pub(crate) use relay::backing_origin::backing_log;
 pub(crate) use relay::forwarder::{LogForwarder, ReportReader};
 pub(crate) use relay::heartbeat::Heartbeat;

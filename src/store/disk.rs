@@ -22,6 +22,20 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, fs};
 
+/// The bytes of a file system.
+pub(crate) struct Capacity {
+    /// What an ordinary user may still take.
+    pub free: u64,
+    pub size: u64,
+}
+
+/// Of the operating system's file system that holds `path`.
+pub(crate) fn capacity(path: &Path) -> io::Result<Capacity> {
+    let found = rustix::fs::statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    Ok(Capacity { free: bytes(found.f_bavail), size: bytes(found.f_blocks) })
+}
+
 /// A file's identity, independent of its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct FileId {

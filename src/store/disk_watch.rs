@@ -189,12 +189,12 @@ impl WatchedDirectory {
     }
 
     fn space(&self) -> io::Result<Space> {
-        let found = rustix::fs::statvfs(&self.path)?;
+        let found = super::disk::capacity(&self.path)?;
         let reserve = std::fs::metadata(self.path.join("disk.reserve"));
         Ok(Space {
-            free: found.f_bavail.saturating_mul(found.f_frsize),
+            free: found.free,
             reserved: reserve.map_or(0, |file| file.len()),
-            whole_reserve: RESERVE_BYTES.min(found.f_blocks.saturating_mul(found.f_frsize) / 4),
+            whole_reserve: RESERVE_BYTES.min(found.size / 4),
         })
     }
 

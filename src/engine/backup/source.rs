@@ -14,6 +14,7 @@ use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::net::run_blocking;
+use crate::store::disk::capacity;
 use crate::store::sqlite::in_snapshot;
 use crate::store::{Source, frames};
 
@@ -50,8 +51,7 @@ impl Database {
         let mut snapshot = self.shared().serving.snapshot()?;
         let needed = snapshot.bytes_without_log()? + SPARE_BYTES;
         // A copy that fills the disk would stop the writes that it is meant to protect.
-        let disk = rustix::fs::statvfs(self.scratch_folder()?);
-        if disk.is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < needed) {
+        if capacity(&self.scratch_folder()?).is_ok_and(|disk| disk.free < needed) {
             let message = format!("the data directory lacks {} MiB for a copy", needed >> 20);
             return Err(Error::unavailable(codes::SCRATCH_FAILED, message)
                 .hint("enlarge that disk, or export from a node that has room"));

@@ -11,7 +11,7 @@ use super::Database;
 use super::verdict::Grade;
 use crate::change::{Timestamp, Version};
 use crate::engine::options::Role;
-use crate::engine::read::pool::OpenTransactions;
+use crate::engine::read::slots::OpenTransactions;
 use crate::engine::state::commit_times::Times;
 use crate::engine::state::health::State;
 use crate::engine::state::{Shared, lock};
@@ -159,9 +159,8 @@ fn disks(shared: &Shared) -> Vec<DiskSpace> {
 
 fn disk_space(place: &'static str, path: &Path) -> Option<DiskSpace> {
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let found = rustix::fs::statvfs(path).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    Some(DiskSpace { place, free: bytes(found.f_bavail), size: bytes(found.f_blocks) })
+    let found = crate::store::disk::capacity(path).ok()?;
+    Some(DiskSpace { place, free: found.free, size: found.size })
 }
 
 #[cfg(test)]

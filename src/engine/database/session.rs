@@ -10,6 +10,8 @@
 //! the writer belongs to the writer: such a program is refused with `NOT_WRITER` before anything of it
 //! has run, and the server above forwards it.
 
+mod write;
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -23,7 +25,6 @@ use crate::engine::read::pool::ReadResult;
 use crate::engine::read::row_stream::Sink;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
-use crate::engine::sql::journal::{conflict, is_conflict};
 use crate::engine::sql::program::{
     ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome, transaction_aborted,
 };
@@ -31,13 +32,7 @@ use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
 use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
-use crate::engine::state::task::closing;
-use crate::engine::write::idempotency::IdempotentRequest;
-use crate::engine::write::job::{
-    Continues, JobEnd, JobOptions, JobReply, JobResult, ReturnedTransaction, SystemWrite,
-    TransactionAfter, WriteJob,
-};
-use crate::engine::write::leader::outcome_unknown;
+use crate::engine::write::job::SystemWrite;
 use crate::engine::write::transactions::transaction_gone;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
@@ -389,169 +384,6 @@ impl Session {
         .hint("send writes there; the HTTP interface forwards them by itself")
     }
 
-    /// A program that `only_reads` goes back to the read pool if the writer refuses it.
-    async fn write(
-        &mut self,
-        program: ClassifiedProgram,
-        options: &RequestOptions,
-        only_reads: bool,
-    ) -> Result<Routed> {
-        let is_repeatable = self.open.is_none();
-        if is_repeatable {
-            self.admission = None;
-            self.admission = Some(self.database.admit(options.timeout).await?);
-        }
-        let Ok(queue) = self.database.write_queue() else {
-            return if is_repeatable {
-                Err(self.not_writer())
-            } else {
-                self.refuse_lost(&program, writer_demoted).map(Routed::Done)
-            };
-        };
-        check_request(&program, options)?;
-        let has_barrier = program.kinds.contains(&StatementKind::Schema)
-            && self.database.preset().order.prepare_migration(&self.database, &program).await?;
-        let caller = self.stream.caller.as_deref();
-        let request =
-            options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
-        let continues = self.continues()?;
-        let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
-        let by_header = options.acknowledge;
-        let asked = by_header.or(self.stream.acknowledge);
-        let level = asked.unwrap_or_else(|| self.database.policy());
-        self.database.check_level(level)?;
-        // Even "nothing had to change" must not rest on commits that a failover undoes.
-        let is_linearizable = self.read_options(options).linearizable;
-        let is_strict = is_linearizable || level > Level::Disk || self.system.is_some();
-        let before = is_strict.then(|| self.database.position());
-        let answer_demand = Demand {
-            level: if is_linearizable { Some(level.max(self.database.policy())) } else { asked },
-            timeout: options.timeout,
-        };
-        let may_stay_open =
-            (self.open.is_some() || program.may_write_later()) && !has_end(&program);
-        // The writer only syncs: followers are waited for below.
-        let level = level.min(Level::Disk);
-        if !matches!(continues, Continues::Writing(_)) {
-            self.began_at = asked;
-        }
-        let may_repeat_barrier = has_barrier && request.is_some();
-        let options = JobOptions {
-            system: self.system.take(),
-            level,
-            request,
-            deadline: Instant::now() + deadline,
-        };
-        let stream = self.stream.clone();
-        let (job, answer) = WriteJob::new(program, stream, options, continues);
-        let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
-        sent.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
-        let JobReply { end, program } = match self.database.unless_stalled(answer).await {
-            Ok(Ok(reply)) => reply,
-            Ok(Err(_)) => return Err(self.unless_stepping_down(closing(), is_repeatable)),
-            Err(_) => {
-                self.open = may_stay_open.then_some(SessionTransaction::Lost(transaction_aborted));
-                return Err(stalled_in_write());
-            }
-        };
-        let JobResult { outcome, stream, transaction } = match end {
-            JobEnd::Ran(result) => result,
-            JobEnd::Refused(_) | JobEnd::TransactionFailed(_) if only_reads => {
-                return Ok(Routed::Elsewhere(program));
-            }
-            JobEnd::Refused(error) => return Err(self.unless_stepping_down(error, is_repeatable)),
-            JobEnd::TransactionFailed(error) => {
-                return self.transaction_failed(&program, error).map(Routed::Done);
-            }
-            JobEnd::Returned(returned) => {
-                return self.read_again(*returned).map(|()| Routed::Elsewhere(program));
-            }
-        };
-        self.stream = stream;
-        self.open = match transaction {
-            TransactionAfter::None => None,
-            TransactionAfter::Open(id) => Some(SessionTransaction::Writing(id)),
-            TransactionAfter::Aborted => Some(SessionTransaction::Lost(transaction_aborted)),
-        };
-        let mut barriers = std::mem::take(&mut self.stream.barriers);
-        // A stored answer is that of the local commit, which may have been held since.
-        barriers.extend(outcome.receipt.filter(|_| may_repeat_barrier));
-        for barrier in barriers {
-            let order = self.database.preset().order;
-            order.wait_for_barrier(&self.database, barrier, answer_demand.timeout).await?;
-        }
-        if let Some(receipt) = outcome.receipt {
-            self.acknowledge(receipt, by_header, answer_demand.timeout).await?;
-        } else if let (Some(before), None) = (before, &self.open) {
-            let confirmed = Box::pin(self.database.acknowledge_answer(before, answer_demand)).await;
-            confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
-        }
-        Ok(Routed::Done(outcome))
-    }
-
-    fn continues(&mut self) -> Result<Continues> {
-        Ok(match &mut self.open {
-            Some(SessionTransaction::Writing(id)) => Continues::Writing(*id),
-            Some(SessionTransaction::Reading(reading)) => {
-                Continues::Reading(in_place(reading).journal_for_writer(&self.stream)?)
-            }
-            _ => Continues::Nothing,
-        })
-    }
-
-    /// The writer has ended the open transaction, or refused to take it over.
-    fn transaction_failed(&mut self, program: &ClassifiedProgram, error: Error) -> Result<Outcome> {
-        if error.code() == codes::TRANSACTION_TIMEOUT {
-            return self.refuse_lost(program, transaction_gone);
-        }
-        if is_conflict(&error) {
-            // As in SQLite, a serial transaction may go on reading, and a failed COMMIT leaves a ROLLBACK to be sent.
-            let goes_on = match &mut self.open {
-                Some(SessionTransaction::Reading(it)) => !in_place(it).open.journal.is_concurrent,
-                _ => false,
-            };
-            if !goes_on {
-                self.open = (!program.has_rollback()).then_some(SessionTransaction::Lost(conflict));
-            }
-            return Err(error);
-        }
-        let lost = SessionTransaction::Lost(transaction_aborted);
-        self.open = (!ends_transaction(program)).then_some(lost);
-        if program.is_only(Control::Commit) && error.kind() != Kind::Unknown {
-            return Ok(Outcome::of_step(StepOutcome::Failed(error)));
-        }
-        Err(error)
-    }
-
-    fn read_again(&mut self, returned: ReturnedTransaction) -> Result<()> {
-        self.open = Some(SessionTransaction::Lost(transaction_aborted));
-        let ReturnedTransaction { generation, reader, journal } = returned;
-        let reading = Box::new(ReadTransaction::returned(generation, reader, *journal)?);
-        self.open = Some(SessionTransaction::Reading(Mutex::new(reading)));
-        self.confirms_reads = true;
-        Ok(())
-    }
-
-    async fn acknowledge(
-        &mut self,
-        receipt: Position,
-        by_header: Option<Level>,
-        timeout: Option<Duration>,
-    ) -> Result<()> {
-        // A transaction keeps the level that it began with, unless its end asks for more.
-        let asked = self.began_at.max(by_header.or(self.stream.acknowledge));
-        if receipt.version > self.database.shared().durable()
-            && asked.unwrap_or_else(|| self.database.policy()) > Level::Disk
-        {
-            let flushed =
-                async { self.database.unless_stalled(self.database.confirm()?.get()).await? };
-            flushed.await.map_err(|error| outcome_unknown(&error))?;
-        }
-        // The next epoch may be what acknowledges this write.
-        self.release_admission();
-        self.database.acknowledge(receipt, Demand { level: asked, timeout }).await
-    }
-
     /// Runs a text of several statements, stopping at the first that fails.
     pub async fn sequence(&mut self, sql: &str, options: &RequestOptions) -> Result<Outcome> {
         let steps = text::split(sql).into_iter().enumerate().map(|(i, sql)| Step {
@@ -638,32 +470,4 @@ fn ends_transaction(program: &ClassifiedProgram) -> bool {
         outcomes.push(StepOutcome::Skipped);
     }
     false
-}
-
-fn stalled_in_write() -> Error {
-    Error::new(
-        Kind::Unknown,
-        codes::OUTCOME_UNKNOWN,
-        "this node's disk stalled while the write was under way",
-    )
-    .hint("repeat with the same Idempotency-Key, at another node")
-}
-
-fn writer_demoted() -> Error {
-    let message = "this node has stopped being the writer, and the transaction was rolled back";
-    Error::new(Kind::Conflict, codes::TRANSACTION_TIMEOUT, message)
-        .hint("roll back, and begin it again")
-}
-
-/// A write that brings its own id must be one transaction: its id is kept in it.
-fn check_request(program: &ClassifiedProgram, options: &RequestOptions) -> Result<()> {
-    let begins = |control: &Control| matches!(control, Control::Begin(_));
-    if options.request.is_some() && program.steps.len() > 1 && !program.has_control(begins) {
-        return Err(Error::invalid(
-            codes::IDEMPOTENCY_NEEDS_TRANSACTION,
-            "a batch with an Idempotency-Key must be one transaction",
-        )
-        .hint("put BEGIN in front of its statements and COMMIT behind them"));
-    }
-    Ok(())
 }

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `pool` | connections and threads; decides where a read runs |
 //! | `run` | one program on one connection |
-//! | `transaction` | a transaction that has only read so far |
+//! | `transaction`, `slots` | a transaction that has only read so far; how many there may be |
 //! | `row_stream` | rows that leave while their statement runs |
 //! | `handle` | the library's reads on the caller's thread |
 
@@ -12,4 +12,5 @@ pub(super) mod handle;
 pub(super) mod pool;
 pub(super) mod row_stream;
 mod run;
+pub(super) mod slots;
 pub(super) mod transaction;

@@ -10,13 +10,14 @@
 //! A thread that has to wait for a slow client is replaced by a spare one, and the surplus thread ends afterwards. So
 //! slow clients cost a bounded number of threads and connections, and never delay other reads.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use super::row_stream::{RowStream, Sink};
 use super::run::ReadRun;
+use super::slots::{MAX_SLOTS, OpenTransactions, Slot, Slots};
 use super::transaction::{OpenRead, ReadTransaction};
 use crate::background::Background;
 use crate::codes;
@@ -30,13 +31,10 @@ use crate::error::{Error, Result};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{Description, ReadConnection, ResultQuota};
 
-/// Transactions that may read (and statements that may wait for their clients) at the same time, each
-/// with a connection of its own.
-const OPEN: usize = 256;
 /// Idle connections that are kept.
 const IDLE: usize = 16;
 /// Files that the reads of a database may have open: each connection has the main file and its log.
-pub const READ_FILES: usize = 2 * (OPEN + IDLE);
+pub const READ_FILES: usize = 2 * (MAX_SLOTS + IDLE);
 
 /// How long a read may keep a thread that must not block.
 const BRIEF: Duration = Duration::from_millis(1);
@@ -45,31 +43,16 @@ const FEW: usize = 32 << 10;
 /// After one that took longer, so many go to the read threads at once.
 const AFTER_LONG: u32 = 100;
 
-/// Transactions of one kind that are open.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct OpenTransactions {
-    /// How many.
-    pub count: usize,
-    /// How long the oldest of them is open.
-    pub oldest: Duration,
-}
-
-/// One of the [`OPEN`] slots; freed when dropped.
-pub(crate) struct TransactionSlot(Arc<Pool>, u64);
-
-impl Drop for TransactionSlot {
-    fn drop(&mut self) {
-        lock(&self.0.inner).open.remove(&self.1);
-    }
-}
-
 /// Keeps a spare thread in the pool until it is dropped.
-pub(super) struct SpareThread(TransactionSlot);
+pub(super) struct SpareThread {
+    pool: Arc<Pool>,
+    _slot: Slot,
+}
 
 impl Drop for SpareThread {
     fn drop(&mut self) {
-        lock(&self.0.0.inner).surplus += 1;
-        self.0.0.arrived.notify_one();
+        lock(&self.pool.inner).surplus += 1;
+        self.pool.arrived.notify_one();
     }
 }
 
@@ -87,9 +70,6 @@ pub(crate) type Described = (Result<Description>, Option<Box<ReadTransaction>>);
 struct PoolState {
     work: VecDeque<Task<ReadPool>>,
     idle: Vec<(u64, ReadConnection)>,
-    /// When each slot was taken, by number: the first is the oldest.
-    open: BTreeMap<u64, Instant>,
-    slots_taken: u64,
     threads: Vec<Background>,
     /// How many of the configured threads have started.
     started: usize,
@@ -103,6 +83,7 @@ struct PoolState {
 struct Pool {
     inner: Mutex<PoolState>,
     arrived: Condvar,
+    slots: Slots,
     limit: usize,
     /// So many more reads go to the read threads at once.
     long: AtomicU32,
@@ -120,7 +101,13 @@ impl ReadPool {
     pub fn new(shared: Arc<Shared>) -> ReadPool {
         let inner = Mutex::new(PoolState::default());
         let (arrived, limit) = (Condvar::new(), shared.options.limits.queue);
-        let pool = Arc::new(Pool { inner, arrived, limit, long: AtomicU32::new(0) });
+        let pool = Arc::new(Pool {
+            inner,
+            arrived,
+            slots: Slots::default(),
+            limit,
+            long: AtomicU32::new(0),
+        });
         ReadPool { pool, shared }
     }
 
@@ -134,14 +121,14 @@ impl ReadPool {
 
     /// Puts another thread in the place of the calling one, which will wait for a client.
     pub(super) fn start_spare_thread(&self) -> Result<SpareThread> {
-        let slot = self.slot()?;
+        let slot = self.pool.slots.take()?;
         let mut inner = lock(&self.pool.inner);
         if inner.closed {
             return Err(closing());
         }
         self.add_thread(&mut inner).map_err(|error| busy().source(error))?;
         drop(inner);
-        Ok(SpareThread(slot))
+        Ok(SpareThread { pool: self.pool.clone(), _slot: slot })
     }
 
     pub(super) fn limits(&self) -> &Limits {
@@ -275,10 +262,7 @@ impl ReadPool {
 
     /// Transactions that keep a snapshot, and statements that wait for their clients.
     pub fn open_transactions(&self) -> OpenTransactions {
-        let inner = lock(&self.pool.inner);
-        let oldest =
-            inner.open.first_key_value().map_or(Duration::ZERO, |(_, began)| began.elapsed());
-        OpenTransactions { count: inner.open.len(), oldest }
+        self.pool.slots.open()
     }
 
     /// Counts a step whose outcome went to a sink.
@@ -388,28 +372,13 @@ impl ReadPool {
             return Ok(None);
         };
         if open.slot.is_none() {
-            open.slot = Some(self.slot()?);
+            open.slot = Some(self.pool.slots.take()?);
         }
         if open.snapshot.is_none() {
             self.checkin(generation, reader);
             return Ok(Some(Box::new(ReadTransaction { reader: None, open })));
         }
         Ok(Some(Box::new(ReadTransaction { reader: Some((generation, reader)), open })))
-    }
-
-    fn slot(&self) -> Result<TransactionSlot> {
-        let mut inner = lock(&self.pool.inner);
-        if inner.open.len() >= OPEN {
-            return Err(Error::retry(
-                codes::TRANSACTION_BUSY,
-                "too many transactions are reading already",
-            )
-            .hint("end transactions soon; try again in a moment"));
-        }
-        inner.slots_taken += 1;
-        let number = inner.slots_taken;
-        inner.open.insert(number, Instant::now());
-        Ok(TransactionSlot(self.pool.clone(), number))
     }
 }
 

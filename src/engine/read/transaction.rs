@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::pool::TransactionSlot;
+use super::slots::Slot;
 use crate::change::Position;
 use crate::engine::sql::journal::{Counters, Entry, Journal};
 use crate::engine::sql::program::no_savepoint;
@@ -34,13 +34,15 @@ impl ReadTransaction {
             }
         }
         open.journal = journal;
+        open.has_read_at_writer = true;
         Ok(ReadTransaction { reader: Some((generation, reader)), open })
     }
 
     /// What the writer needs to take the transaction over. It stays open here, in case the writer refuses.
     pub fn journal_for_writer(&mut self, stream: &Stream) -> Result<Box<Journal>> {
         let mut tables = None;
-        if let (Some(read), Some((_, reader))) = (&self.open.tables, &mut self.reader) {
+        let all_read = self.open.tables.as_ref().filter(|_| !self.open.has_read_at_writer);
+        if let (Some(read), Some((_, reader))) = (all_read, &mut self.reader) {
             let digests = reader.digests()?;
             let found =
                 digests.tables().filter(|(name, _)| read.contains(&name.to_ascii_lowercase()));
@@ -64,10 +66,12 @@ pub(crate) struct OpenRead {
     pub snapshot: Option<Position>,
     /// Among many writers: the tables that it has read, in lower case.
     pub(super) tables: Option<BTreeSet<String>>,
+    /// `tables` lacks those that it read there.
+    has_read_at_writer: bool,
     /// The client's open savepoints. They have nothing to undo, so the connection does not know them.
     pub(super) savepoints: Vec<String>,
     /// From its first request on.
-    pub(super) slot: Option<TransactionSlot>,
+    pub(super) slot: Option<Slot>,
 }
 
 impl OpenRead {

@@ -151,7 +151,9 @@ impl Journal {
     pub fn push(&mut self, entry: Entry) {
         self.bytes += match &entry {
             Entry::Statement(it) => bytes_of(&it.statement) + it.draws.keys.bytes(),
-            Entry::Savepoint(Control::Savepoint(name)) => size_of::<Entry>() + name.len(),
+            Entry::Savepoint(
+                Control::Savepoint(name) | Control::Release(name) | Control::RollbackTo(name),
+            ) => size_of::<Entry>() + name.len(),
             _ => size_of::<Entry>(),
         };
         self.entries.push(entry);
@@ -198,7 +200,7 @@ pub(crate) fn conflict() -> Error {
     Error::new(
         Kind::Conflict,
         codes::SQLITE_BUSY,
-        "another transaction has changed what this one has seen (SQLITE_BUSY_SNAPSHOT)",
+        "SQLITE_BUSY_SNAPSHOT: another transaction has changed what this one has seen",
     )
     .with_extended(BUSY_SNAPSHOT)
     .hint("roll back, and run the whole transaction again")

@@ -20,8 +20,8 @@ pub(super) enum Interruption {
 pub(super) struct Attempt {
     /// The client's transaction, if it is open on the connection.
     pub transaction: Option<WriteTransaction>,
-    /// Transactions that it has ended, well or badly.
-    pub units: usize,
+    /// It has ended no transaction, and each outcome tells what its statement did.
+    pub can_be_recorded: bool,
     /// The steps of SQLite's virtual machine that the program itself took.
     pub steps: u64,
     /// Of a transaction that is not open.
@@ -54,12 +54,13 @@ pub(super) fn run(
         Err(Stop::Group(abort)) => Err(Interruption::Abort(abort)),
     };
 
-    let Runner { leader, units, receipt, room, is_aborted, .. } = runner;
+    let Runner { leader, units, receipt, room, is_aborted, has_hidden_effect, .. } = runner;
+    let can_be_recorded = units == 0 && !has_hidden_effect;
     let after = if is_aborted { TransactionAfter::Aborted } else { TransactionAfter::None };
     let steps = leader.store().client.steps - steps_before;
     let result = ran.map(|steps| {
         let outcome = Outcome { steps, receipt, share: room.into_share() };
         JobResult { outcome, stream, transaction: after }
     });
-    (Attempt { transaction, units, steps, after }, result)
+    (Attempt { transaction, can_be_recorded, steps, after }, result)
 }

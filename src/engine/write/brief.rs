@@ -53,9 +53,7 @@ impl Scheduler {
 
         let is_cut_short = |step: &StepOutcome| matches!(step, StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT);
         match ran {
-            Ok(result)
-                if attempt.transaction.is_some() && !is_cut_short(&result.outcome.steps[0]) =>
-            {
+            Ok(result) if attempt.can_be_recorded && !is_cut_short(&result.outcome.steps[0]) => {
                 self.keep_open(job, attempt, result, true);
                 None
             }
@@ -84,6 +82,7 @@ impl Scheduler {
             && has_its_turn
             && step.statement.bytes() <= MAX_BYTES
             && self.is_repeatable(job)
+            && !self.must_wait_for_sync(job)
             && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
             && !self.leader.shared().membership.disk.is_low()
     }

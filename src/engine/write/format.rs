@@ -84,7 +84,7 @@ impl FormatSwitch {
 fn obstacle(shared: &Shared) -> Option<&'static str> {
     let options = &shared.options;
     match options.format_upgrade {
-        _ if shared.write_rules.has_shared_log() => Some("many writers each have their own"),
+        _ if shared.write_rules.has_shared_log() => Some("many writers do not share hidden rowids"),
         _ if options.backing.file().is_none() => Some("PostgreSQL does not store them"),
         FormatUpgrade::Now => None,
         FormatUpgrade::Never => Some("format_upgrade is \"never\""),

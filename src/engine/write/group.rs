@@ -17,7 +17,8 @@ use super::leader::{Leader, outcome_unknown};
 use super::run::{GroupAbort, RunMode};
 use crate::change::RequestId;
 use crate::codes;
-use crate::engine::sql::journal::conflict;
+use crate::engine::sql::journal::{Answer, conflict};
+use crate::engine::sql::program::StepOutcome;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 
@@ -173,7 +174,7 @@ impl Group {
         self.is_undone
     }
 
-    /// Commits and answers the members. Returns the error of one that has failed as a whole. No unit may be open.
+    /// Commits and answers the members. Returns an error if one has failed or come out otherwise. No unit may be open.
     pub fn commit(
         &mut self,
         leader: &mut dyn Leader,
@@ -324,7 +325,12 @@ impl Commit<'_> {
         for (index, member) in self.group.members.iter_mut().enumerate() {
             let (attempt, ran) = attempt::run(self.leader, &mut member.job, None, mode, level);
             match ran {
-                Ok(ran) if attempt.transaction.is_none() => member.ran = Some(ran),
+                Ok(ran) if attempt.transaction.is_none() => {
+                    if member.ran.as_ref().is_some_and(|before| !is_same(before, &ran)) {
+                        self.failure.get_or_insert_with(came_out_otherwise);
+                    }
+                    member.ran = Some(ran);
+                }
                 Err(Interruption::Abort(GroupAbort::Savepoints)) => return Err(Round::Savepoints),
                 Err(Interruption::Abort(GroupAbort::Stop(error))) => {
                     return Err(Round::Stopped(error));
@@ -335,8 +341,9 @@ impl Commit<'_> {
         Ok(())
     }
 
-    /// A member has come out otherwise, because one before it has failed.
+    /// A member has come out otherwise, because one before it has failed, or a limit has passed.
     fn take_out(&mut self, index: usize) {
+        self.failure.get_or_insert_with(came_out_otherwise);
         let mut job = self.group.members.remove(index).job;
         if job.journal.is_some() {
             self.leader.shared().meters.conflicts.increment(1);
@@ -380,6 +387,22 @@ impl Commit<'_> {
         self.group.refuse_all(self.intake, &error);
         self.failure.get_or_insert(error);
     }
+}
+
+/// Whether two runs of a member gave the same answers.
+fn is_same(first: &JobResult, second: &JobResult) -> bool {
+    let answer = |step: &StepOutcome| match step {
+        StepOutcome::Done(result) => Answer::of(Ok(result)),
+        StepOutcome::Failed(error) => Answer::of(Err(error)),
+        StepOutcome::Skipped => None,
+    };
+    let (first, second) = (&first.outcome, &second.outcome);
+    first.receipt.is_some() == second.receipt.is_some()
+        && first.steps.iter().map(answer).eq(second.steps.iter().map(answer))
+}
+
+fn came_out_otherwise() -> Error {
+    Error::new(Kind::Conflict, codes::TRANSACTION_ROLLED_BACK, "it ran again, with another result")
 }
 
 /// The error of a transaction that may have read the rows of a member that has failed.

@@ -3,7 +3,7 @@
 //! If all are equal, the transaction is as if it had begun just now. That validates every read, predicates included,
 //! without read sets or locks. A write that answers only "one row" never conflicts with another such write.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::attempt::Attempt;
 use super::job::WriteJob;
@@ -24,7 +24,7 @@ pub(super) fn record(
     outcomes: &[StepOutcome],
     store: &mut SqliteStore,
 ) {
-    assert_eq!(attempt.units, 0, "all its steps belong to one transaction");
+    assert!(attempt.can_be_recorded, "its outcomes are those of one transaction");
     journal.steps += attempt.steps;
     journal.seen = ReadSnapshot::at(store.head());
     for (((step, kind), outcome), draws) in
@@ -96,6 +96,8 @@ impl Runner<'_> {
         context.stream().changes = journal.counters.changes;
         context.stream().total_changes = journal.counters.total_changes;
 
+        // Reads on the read pool may have taken much longer than any statement may keep the writer.
+        let mut time_for_reads = self.leader.shared().options.limits.statement;
         for entry in &mut journal.entries {
             let is_same = match entry {
                 Entry::Savepoint(control) => self.control(control).map(|_| true)?,
@@ -105,7 +107,7 @@ impl Runner<'_> {
                     self.leader.shared().meters.repeated_statements.increment(1);
                     context.stream().position = recorded.position;
                     match recorded.is_read {
-                        true => self.repeat_read(recorded)?,
+                        true => self.repeat_read(recorded, &mut time_for_reads)?,
                         false => self.repeat_write(recorded)?,
                     }
                 }
@@ -120,8 +122,16 @@ impl Runner<'_> {
     }
 
     /// Its rows may have gone through a cursor, and be too many to collect.
-    fn repeat_read(&mut self, recorded: &mut Recorded) -> Result<bool, Stop> {
-        let time = (Instant::now(), Some(self.leader.shared().options.limits.statement));
+    fn repeat_read(
+        &mut self,
+        recorded: &mut Recorded,
+        time_left: &mut Duration,
+    ) -> Result<bool, Stop> {
+        if time_left.is_zero() {
+            return Ok(false);
+        }
+        let began = Instant::now();
+        let time = (began, Some(*time_left));
         let store = self.leader.store();
         // It could not be prepared, and now it can. Running it might write what the capture does not expect.
         if store.client.prepared(&recorded.statement.sql).is_ok_and(|it| !it.readonly) {
@@ -135,6 +145,7 @@ impl Runner<'_> {
             let each = &mut |row: &Row<'_>| hasher.row(row);
             store.client.run_each(&recorded.statement, time, &store.deadline, each)
         });
+        *time_left = time_left.saturating_sub(began.elapsed());
         let answer = hasher.finish(ran.as_ref());
         match ran.map_err(Stop::from) {
             Err(stop @ Stop::Group(_)) => Err(stop),

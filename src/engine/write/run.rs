@@ -87,6 +87,8 @@ pub(crate) struct Runner<'a> {
     pub answers: StoredAnswers,
     /// Syncline has rolled the client's transaction back, and the client has not ended it yet.
     pub is_aborted: bool,
+    /// A step has failed after its statement had run.
+    pub has_hidden_effect: bool,
     /// Those of the statement that runs.
     pub draws: Draws,
     /// Shortens each statement's time.
@@ -132,6 +134,7 @@ impl<'a> Runner<'a> {
             room,
             answers,
             is_aborted: false,
+            has_hidden_effect: false,
             draws: Draws::default(),
             time_limit: Duration::MAX,
         }
@@ -172,6 +175,7 @@ impl<'a> Runner<'a> {
             std::mem::swap(&mut self.draws, &mut draws[place]);
             let mut outcome = outcome?;
             if let Err(error) = self.stream.leave(&context) {
+                self.has_hidden_effect = true;
                 outcome = StepOutcome::Failed(error);
             }
             if self.request.is_some() {

@@ -17,13 +17,14 @@ use super::prepared::is_prepared;
 use super::resume::record;
 use super::run::{GroupAbort, RunMode};
 use super::transactions::Transactions;
+use crate::codes;
 use crate::engine::options::TransactionMode;
 use crate::engine::sql::journal::{Counters, Journal, is_conflict};
 use crate::engine::sql::program::{Outcome, StepOutcome};
 use crate::engine::sql::stream::{Settings, Stream};
 use crate::engine::state::lock;
 use crate::error::{Error, Kind};
-use crate::store::sqlite::text::StatementKind;
+use crate::store::sqlite::text::{StatementKind, has_word};
 
 /// Where more jobs come from. A caller that does the writer's work on its own thread has none.
 pub(super) type Arrivals<'a> = Option<&'a Receiver<WriterMessage>>;
@@ -61,6 +62,9 @@ impl Scheduler {
         if job.is_plain() {
             return self.run_in_group(job, arrivals);
         }
+        if self.must_wait_for_sync(&job) {
+            self.end_group(arrivals);
+        }
         if let Err(end) = self.transactions.admit(&mut job) {
             return self.intake.answer(job, *end);
         }
@@ -75,6 +79,14 @@ impl Scheduler {
         if !self.group.is_empty() && Instant::now() >= self.group.deadline() {
             self.end_group(arrivals);
         }
+    }
+
+    /// The position and the tables' digests are those of the last sync, and must agree with the rows that a job sees.
+    pub fn must_wait_for_sync(&self, job: &WriteJob) -> bool {
+        let asks = |sql: &str| {
+            ["syncline_position", "syncline_tables"].iter().any(|name| has_word(sql, name))
+        };
+        !self.group.is_empty() && job.program.steps.iter().any(|step| asks(&step.statement.sql))
     }
 
     pub fn journal_of<'a>(&'a self, job: &'a WriteJob) -> Option<&'a Journal> {
@@ -131,10 +143,10 @@ impl Scheduler {
                 self.end_transaction(&job, None);
                 self.group.add(job, Some(result));
             }
-            Ok(result) if attempt.units == 0 && self.is_repeatable(&job) => {
+            Ok(result) if attempt.can_be_recorded && self.is_repeatable(&job) => {
                 self.keep_open(job, attempt, result, true);
             }
-            // It has committed something, and its client waits for an answer within the next transaction.
+            // Its open transaction cannot be suspended, for example because the same program has committed another.
             Ok(_) => self.run_after_group(job, arrivals),
             Err(interruption) => self.recover(job, &attempt, interruption, arrivals),
         }
@@ -241,9 +253,9 @@ impl Scheduler {
             attempt::run(self.leader.as_mut(), &mut job, resident, RunMode::Alone, level);
         match ran {
             Ok(result) if attempt.transaction.is_some() => {
-                let is_repeatable = is_repeatable && attempt.units == 0;
+                let is_repeatable = is_repeatable && attempt.can_be_recorded;
                 self.note_prepared();
-                return self.keep_open(job, attempt, result, is_repeatable);
+                self.keep_open(job, attempt, result, is_repeatable);
             }
             Ok(result) => {
                 self.end_transaction(&job, None);
@@ -259,7 +271,12 @@ impl Scheduler {
                 self.after_alone();
                 self.fail_after_sync(job, error);
             }
-            Err(_) => unreachable!("a job that runs alone can undo all that it has done"),
+            Err(_) => {
+                self.end_group(arrivals);
+                self.after_alone();
+                let message = "a program that ran alone could not be undone";
+                self.fail_after_sync(job, Error::invalid(codes::SQLITE_INTERNAL, message));
+            }
         }
     }
 

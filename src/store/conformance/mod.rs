@@ -141,6 +141,7 @@ fn schema_of(url: &str, schema: &str) -> PostgresPlace {
 }
 
 /// A store under test.
+#[allow(clippy::large_enum_variant, reason = "a test has only a few")]
 enum AnyStore {
     Sqlite(SqliteStore),
     #[cfg(feature = "postgres")]

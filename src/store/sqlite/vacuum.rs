@@ -21,7 +21,7 @@ use super::{SqliteStore, connection, recount};
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use crate::store::disk::{Disk, NativeDisk};
+use crate::store::disk::{Disk, NativeDisk, capacity};
 use crate::store::history::fenced;
 
 /// What a vacuum leaves free on the disk.
@@ -41,9 +41,8 @@ impl SqliteStore {
         let sql = "SELECT (page_count - freelist_count) * page_size \
                    FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
         let needed = 2 * self.db.query_i64(sql, &[])?.unwrap_or(0) as u64 + SPARE_BYTES;
-        let space =
-            rustix::fs::statvfs(&self.path).ok().filter(|_| self.disk.vfs() == NativeDisk.vfs());
-        if space.is_none_or(|space| space.f_bavail.saturating_mul(space.f_frsize) >= needed) {
+        let space = capacity(&self.path).ok().filter(|_| self.disk.vfs() == NativeDisk.vfs());
+        if space.is_none_or(|space| space.free >= needed) {
             return Ok(());
         }
         let message = format!("VACUUM needs {} MiB of free space for a moment", needed >> 20);

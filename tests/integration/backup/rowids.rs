@@ -134,6 +134,8 @@ fn the_switch_waits_for_a_follower_that_is_away() {
     away.kill();
     leader.restart();
     run_all(&leader, &SCHEMA);
+    // For its first 3 s a leader waits for all followers to report, whatever they run.
+    std::thread::sleep(std::time::Duration::from_secs(4));
     run_all(&leader, &ROWS);
     assert!(!leader.logged().contains("switched to format 2"));
     away.restart();

@@ -419,3 +419,45 @@ fn among_many_writers_a_merge_suspends_a_transaction_and_its_keys_stay_its_own()
     let sql = "SELECT id FROM visit WHERE who <> 'b' ORDER BY who";
     assert_eq!(select(&mut writers[B].session(), sql), keys);
 }
+
+/// Only changes to the tables that a transaction has read count there, and it has read this one at the writer.
+#[test]
+fn among_many_writers_a_hot_transaction_that_pauses_loses_no_update() {
+    let writers = Writers::start();
+    writers[A]
+        .sql("CREATE TABLE counter (id INTEGER PRIMARY KEY, n); INSERT INTO counter VALUES (1, 0)");
+    for _ in 0..30 {
+        let mut session = writers[A].session();
+        one_by_one(&mut session, &["BEGIN CONCURRENT", "SELECT n FROM counter"]);
+        writers[A].sql("UPDATE counter SET n = n + 1");
+        ok(&mut session, &["SELECT 1"]);
+        assert_eq!(failure(&mut session, "UPDATE counter SET n = 0"), CONFLICT);
+    }
+}
+
+#[test]
+fn all_repeated_reads_together_keep_the_writer_no_longer_than_one_statement() {
+    let limits = Limits { statement: Duration::from_millis(500), ..Limits::default() };
+    let node = Node::with(TransactionMode::Serial, limits);
+    let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) SELECT count(*) FROM n";
+    let mut session = node.begin(&[]);
+    // Each takes some milliseconds, and all of them several times the limit.
+    ok(&mut session, &[slow; 400]);
+    node.write("DELETE FROM account");
+    assert_eq!(failure(&mut session, "INSERT INTO note VALUES (1, 2, 3)"), CONFLICT);
+    node.close();
+}
+
+/// The option is refused after its statement has run.
+#[test]
+fn a_failed_step_that_has_written_keeps_its_rows() {
+    let node = Node::start(TransactionMode::Serial);
+    let mut session = node.begin(&["UPDATE account SET n = 0"]);
+    failure(&mut session, "INSERT INTO note VALUES (syncline_acknowledge('bogus'), 0, 0)");
+    let seen = count(&mut session, "note");
+    let hasty = RequestOptions { timeout: Some(Duration::from_millis(50)), ..Default::default() };
+    run_with(&mut node.database.session(), &["UPDATE account SET n = n WHERE 0"], &hasty);
+    ok(&mut session, &["COMMIT"]);
+    assert_eq!(count(&mut session, "note"), seen);
+    node.close();
+}

@@ -164,3 +164,17 @@ fn a_transaction_that_has_seen_a_write_fails_with_it() {
         database.close();
     }
 }
+
+#[test]
+fn the_position_that_a_transaction_reads_includes_the_rows_that_it_sees() {
+    let disk = MemoryDisk::new();
+    let database = open(&disk);
+    let mut plain = database.session();
+    let mut serial = database.session();
+    let opening = ["BEGIN IMMEDIATE", "SELECT syncline_position(), count(*) FROM t"];
+    let mut answers =
+        in_one_group(&database, vec![(&mut plain, &[DRAW]), (&mut serial, &opening)], || ());
+    let position = Value::Text(plain.receipt().unwrap().to_string());
+    assert_eq!(last_rows(answers.remove(1)), [[position, Value::Integer(1)]]);
+    database.close();
+}

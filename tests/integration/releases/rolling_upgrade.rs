@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, JoinHandle};
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::assert_verified;
 use super::deployment::{A, B, C, Deployment};
 use crate::support::ports::Ports;
-use crate::support::process::execute;
+use crate::support::process::{Node, execute};
 use crate::support::program::previous_version;
+use crate::support::trio::insist;
 use crate::support::{Random, back_off, wait_until};
 
 fn upgrade(preset: &'static str) {
@@ -223,5 +224,56 @@ fn under_writers_whose_writes_collide() {
     for node in [A, B, C] {
         deployment.assert_never_copied(node);
         assert_verified(&deployment.nodes[node]);
+    }
+}
+
+/// A leader of 0.2.0 refuses joint phases, and a follower of 0.2.0 gets commits with several idempotency keys.
+#[test]
+fn spanning_transactions_with_one_old_node() {
+    const CLIENTS: usize = 6;
+    const EACH: usize = 10;
+    for old in [A, B] {
+        let dir = tempfile::tempdir().unwrap();
+        let ports = [(); 2].map(|()| Ports::reserve(3));
+        let follow = format!("follow = ['http://{}']", ports[A].address(0));
+        let mut nodes = Vec::new();
+        for ((name, more), ports) in [("a", ""), ("b", &follow[..])].into_iter().zip(ports) {
+            let both = format!(
+                "preset = 'leader'\n{more}\n[databases.other]\npreset = 'leader'\n{more}\n"
+            );
+            let mut node = Node::on(ports, dir.path(), name, &both);
+            node.program = previous_version().filter(|_| nodes.len() == old);
+            node.start();
+            nodes.push(node);
+        }
+        nodes.iter_mut().for_each(|node| node.wait_ready());
+        let execute = |node: usize, database: &str, sql: &str| {
+            let line = format!("POST /{database}/v1/execute");
+            insist(nodes[node].listen, &line, "", &json!({"stmt": {"sql": sql}}))
+        };
+        for database in ["main", "other"] {
+            execute(A, database, "CREATE TABLE IF NOT EXISTS t (n)");
+        }
+
+        let coordinator = nodes[1 - old].listen;
+        let insert = json!([{"sql": "INSERT INTO t VALUES (1)"}]);
+        let body = json!({"databases": {"main": insert, "other": insert}});
+        let run = |client: usize| {
+            // Each is sent twice.
+            for turn in 0..2 * EACH {
+                let key = format!("idempotency-key: c{client}, {}", turn / 2);
+                insist(coordinator, "POST /v1/transactions", &key, &body);
+            }
+        };
+        thread::scope(|scope| {
+            for client in 0..CLIENTS {
+                scope.spawn(move || run(client));
+            }
+        });
+        for database in ["main", "other"] {
+            // The follower has acknowledged every commit, so it has applied them.
+            let count = execute(B, database, "SELECT count(*) FROM t");
+            assert_eq!(count["result"]["rows"][0][0]["value"], (CLIENTS * EACH).to_string());
+        }
     }
 }
