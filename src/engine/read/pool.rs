@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use super::row_stream::{RowStream, Sink};
@@ -66,10 +67,17 @@ pub(crate) struct ReadResult {
 /// What is known of a statement, and the transaction that it was asked in.
 pub(crate) type Described = (Result<Description>, Option<Box<ReadTransaction>>);
 
+struct IdleConnection {
+    generation: u64,
+    reader: ReadConnection,
+    /// Its pages may still be in the cache of this thread's processor.
+    last_thread: ThreadId,
+}
+
 #[derive(Default)]
 struct PoolState {
     work: VecDeque<Task<ReadPool>>,
-    idle: Vec<(u64, ReadConnection)>,
+    idle: Vec<IdleConnection>,
     threads: Vec<Background>,
     /// How many of the configured threads have started.
     started: usize,
@@ -195,10 +203,12 @@ impl ReadPool {
     /// A connection to the copy that serves now.
     pub fn checkout(&self) -> Result<(u64, ReadConnection)> {
         let place = self.shared.serving.file()?;
+        let this_thread = std::thread::current().id();
         let mut inner = lock(&self.pool.inner);
-        inner.idle.retain(|(generation, _)| *generation == place.generation);
-        if let Some(idle) = inner.idle.pop() {
-            return Ok(idle);
+        inner.idle.retain(|idle| idle.generation == place.generation);
+        let own = inner.idle.iter().rposition(|idle| idle.last_thread == this_thread);
+        if let Some(index) = own.or(inner.idle.len().checked_sub(1)) {
+            return Ok((place.generation, inner.idle.remove(index).reader));
         }
         drop(inner);
         self.shared.serving.open(ReadConnection::open)
@@ -223,7 +233,8 @@ impl ReadPool {
         let current = self.shared.serving.file().is_ok_and(|place| place.generation == generation);
         let mut inner = lock(&self.pool.inner);
         if current && !inner.closed && inner.idle.len() < IDLE && reader.db.is_autocommit() {
-            inner.idle.push((generation, reader));
+            let last_thread = std::thread::current().id();
+            inner.idle.push(IdleConnection { generation, reader, last_thread });
             inner.was_used = true;
         }
     }
