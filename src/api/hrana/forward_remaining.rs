@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::json::Json;
 use super::request::Text;
-use super::stream::{Remote, SqlStream, StreamLocation};
+use super::stream::{Remote, SqlStream, StreamLocation, expired};
 use crate::api::forward::{
-    WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started,
+    WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started, writer,
 };
 use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
 use crate::api::http::reply::{self, Response};
@@ -30,6 +30,8 @@ use crate::error::{Error, Kind, Result};
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
 const WAKE_GRACE: Duration = Duration::from_millis(20);
+
+const MISDIRECTED: hyper::StatusCode = hyper::StatusCode::MISDIRECTED_REQUEST;
 
 pub(super) struct RemainingRequests<'a> {
     pub node: &'a Node,
@@ -67,7 +69,10 @@ impl RemainingRequests<'_> {
     /// Runs it, writes its results behind those already in `out`, and moves `stream` to the writer.
     pub async fn run(&self, stream: &mut SqlStream, out: &mut Json) -> Result<ForwardOutcome> {
         ensure_not_forwarded(self.headers, self.database)?;
-        let (url, answered) = self.send_to_writer(stream, self.body(stream).into()).await?;
+        let Some((url, answered)) = self.send_to_writer(stream, self.body(stream).into()).await?
+        else {
+            return Ok(ForwardOutcome::Refused(Box::new(reply::error(&expired()))));
+        };
         if !answered.status.is_success() {
             return refused(&url, answered);
         }
@@ -92,23 +97,28 @@ impl RemainingRequests<'_> {
         ))
     }
 
-    /// Returns the writer's address and response. A local stream retries while the writer is unreachable or not
-    /// ready, since nothing has run then.
+    /// Returns the writer's address and response; none if the stream was at a node that no longer leads, and has ended
+    /// there. A local stream retries while the writer is unreachable or not ready, since nothing has run then.
     async fn send_to_writer(
         &self,
         stream: &SqlStream,
         body: Bytes,
-    ) -> Result<(String, WriterResponse)> {
+    ) -> Result<Option<(String, WriterResponse)>> {
         if let StreamLocation::Writer(remote) = &stream.place {
-            let answered = self.post(&remote.url, stream, body).await?;
-            return Ok((remote.url.clone(), answered));
+            let answered = self.post(&remote.url, stream, body).await;
+            let is_misdirected = answered.as_ref().is_ok_and(|it| it.status == MISDIRECTED);
+            let is_replaced = || writer(self.database).is_ok_and(|url| url != remote.url);
+            if (is_misdirected || was_not_started(&answered)) && is_replaced() {
+                return Ok(None);
+            }
+            return Ok(Some((remote.url.clone(), answered?)));
         }
         let deadline = Instant::now() + self.wait();
         loop {
             let url = find_writer(self.database, deadline).await?;
             let answered = self.post(&url, stream, body.clone()).await;
             if !was_not_started(&answered) || Instant::now() >= deadline {
-                return Ok((url, answered?));
+                return Ok(Some((url, answered?)));
             }
             pause_for_writer(self.database).await;
         }
@@ -184,7 +194,7 @@ impl RemainingRequests<'_> {
 
 /// Passes a refusal on, except one that only says that we asked the wrong node.
 fn refused(url: &str, answered: WriterResponse) -> Result<ForwardOutcome> {
-    if answered.status == hyper::StatusCode::MISDIRECTED_REQUEST {
+    if answered.status == MISDIRECTED {
         return Err(Error::unavailable(
             codes::WRITER_UNAVAILABLE,
             format!("the node at {url} is not the writer (any more)"),

@@ -25,6 +25,7 @@ use crate::engine::read::pool::ReadResult;
 use crate::engine::read::row_stream::Sink;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
+use crate::engine::sql::journal::is_conflict;
 use crate::engine::sql::program::{
     ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome, transaction_aborted,
 };
@@ -252,8 +253,9 @@ impl Session {
         }
         let first = program.iter().find(|(_, kind)| !matches!(kind, StatementKind::Control(_)));
         let contention = &self.database.shared().contention;
-        first.is_some_and(|(step, _)| contention.is_hot(&step.statement.sql, Instant::now()))
-            && program.seems_to_read()
+        first.is_some_and(|(step, _)| {
+            contention.patience(&step.statement.sql, Instant::now()).is_some()
+        }) && program.seems_to_read()
             && self.stream.has_default_settings()
             && !program.needs_own_connection()
             && self.database.role() == Role::Writer
@@ -267,7 +269,10 @@ impl Session {
 
     /// Fails every statement of a lost transaction, up to its end. Only ROLLBACK succeeds.
     fn refuse_lost(&mut self, program: &ClassifiedProgram, why: fn() -> Error) -> Result<Outcome> {
-        self.open = (!ends_transaction(program)).then_some(SessionTransaction::Lost(why));
+        // As in SQLite, a COMMIT that fails for a conflict leaves a ROLLBACK to be sent.
+        let ends =
+            if is_conflict(&why()) { program.has_rollback() } else { ends_transaction(program) };
+        self.open = (!ends).then_some(SessionTransaction::Lost(why));
         match program.kinds[..] {
             [StatementKind::Control(Control::Rollback)] => {
                 Ok(Outcome::of_step(StepOutcome::Done(Default::default())))

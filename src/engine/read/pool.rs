@@ -298,7 +298,11 @@ impl ReadPool {
     ) -> Option<Result<ReadResult>> {
         let has_connection = transaction.as_ref().is_some_and(|open| open.reader.is_some())
             || !lock(&self.pool.inner).idle.is_empty();
-        if program.steps.len() != 1 || !has_connection || self.follows_long_read() {
+        let [kind] = program.kinds.as_slice() else { return None };
+        // Within a transaction, and for its control, a sink gets every outcome.
+        let needs_sink =
+            few && (transaction.is_some() || matches!(kind, StatementKind::Control(_)));
+        if needs_sink || !has_connection || self.follows_long_read() {
             return None;
         }
         let (began, limit) = (Instant::now(), self.shared.options.limits.statement);

@@ -1,5 +1,7 @@
 //! What an open transaction has run, and what its client was told. The writer repeats this to resume the transaction.
 
+use std::time::Duration;
+
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::program::ClassifiedProgram;
@@ -125,6 +127,8 @@ pub(crate) struct Journal {
     /// The stream's, before the first entry.
     pub counters: Counters,
     pub is_concurrent: bool,
+    /// If it is of a kind that often conflicts: how long it keeps the writer for its next request.
+    pub patience: Option<Duration>,
     pub is_readonly: bool,
     pub is_opened_by_savepoint: bool,
     /// It lacks some reads, so it can be resumed only in the state that it has seen.

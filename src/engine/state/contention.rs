@@ -3,6 +3,9 @@
 //! A kind of transaction is known by the text of its first statement. It gains points with each conflict and loses one
 //! with each success, so its score rises only if more than a quarter of the attempts fail. At a limit it becomes *hot*
 //! for a while, and then gets another chance.
+//!
+//! A hot transaction keeps the writer while its client answers within the kind's *patience*. If one still fails, its client
+//! was slower. The patience then doubles, or faster clients would starve it.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -15,6 +18,9 @@ use super::lock;
 const POINTS_FOR_CONFLICT: u32 = 3;
 const HOT_AT: u32 = 8 * POINTS_FOR_CONFLICT;
 const HOT_FOR: Duration = Duration::from_secs(2);
+/// A client is prompt if its next request comes within this time.
+pub(crate) const PROMPT: Duration = Duration::from_millis(10);
+const MAX_PATIENCE: Duration = Duration::from_millis(320);
 /// Texts with their values written in never come again, so a full table starts over.
 const MAX_KINDS: usize = 256;
 
@@ -22,6 +28,7 @@ const MAX_KINDS: usize = 256;
 struct Score {
     points: u32,
     hot_until: Option<Instant>,
+    patience: Duration,
 }
 
 impl Score {
@@ -35,12 +42,18 @@ impl Score {
 pub(crate) struct Contention(Mutex<HashMap<u64, Score>>);
 
 impl Contention {
-    pub fn is_hot(&self, first_sql: &str, now: Instant) -> bool {
+    /// None unless the kind is hot.
+    pub fn patience(&self, first_sql: &str, now: Instant) -> Option<Duration> {
         let scores = lock(&self.0);
-        !scores.is_empty() && scores.get(&key(first_sql)).is_some_and(|score| score.is_hot(now))
+        if scores.is_empty() {
+            return None;
+        }
+        let score = scores.get(&key(first_sql)).filter(|score| score.is_hot(now))?;
+        Some(score.patience)
     }
 
-    pub fn record_conflict(&self, first_sql: &str, now: Instant) {
+    /// `had` is the patience that the transaction had, if it was hot.
+    pub fn record_conflict(&self, first_sql: &str, had: Option<Duration>, now: Instant) {
         let mut scores = lock(&self.0);
         if scores.len() >= MAX_KINDS {
             scores.retain(|_, score| score.is_hot(now));
@@ -49,12 +62,16 @@ impl Contention {
             return;
         }
         let score = scores.entry(key(first_sql)).or_default();
+        if let Some(had) = had {
+            let patience = (had * 2).min(MAX_PATIENCE).max(score.patience);
+            *score = Score { points: 0, hot_until: Some(now + HOT_FOR), patience };
+        }
         if score.is_hot(now) {
             return;
         }
         score.points += POINTS_FOR_CONFLICT;
         if score.points >= HOT_AT {
-            *score = Score { points: 0, hot_until: Some(now + HOT_FOR) };
+            *score = Score { points: 0, hot_until: Some(now + HOT_FOR), patience: PROMPT };
         }
     }
 
@@ -86,18 +103,18 @@ mod tests {
         let now = Instant::now();
         for attempt in 0..10_000 {
             match attempt % 5 {
-                0 => contention.record_conflict("rare", now),
+                0 => contention.record_conflict("rare", None, now),
                 _ => contention.record_success("rare", now),
             }
-            assert!(!contention.is_hot("rare", now));
+            assert_eq!(contention.patience("rare", now), None);
         }
         for _ in 0..8 {
-            assert!(!contention.is_hot("always", now));
-            contention.record_conflict("always", now);
+            assert_eq!(contention.patience("always", now), None);
+            contention.record_conflict("always", None, now);
         }
         contention.record_success("always", now);
-        assert!(contention.is_hot("always", now));
-        assert!(!contention.is_hot("always", now + HOT_FOR));
+        assert_eq!(contention.patience("always", now), Some(PROMPT));
+        assert_eq!(contention.patience("always", now + HOT_FOR), None);
     }
 
     #[test]
@@ -105,12 +122,12 @@ mod tests {
         let contention = Contention::default();
         let now = Instant::now();
         for _ in 0..8 {
-            contention.record_conflict("hot", now);
+            contention.record_conflict("hot", None, now);
         }
         for id in 0..10 * MAX_KINDS {
-            contention.record_conflict(&format!("SELECT {id}"), now);
+            contention.record_conflict(&format!("SELECT {id}"), None, now);
         }
         assert!(lock(&contention.0).len() <= MAX_KINDS);
-        assert!(contention.is_hot("hot", now));
+        assert_eq!(contention.patience("hot", now), Some(PROMPT));
     }
 }

@@ -18,7 +18,7 @@
 pub(super) mod addresses;
 pub(super) mod backup_view;
 pub(super) mod commit_times;
-mod contention;
+pub(super) mod contention;
 pub(super) mod coordination;
 pub(super) mod freshness;
 pub(super) mod health;

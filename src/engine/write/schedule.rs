@@ -324,7 +324,9 @@ impl Scheduler {
         let is_conflict = error.is_some_and(is_conflict);
         shared.meters.conflicts.increment(u64::from(is_conflict));
         match journal.first_sql().filter(|_| journal.is_concurrent) {
-            Some(sql) if is_conflict => shared.contention.record_conflict(sql, Instant::now()),
+            Some(sql) if is_conflict => {
+                shared.contention.record_conflict(sql, journal.patience, Instant::now())
+            }
             Some(sql) => shared.contention.record_success(sql, Instant::now()),
             None => {}
         }

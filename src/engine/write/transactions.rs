@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::group::saw_failed_write;
 use super::job::{JobEnd, ReturnedTransaction, WriteJob};
@@ -21,6 +21,7 @@ use super::run::WriteTransaction;
 use crate::change::Version;
 use crate::codes;
 use crate::engine::sql::journal::Journal;
+use crate::engine::state::contention::PROMPT;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
@@ -38,8 +39,6 @@ const MAX_SNAPSHOTS: usize = 64;
 /// Repeating costs the square of a transaction's length. From so many of SQLite's steps on, it is heavy.
 const HEAVY_STEPS: u64 = 10_000;
 const HEAVY_BYTES: usize = 256 << 10;
-/// A client is prompt if its next request comes within this time.
-const PROMPT: Duration = Duration::from_millis(10);
 
 struct OpenTransaction {
     level: Level,
@@ -48,7 +47,6 @@ struct OpenTransaction {
     idle_since: Instant,
     /// None if it cannot be repeated, and while its job runs.
     journal: Option<Box<Journal>>,
-    is_hot: bool,
     /// The answer to its next request, if it has left the writer.
     end: Option<JobEnd>,
 }
@@ -159,26 +157,30 @@ impl Transactions {
         let has_room = self.open.len() < MAX_OPEN
             && others.map(Journal::bytes).sum::<usize>() < MAX_JOURNAL_BYTES;
 
-        let open = self.open.entry(id).or_insert_with(|| {
-            let first_sql = journal.as_deref().and_then(Journal::first_sql);
-            OpenTransaction {
-                level: job.options.level,
-                began: now,
-                idle_since: now,
-                journal: None,
-                is_hot: first_sql.is_some_and(|sql| self.shared.contention.is_hot(sql, now)),
-                end: None,
-            }
+        let open = self.open.entry(id).or_insert_with(|| OpenTransaction {
+            level: job.options.level,
+            began: now,
+            idle_since: now,
+            journal: None,
+            end: None,
         });
         open.idle_since = now;
         open.journal = journal;
         if let Some(journal) = &mut open.journal {
             journal.is_concurrent &= has_room;
+            if job.transaction.is_none() {
+                let contention = &self.shared.contention;
+                journal.patience =
+                    journal.first_sql().and_then(|sql| contention.patience(sql, now));
+            }
         }
         match open.journal.as_deref().filter(|journal| journal.is_concurrent) {
             None => self.hold(id, now, None),
-            Some(journal) if open.is_hot || is_heavy(journal) || !journal.has_written() => {
-                self.hold(id, now, Some(now + PROMPT));
+            Some(journal)
+                if journal.patience.is_some() || is_heavy(journal) || !journal.has_written() =>
+            {
+                let lapses = now + journal.patience.unwrap_or(PROMPT);
+                self.hold(id, now, Some(lapses));
             }
             Some(_) => self.release(id),
         }

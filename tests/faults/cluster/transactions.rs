@@ -16,7 +16,7 @@ use crate::support::load::under_load;
 use crate::support::pipeline::{execute, row, taken_apart};
 use crate::support::trio::http;
 use crate::support::voters::{QUORUM, Voters};
-use crate::support::{Random, back_off, sized, wait_until};
+use crate::support::{Random, back_off, retry, sized, wait_until};
 
 const NODES: usize = 3;
 const KEYS: u64 = 12;
@@ -155,4 +155,32 @@ fn interactive_transactions_stay_strictly_serializable_under_failovers_and_power
     voters.group.wait_equal();
     let order = voters.group.numbers(0, "SELECT name FROM entry ORDER BY place");
     check(&history.into_inner().unwrap(), &order);
+}
+
+/// The follower would otherwise send every further request of the stream to the node that no longer leads.
+#[test]
+fn a_stream_at_a_follower_ends_with_the_leader_that_had_its_transaction() {
+    let configuration = format!("lease = \"1s\"\n{QUORUM}");
+    let mut voters = Voters::configured(&[&configuration[..]; NODES]).started().with_table();
+    for is_killed in [false, true] {
+        let old = voters.healthy();
+        let follower = (old + 1) % NODES;
+        let node = voters.group.nodes[follower].listen;
+        let mut stream = Stream { node, baton: Json::Null };
+        stream
+            .send(json!([execute("BEGIN CONCURRENT"), execute("INSERT INTO t VALUES (1)")]))
+            .unwrap();
+        if is_killed {
+            voters.kill(old);
+        } else {
+            voters.operate((old + 2) % NODES, "promote URL");
+        }
+        let body = json!({"baton": stream.baton, "requests": [execute("COMMIT")]});
+        retry("the stream ends", || match http(node, "POST /v2/pipeline", "", &body) {
+            (404, _) => Ok(()),
+            (200, answer) if answer["results"][0]["type"] == "error" => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+        voters.wait_rows(follower, &[]);
+    }
 }

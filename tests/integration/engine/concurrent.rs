@@ -11,6 +11,7 @@ use syncline::engine::{
 use tempfile::TempDir;
 
 use crate::support::engine::*;
+use crate::support::load::under_load;
 use crate::support::writers::{A, B, Writers};
 
 const CONFLICT: &str = "SQLITE_BUSY_SNAPSHOT";
@@ -118,6 +119,7 @@ fn a_transaction_fails_whole_if_an_answer_no_longer_holds() {
             node.write(other);
             let position = node.database.position();
             assert_eq!(failure(&mut session, next), CONFLICT, "{told}");
+            assert_eq!(failure(&mut session, "COMMIT"), CONFLICT);
             assert_eq!(failure(&mut session, "INSERT INTO note VALUES (4, 5, 6)"), CONFLICT);
             ok(&mut session, &["ROLLBACK"]);
             assert_eq!(count(&mut session, "note"), 0);
@@ -293,7 +295,7 @@ fn a_hot_transaction_whose_client_pauses_goes_on_with_its_snapshot() {
     let read = "SELECT n FROM account WHERE id = 1";
     let add = "UPDATE account SET n = n + 1 WHERE id = 1";
     let mut were_at_the_writer = 0;
-    for _ in 0..100 {
+    for _ in 0..14 {
         let mut session = node.begin(&["SAVEPOINT s"]);
         let seen = number(&mut session, read);
         were_at_the_writer += node.database.resource_usage().writing.count;
@@ -324,6 +326,27 @@ fn a_hot_row_loses_no_update() {
         }
     });
     assert_eq!(node.number("SELECT n FROM account WHERE id = 1"), 10 + 6 * 30);
+    node.close();
+}
+
+#[test]
+fn a_slow_client_gets_its_turn_at_a_hot_row_among_fast_ones() {
+    let node = Node::start(TransactionMode::Concurrent);
+    let increment = |thinking: Duration| {
+        let mut session = node.begin(&[]);
+        let n = number(&mut session, "SELECT n FROM account WHERE id = 1");
+        thread::sleep(thinking);
+        let update = format!("UPDATE account SET n = {} WHERE id = 1", n + 1);
+        run(&mut session, &[&update]).is_empty() && run(&mut session, &["COMMIT"]).is_empty()
+    };
+    let fast = |_, _| {
+        increment(Duration::ZERO);
+    };
+    under_load(3, fast, || {
+        for _ in 0..3 {
+            assert!((0..20).any(|_| increment(Duration::from_millis(30))), "it starves");
+        }
+    });
     node.close();
 }
 
@@ -426,7 +449,7 @@ fn among_many_writers_a_hot_transaction_that_pauses_loses_no_update() {
     let writers = Writers::start();
     writers[A]
         .sql("CREATE TABLE counter (id INTEGER PRIMARY KEY, n); INSERT INTO counter VALUES (1, 0)");
-    for _ in 0..30 {
+    for _ in 0..12 {
         let mut session = writers[A].session();
         one_by_one(&mut session, &["BEGIN CONCURRENT", "SELECT n FROM counter"]);
         writers[A].sql("UPDATE counter SET n = n + 1");

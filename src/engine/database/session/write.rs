@@ -141,7 +141,7 @@ impl Session {
             return self.refuse_lost(program, transaction_gone);
         }
         if is_conflict(&error) {
-            // As in SQLite, a serial transaction may go on reading, and a failed COMMIT leaves a ROLLBACK to be sent.
+            // As in SQLite, a serial transaction may go on reading.
             if let Some(SessionTransaction::Reading(reading)) = &mut self.open
                 && let journal = &mut in_place(reading).open.journal
                 && !journal.is_concurrent
