@@ -314,6 +314,8 @@ impl Writer {
             self.flushed = now;
             if let Err(error) = leader.flush() {
                 tracing::warn!(%error, "could not flush");
+                // It may have failed slowly. Writes that have waited for it come before the next try.
+                self.flushed = Instant::now();
             }
         }
         if now >= self.renewed + leader.shared().options.lease / 3 {
