@@ -201,6 +201,8 @@ fn a_promotion_that_meets_one_under_way_leaves_it_its_followers() {
 
     // The first candidate has sealed the leader, and then waits for its own disk.
     Sickness::SyncsHang.begin(&b);
+    // A node trusts its last probe of the disk for 50 ms. Within them it would hang under its lock, and seem dead.
+    std::thread::sleep(std::time::Duration::from_millis(100));
     std::thread::scope(|scope| {
         let first = scope.spawn(|| b.promote(false));
         wait_until("the leader has stored its promise", || {

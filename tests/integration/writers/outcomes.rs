@@ -7,6 +7,7 @@ use syncline::change::Value;
 use syncline::engine::{Confirmation, RequestOptions, Resolution, StepOutcome, VerifyMode};
 
 use crate::support::brokers::finish;
+use crate::support::engine::program;
 use crate::support::writers::{A, B, C, NAMES, Writers};
 use crate::support::{Random, sized, wait_until};
 
@@ -145,7 +146,9 @@ fn a_merge_fails_only_the_transactions_that_read_its_tables() {
     writers[A].sql("CREATE VIEW pages AS SELECT * FROM hits");
     for (read, succeeds) in [("customers", true), ("HITS", false), ("pages", false)] {
         let mut session = writers[A].session();
-        finish(session.sequence(&format!("BEGIN; SELECT count(*) FROM {read}"), &options)).unwrap();
+        // Only what the client is told counts, and a sequence gives no rows.
+        let reading = program(&["BEGIN", &format!("SELECT count(*) FROM {read}")]);
+        finish(session.run(reading, &options)).unwrap();
         writers[B].sql("INSERT INTO hits VALUES (random(), 1)");
         writers.wait_merged();
         match finish(session.sequence("UPDATE customers SET stock = stock + 1; COMMIT", &options)) {
