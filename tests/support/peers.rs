@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value as Json, json};
 
 use super::process::{Node, execute, request};
-use super::wait_until;
+use super::{retry, wait_until};
 
 pub const TABLE: &str = "CREATE TABLE t (id INTEGER PRIMARY KEY, v)";
 pub const SOON: &str = "syncline-timeout: 1s";
@@ -227,6 +227,8 @@ impl Peer {
     }
 }
 
+/// Waits for a node that was just started to listen.
 fn get(address: std::net::SocketAddr, path: &str) -> Json {
-    serde_json::from_str(&request(address, "GET", path, "").unwrap().1).unwrap()
+    let (_, body) = retry("the node answers", || request(address, "GET", path, ""));
+    serde_json::from_str(&body).unwrap()
 }

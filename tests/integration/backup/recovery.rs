@@ -80,15 +80,12 @@ fn a_follower_that_returns_with_more_than_the_backup_stops_and_asks() {
     assert_eq!(leader.wait_ended(), 5);
     fs::write(&config, without_members).unwrap();
 
-    leader.start();
+    leader.restart();
     level.restart();
     leader.wait_counted(1);
     leader.insert(3);
     ahead.start();
-    wait_until("it asks", || {
-        request(ahead.admin, "GET", "/ready", "").is_ok()
-            && ahead.status()["health"]["needs_decision"] == true
-    });
+    wait_until("it asks", || ahead.status()["health"]["needs_decision"] == true);
     assert_eq!(ahead.ids(), [1, 2]);
 
     ahead.admin("resolve", json!({"keep": "peer"})).unwrap();
