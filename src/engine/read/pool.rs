@@ -11,10 +11,9 @@
 //! slow clients cost a bounded number of threads and connections, and never delay other reads.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::ThreadId;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::row_stream::{RowStream, Sink};
 use super::run::ReadRun;
@@ -26,6 +25,7 @@ use crate::engine::options::Limits;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::state::brief::{BRIEF, BriefRuns};
 use crate::engine::state::task::{Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
@@ -37,12 +37,8 @@ const IDLE: usize = 16;
 /// Files that the reads of a database may have open: each connection has the main file and its log.
 pub const READ_FILES: usize = 2 * (MAX_SLOTS + IDLE);
 
-/// How long a read may keep a thread that must not block.
-const BRIEF: Duration = Duration::from_millis(1);
-/// Bytes of rows that are held back meanwhile, of a read whose client takes them as they come.
+/// Bytes of rows that a brief read holds back, if its client takes them as they come.
 const FEW: usize = 32 << 10;
-/// After one that took longer, so many go to the read threads at once.
-const AFTER_LONG: u32 = 100;
 
 /// Keeps a spare thread in the pool until it is dropped.
 pub(super) struct SpareThread {
@@ -93,8 +89,7 @@ struct Pool {
     arrived: Condvar,
     slots: Slots,
     limit: usize,
-    /// So many more reads go to the read threads at once.
-    long: AtomicU32,
+    brief_runs: BriefRuns,
 }
 
 /// The pool of read threads and connections.
@@ -114,7 +109,7 @@ impl ReadPool {
             arrived,
             slots: Slots::default(),
             limit,
-            long: AtomicU32::new(0),
+            brief_runs: BriefRuns::default(),
         });
         ReadPool { pool, shared }
     }
@@ -302,16 +297,15 @@ impl ReadPool {
         // Within a transaction, and for its control, a sink gets every outcome.
         let needs_sink =
             few && (transaction.is_some() || matches!(kind, StatementKind::Control(_)));
-        if needs_sink || !has_connection || self.follows_long_read() {
+        if needs_sink || !has_connection {
             return None;
         }
-        let (began, limit) = (Instant::now(), self.shared.options.limits.statement);
+        let began = self.pool.brief_runs.begin()?;
+        let limit = self.shared.options.limits.statement;
         let room = if few { self.shared.options.limits.room_for(FEW) } else { self.allowance().1 };
         let allowance = (limit.min(BRIEF), room);
         let read = self.read(program, stream.clone(), transaction.take(), allowance, None);
-        if began.elapsed() >= BRIEF {
-            self.pool.long.store(AFTER_LONG, Ordering::Relaxed);
-        }
+        self.pool.brief_runs.end(began);
         let needs_thread = |read: &ReadResult| {
             let too_long = limit > BRIEF && read.failed_with(codes::STATEMENT_TIMEOUT);
             too_long || (few && read.failed_with(codes::RESPONSE_TOO_LARGE))
@@ -323,11 +317,6 @@ impl ReadPool {
             }
             read => Some(read),
         }
-    }
-
-    fn follows_long_read(&self) -> bool {
-        let less = |long: u32| long.checked_sub(1);
-        self.pool.long.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 
     /// What is known of a statement without running it, on the connection of `transaction` if there is one.

@@ -17,6 +17,7 @@
 
 pub(super) mod addresses;
 pub(super) mod backup_view;
+pub(super) mod brief;
 pub(super) mod commit_times;
 pub(super) mod contention;
 pub(super) mod coordination;

@@ -4,22 +4,20 @@
 //! It takes no lock on the file and syncs nothing. If it needs more than a millisecond, or ends its transaction, it is
 //! undone, and the writer's thread resumes the transaction and runs it again.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::attempt::{self, Interruption};
+use super::attempt::Interruption;
 use super::job::WriteJob;
 use super::run::GroupAbort;
 use super::schedule::Scheduler;
 use super::transactions::is_heavy;
 use crate::codes;
 use crate::engine::sql::program::StepOutcome;
+use crate::engine::state::brief::BRIEF;
 use crate::store::sqlite::text::StatementKind;
 
-const BRIEF: Duration = Duration::from_millis(1);
 /// No time limit covers preparing a statement.
 const MAX_BYTES: usize = 4 << 10;
-/// After one that took longer, so many go to the writer's thread at once.
-const AFTER_LONG: u32 = 100;
 
 impl Scheduler {
     /// Returns the job if the writer's thread has to run it.
@@ -31,25 +29,12 @@ impl Scheduler {
         if !self.may_run_briefly(&job, do_others_wait) {
             return Some(job);
         }
-        if self.brief_runs_skipped > 0 {
-            self.brief_runs_skipped -= 1;
-            return Some(job);
-        }
+        let Some(began) = self.brief_runs.begin() else { return Some(job) };
         assert!(self.transactions.admit(&mut job).is_ok(), "a resident transaction is open");
-        let resident = self.transactions.lend(&mut job, self.leader.store());
-        let began = Instant::now();
         job.time_limit = BRIEF;
-        let (attempt, ran) = attempt::run(
-            self.leader.as_mut(),
-            &mut job,
-            resident,
-            self.group.mode(),
-            self.group.level(),
-        );
+        let (attempt, ran) = self.attempt(&mut job, self.group.mode());
         job.time_limit = Duration::MAX;
-        if began.elapsed() >= BRIEF {
-            self.brief_runs_skipped = AFTER_LONG;
-        }
+        self.brief_runs.end(began);
 
         let is_cut_short = |step: &StepOutcome| matches!(step, StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT);
         match ran {

@@ -22,6 +22,7 @@ use crate::engine::options::TransactionMode;
 use crate::engine::sql::journal::{Counters, Journal, is_conflict};
 use crate::engine::sql::program::{Outcome, StepOutcome};
 use crate::engine::sql::stream::{Settings, Stream};
+use crate::engine::state::brief::BriefRuns;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind};
 use crate::store::sqlite::text::{StatementKind, has_word};
@@ -38,8 +39,7 @@ pub(super) struct Scheduler {
     format_switch: FormatSwitch,
     /// How many groups with members have ended.
     pub groups_ended: u64,
-    /// So many more statements are not tried briefly.
-    pub brief_runs_skipped: u32,
+    pub brief_runs: BriefRuns,
 }
 
 impl Scheduler {
@@ -51,7 +51,7 @@ impl Scheduler {
             group: Group::new(),
             format_switch: FormatSwitch::default(),
             groups_ended: 0,
-            brief_runs_skipped: 0,
+            brief_runs: BriefRuns::default(),
         }
     }
 
@@ -130,14 +130,7 @@ impl Scheduler {
             return self.intake.answer(job, end);
         }
         self.group.expect_member();
-        let resident = self.transactions.lend(&mut job, self.leader.store());
-        let (attempt, ran) = attempt::run(
-            self.leader.as_mut(),
-            &mut job,
-            resident,
-            self.group.mode(),
-            self.group.level(),
-        );
+        let (attempt, ran) = self.attempt(&mut job, self.group.mode());
         match ran {
             Ok(result) if attempt.transaction.is_none() => {
                 self.end_transaction(&job, None);
@@ -247,10 +240,7 @@ impl Scheduler {
         if let Some(end) = answered_before(self.leader.as_mut(), &job) {
             return self.intake.answer(job, end);
         }
-        let resident = self.transactions.lend(&mut job, self.leader.store());
-        let level = self.group.level();
-        let (attempt, ran) =
-            attempt::run(self.leader.as_mut(), &mut job, resident, RunMode::Alone, level);
+        let (attempt, ran) = self.attempt(&mut job, RunMode::Alone);
         match ran {
             Ok(result) if attempt.transaction.is_some() => {
                 let is_repeatable = is_repeatable && attempt.can_be_recorded;
@@ -375,6 +365,16 @@ impl Scheduler {
         let error = self.group.stop(self.leader.as_mut(), &mut self.intake, cause);
         self.transactions.fail_witnesses(before, cause, self.leader.store());
         error
+    }
+
+    /// Runs the job once, within its transaction if it has one.
+    pub fn attempt(
+        &mut self,
+        job: &mut WriteJob,
+        mode: RunMode,
+    ) -> (Attempt, Result<JobResult, Interruption>) {
+        let resident = self.transactions.lend(job, self.leader.store());
+        attempt::run(self.leader.as_mut(), job, resident, mode, self.group.level())
     }
 
     /// A prepared database takes no other writes, so that its part still fits when the decision comes.
