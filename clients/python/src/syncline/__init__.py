@@ -1,0 +1,100 @@
+"""A DB-API 2.0 driver for Syncline, in the manner of `sqlite3`.
+
+    import syncline
+
+    db = syncline.connect("http://a:8080,b:8080,c:8080/orders")
+    with db:
+        db.execute("INSERT INTO items (name) VALUES (?)", ("apple",))
+
+A statement passes through these modules, from the top down:
+
+    connection, cursor   the DB-API, with `row` and `adapters`
+    executor             the transaction rules of `sqlite3`, with `statement` and `encode`
+    session              the state at the node, and what is repeated when it is lost
+    nodes                the addresses and failover, with `decode`
+    transport            HTTP
+
+`syncline.sqlalchemy` and `syncline.django` build on this interface.
+"""
+
+import datetime
+import time
+
+from .adapters import PARSE_COLNAMES, PARSE_DECLTYPES, PrepareProtocol, adapt, register_adapter, register_converter
+from .connection import Connection, connect
+from .cursor import Cursor
+from .errors import (
+    DatabaseError,
+    DataError,
+    Error,
+    IntegrityError,
+    InterfaceError,
+    InternalError,
+    NotSupportedError,
+    OperationalError,
+    ProgrammingError,
+    Warning,
+)
+from .row import Row
+
+apilevel = "2.0"
+paramstyle = "qmark"
+threadsafety = 2
+"""Threads may share a connection that has `check_same_thread=False`, but not a cursor."""
+
+sqlite_version_info = (3, 46, 0)
+"""Every node has at least this version of SQLite. `SELECT sqlite_version()` gives a node's own."""
+sqlite_version = ".".join(map(str, sqlite_version_info))
+
+Binary = memoryview
+Date = datetime.date
+Time = datetime.time
+Timestamp = datetime.datetime
+
+
+def DateFromTicks(ticks: float) -> datetime.date:
+    return Date(*time.localtime(ticks)[:3])
+
+
+def TimeFromTicks(ticks: float) -> datetime.time:
+    return Time(*time.localtime(ticks)[3:6])
+
+
+def TimestampFromTicks(ticks: float) -> datetime.datetime:
+    return Timestamp(*time.localtime(ticks)[:6])
+
+
+__all__ = [
+    "PARSE_COLNAMES",
+    "PARSE_DECLTYPES",
+    "Binary",
+    "Connection",
+    "Cursor",
+    "DataError",
+    "DatabaseError",
+    "Date",
+    "DateFromTicks",
+    "Error",
+    "IntegrityError",
+    "InterfaceError",
+    "InternalError",
+    "NotSupportedError",
+    "OperationalError",
+    "PrepareProtocol",
+    "ProgrammingError",
+    "Row",
+    "Time",
+    "TimeFromTicks",
+    "Timestamp",
+    "TimestampFromTicks",
+    "Warning",
+    "adapt",
+    "apilevel",
+    "connect",
+    "paramstyle",
+    "register_adapter",
+    "register_converter",
+    "sqlite_version",
+    "sqlite_version_info",
+    "threadsafety",
+]

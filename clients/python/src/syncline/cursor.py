@@ -1,0 +1,147 @@
+"""The DB-API cursor."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from . import adapters, encode
+from .decode import Result
+from .errors import ProgrammingError
+from .statement import Kind, classify
+
+if TYPE_CHECKING:
+    from .connection import Connection
+
+Parameters = Sequence[Any] | Mapping[str, Any]
+RowFactory = Callable[["Cursor", tuple[Any, ...]], Any]
+Description = tuple[tuple[str, None, None, None, None, None, None], ...]
+
+
+class Cursor:
+    """Runs statements and holds their rows.
+
+    `execute` receives the whole result, so an application may fetch slowly without keeping a snapshot open at the node.
+    """
+
+    def __init__(self, connection: Connection, /) -> None:
+        self.connection = connection
+        self.arraysize = 1
+        self.row_factory: RowFactory | None = None
+        self.description: Description | None = None
+        self.rowcount = -1
+        self.lastrowid: int | None = None
+        self._rows: Iterator[tuple[Any, ...]] = iter(())
+        self._is_closed = False
+
+    def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
+        self._reset()
+        connection = self.connection
+        statement = classify(sql)
+        arguments = encode.arguments(statement, parameters)
+        with connection._lock:
+            connection._trace(sql)
+            result = connection._executor.execute(statement, arguments, connection._begin)
+            self.lastrowid = connection._executor.last_insert_rowid
+        if statement.kind is Kind.DML:
+            self.rowcount = result.affected_rows
+        if result.columns:
+            self._take_rows(result)
+        return self
+
+    def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
+        """Sends all rows in one request, or in several if they exceed the node's limits."""
+        self._reset()
+        connection = self.connection
+        statement = classify(sql)
+        if statement.kind not in (Kind.DML, Kind.OTHER):
+            raise ProgrammingError("executemany() can only execute DML statements.")
+        rows = (encode.arguments(statement, row) for row in parameters)
+        is_dml = statement.kind is Kind.DML
+        with connection._lock:
+            connection._trace(sql)
+            changed = connection._executor.execute_many(statement, rows, connection._begin if is_dml else None)
+        if is_dml:
+            self.rowcount = changed
+        return self
+
+    def executescript(self, script: str, /) -> Cursor:
+        """Commits the open transaction, then runs the statements up to the first that fails."""
+        self._reset()
+        with self.connection._lock:
+            self.connection._trace(script)
+            self.connection._executor.execute_script(script)
+        return self
+
+    def fetchone(self) -> Any:
+        return next(self, None)
+
+    def fetchmany(self, size: int | None = None) -> list[Any]:
+        if size is None:
+            size = self.arraysize
+        return self._fetch(itertools.islice(self._rows, size) if size >= 0 else self._rows)
+
+    def fetchall(self) -> list[Any]:
+        return self._fetch(self._rows)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._rows = iter(())
+
+    def setinputsizes(self, sizes: object, /) -> None:
+        """Required by DB-API. Does nothing."""
+
+    def setoutputsize(self, size: object, column: object = None, /) -> None:
+        """Required by DB-API. Does nothing."""
+
+    def __iter__(self) -> Cursor:
+        return self
+
+    def __next__(self) -> Any:
+        self._check_usable()
+        row = next(self._rows)
+        return row if self.row_factory is None else self.row_factory(self, row)
+
+    def _fetch(self, rows: Iterator[tuple[Any, ...]]) -> list[Any]:
+        self._check_usable()
+        if self.row_factory is None:
+            return list(rows)
+        return [self.row_factory(self, row) for row in rows]
+
+    def _check_usable(self) -> None:
+        if self._is_closed:
+            raise ProgrammingError("Cannot operate on a closed cursor.")
+        self.connection._check_usable()
+
+    def _reset(self) -> None:
+        self._check_usable()
+        self.description = None
+        self.rowcount = -1
+        self._rows = iter(())
+
+    def _take_rows(self, result: Result) -> None:
+        detect_types = self.connection._detect_types
+        names = [adapters.column_name(column["name"], detect_types) for column in result.columns]
+        self.description = tuple([(name, None, None, None, None, None, None) for name in names])
+        self._rows = iter(result.rows)
+        text_factory = self.connection.text_factory
+        if not detect_types and text_factory is str:
+            return
+        converters = [
+            adapters.find_converter(column["name"], column["decltype"], detect_types) for column in result.columns
+        ]
+        if any(converters) or text_factory is not str:
+            self._rows = map(lambda row: _convert_row(row, converters, text_factory), result.rows)
+
+
+def _convert_row(
+    row: tuple[Any, ...], converters: list[adapters.Converter | None], text_factory: Callable[[bytes], Any]
+) -> tuple[Any, ...]:
+    values = list(row)
+    for index, converter in enumerate(converters):
+        if converter is not None:
+            values[index] = adapters.convert(converter, row[index])
+        elif text_factory is not str and isinstance(row[index], str):
+            values[index] = text_factory(row[index].encode())
+    return tuple(values)

@@ -1,0 +1,302 @@
+"""Turns the calls of DB-API into requests, with the transaction rules of `sqlite3`."""
+
+import contextlib
+from collections.abc import Iterable, Iterator
+
+from . import encode
+from .decode import Answer, Result
+from .errors import Error, make_error
+from .nodes import CURSOR
+from .session import Repeat, Request, Session, Transaction, pipeline, transaction_lost
+from .statement import Kind, Statement, classify, settings_in
+
+# A batch stays within a node's default limits: 8 MiB for the request, and 10 MiB for the results of its steps.
+_MAX_BATCH_BYTES = 8_000_000
+_MAX_BATCH_ROWS = 50_000
+_STEP_OVERHEAD_BYTES = 80
+
+_UNPREPARED_CODES = ("SQL_PARSE_ERROR", "SQL_MANY_STATEMENTS", "SQLITE_ERROR")
+
+
+class Executor:
+    """Runs the statements of one connection. The caller holds the connection's lock."""
+
+    def __init__(self, session: Session) -> None:
+        self.session = session
+        self.last_insert_rowid = 0
+        self.total_changes = 0
+        # Facts about the open transaction:
+        self._may_have_written = False
+        self._is_migration = False
+        self._began_with_savepoint = False
+
+    @property
+    def in_transaction(self) -> bool:
+        return self.session.transaction is not Transaction.NONE
+
+    def execute(self, statement: Statement, arguments: str, begin: str | None) -> Result:
+        """`begin` opens a transaction before a statement that changes rows. None means autocommit."""
+        kind = statement.kind
+        if kind is Kind.EMPTY:
+            return Result()
+        if not self.in_transaction:
+            self._may_have_written = False
+            self._is_migration = False
+            self._began_with_savepoint = kind is Kind.SAVEPOINT
+        if kind is Kind.QUERY:
+            result = self._query(statement, arguments)
+        elif self.in_transaction:
+            result = self._execute_in_transaction(statement, arguments)
+        elif kind is Kind.DML and begin is not None:
+            result = self._begin_and_execute(begin, statement, arguments)
+        else:
+            result = self._execute_alone(statement, arguments)
+        if "syncline_lock" in statement.session_functions:
+            self.session.holds_lock = result.rows != [("",)]
+        return result
+
+    def commit(self) -> None:
+        if self.in_transaction:
+            self.execute(classify("COMMIT"), "", None)
+
+    def rollback(self) -> None:
+        if self.in_transaction:
+            self.execute(classify("ROLLBACK"), "", None)
+
+    def execute_script(self, script: str) -> None:
+        """A script may hold several transactions. One key cannot cover those, so it is never repeated."""
+        functions = classify(script).session_functions
+        self.commit()
+        self._may_have_written = True
+        self._is_migration = True
+        self._began_with_savepoint = True
+        self._run_and_read_settings(encode.sequence(script), script, Repeat.NEVER, functions & {"syncline_lock"})
+        self.session.holds_lock |= "syncline_lock" in functions
+
+    def execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
+        """Runs the statement with each row's arguments, and returns the number of changed rows."""
+        if not self.in_transaction:
+            self._is_migration = False
+            self._began_with_savepoint = False
+        self._may_have_written = True
+        changed = 0
+        is_empty = True
+        for batch in _batches(rows, _MAX_BATCH_BYTES - len(statement.sql)):
+            is_empty = False
+            changed += self._execute_batch(statement, batch, begin)
+        if is_empty and begin is not None and not self.in_transaction:
+            self.execute(classify(begin), "", None)
+        return changed
+
+    def _query(self, statement: Statement, arguments: str) -> Result:
+        step = encode.step(encode.statement(statement.sql, arguments))
+        members = f'"batch":{{"steps":[{step}]}}'
+        request = Request(CURSOR, members, Repeat.FREELY, self._is_migration, statement.session_functions)
+        return _last_result(self.session.run(request))
+
+    def _execute_alone(self, statement: Statement, arguments: str) -> Result:
+        if statement.kind is Kind.PRAGMA:
+            return self._pragma(statement, arguments)
+        only_begins = statement.kind in (Kind.BEGIN, Kind.SAVEPOINT)
+        repeat = Repeat.FREELY if only_begins else Repeat.UNDER_KEY
+        request = pipeline([encode.execute(statement.sql, arguments)], repeat, statement.kind is Kind.SCHEMA)
+        request.functions = _functions_called(statement)
+        try:
+            result = _last_result(self.session.run(request))
+        finally:
+            self._forget_deferral()
+        self._count(statement, result, request.was_repeated)
+        if request.was_repeated and result.columns and result.affected_rows and not result.rows:
+            message = "the write has happened, but its answer was lost, and the node does not keep so many rows"
+            raise make_error("RESPONSE_TOO_LARGE", message, "do not repeat the write; read its rows with a query")
+        return result
+
+    def _begin_and_execute(self, begin: str, statement: Statement, arguments: str) -> Result:
+        steps = [
+            encode.step(encode.statement(begin)),
+            encode.step(encode.statement(statement.sql, arguments), encode.succeeded(0)),
+        ]
+        request = pipeline([encode.batch(steps)], Repeat.FREELY)
+        request.functions = statement.session_functions
+        self._may_have_written = True
+        answer = self.session.run(request)
+        # sqlite3 prepares a statement before it begins, so wrong SQL leaves no transaction open.
+        if answer.error is not None and answer.error.code in _UNPREPARED_CODES:
+            self.rollback()
+        result = _last_result(answer)
+        self._count(statement, result, was_repeated=False)
+        return result
+
+    def _execute_in_transaction(self, statement: Statement, arguments: str) -> Result:
+        kind = statement.kind
+        try:
+            if kind is Kind.ROLLBACK:
+                return self._rollback(statement, arguments)
+            if kind is Kind.COMMIT or (kind is Kind.RELEASE and self._began_with_savepoint):
+                return self._commit(statement, arguments)
+            self._may_have_written |= kind not in (Kind.SAVEPOINT, Kind.RELEASE)
+            self._is_migration |= kind is Kind.SCHEMA
+            if kind is Kind.PRAGMA:
+                return self._pragma(statement, arguments)
+            request = pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY, self._is_migration)
+            request.functions = _functions_called(statement)
+            result = _last_result(self.session.run(request))
+        finally:
+            self._forget_deferral()
+        self._count(statement, result, was_repeated=False)
+        return result
+
+    def _rollback(self, statement: Statement, arguments: str) -> Result:
+        request = pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY, self._is_migration)
+        try:
+            return _last_result(self.session.run(request))
+        except Error:
+            if self.session.transaction is not Transaction.LOST:
+                raise
+        self.session.transaction = Transaction.NONE
+        return Result()
+
+    def _commit(self, statement: Statement, arguments: str) -> Result:
+        if self.session.transaction is Transaction.LOST:
+            if statement.kind is Kind.COMMIT:
+                self.session.transaction = Transaction.NONE
+            raise transaction_lost()
+        if not self._may_have_written:
+            return _last_result(self.session.run(pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY)))
+        # Only the leader's writer looks a key up, and a lone COMMIT on a new session would not reach it. A step that
+        # never runs takes the repeated request there.
+        steps = [
+            encode.step(encode.statement(statement.sql, arguments)),
+            encode.step(encode.statement("BEGIN IMMEDIATE"), encode.NEVER),
+        ]
+        try:
+            answer = self.session.commit(pipeline([encode.batch(steps)], Repeat.UNDER_KEY, self._is_migration))
+        except Error:
+            # A RELEASE may have been that of an inner savepoint, after which the application expects a transaction.
+            if statement.kind is Kind.RELEASE and not self.in_transaction:
+                self.session.transaction = Transaction.LOST
+            raise
+        if answer.error is not None:
+            raise answer.error
+        return Result()
+
+    def _pragma(self, statement: Statement, arguments: str) -> Result:
+        """A PRAGMA reads, or sets a value, so repeating it does no harm."""
+        request = encode.execute(statement.sql, arguments)
+        return self._run_and_read_settings(request, statement.sql, Repeat.FREELY, frozenset())
+
+    def _run_and_read_settings(self, first: str, sql: str, repeat: Repeat, functions: frozenset[str]) -> Result:
+        """Asks the node for the settings that `sql` names, since a PRAGMA may have no effect, as in a transaction."""
+        names = settings_in(sql)
+        request = pipeline([first, *(encode.execute(f"PRAGMA {name}") for name in names)], repeat)
+        # A script may change the schema, and a PRAGMA may check the whole database.
+        request.is_slow = repeat is Repeat.NEVER or not names
+        request.functions = functions
+        answer = self.session.run(request)
+        for name, setting in zip(names, answer.results[1:], strict=False):
+            if setting is not None and setting.rows:
+                self.session.settings[name] = setting.rows[0][0]
+        if answer.error is not None:
+            raise answer.error
+        assert answer.results[0] is not None
+        return answer.results[0]
+
+    def _forget_deferral(self) -> None:
+        """`defer_foreign_keys` ends with the transaction that it was set for."""
+        if not self.in_transaction:
+            self.session.settings.pop("defer_foreign_keys", None)
+
+    def _execute_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
+        """Splits the rows further if the node or a proxy has a lower limit than the default."""
+        try:
+            return self._send_batch(statement, rows, begin)
+        except Error as error:
+            if error.code != "BODY_TOO_LARGE" or len(rows) == 1:
+                raise
+        half = len(rows) // 2
+        changed = self._execute_batch(statement, rows[:half], begin)
+        return changed + self._execute_batch(statement, rows[half:], begin)
+
+    def _send_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
+        """As in `sqlite3`, the first row that fails ends the batch, and the rows before it stay."""
+        commits = not self.in_transaction and begin is None
+        steps = []
+        if not self.in_transaction:
+            steps.append(encode.step(encode.statement(begin or "BEGIN IMMEDIATE")))
+        first_row = len(steps)
+        for arguments in rows:
+            condition = encode.succeeded(len(steps) - 1) if steps else None
+            steps.append(encode.step(encode.stored_statement(arguments), condition))
+        if commits:
+            steps.append(encode.step(encode.statement("COMMIT"), encode.succeeded(0)))
+        requests = encode.with_stored_sql(statement.sql, encode.batch(steps))
+        request = pipeline(requests, Repeat.UNDER_KEY if commits else Repeat.FREELY, self._is_migration)
+        request.functions = statement.session_functions
+        answer = self.session.run(request)
+
+        results = [result for result in answer.results[first_row : first_row + len(rows)] if result is not None]
+        is_unprepared = answer.error is not None and answer.error.code in _UNPREPARED_CODES and not results
+        if commits or (first_row == 1 and is_unprepared):
+            # A COMMIT that breaks a deferred foreign key leaves its transaction open.
+            with contextlib.suppress(Error):
+                self.rollback()
+        self._forget_deferral()
+        for result in results:
+            self._count(statement, result, request.was_repeated)
+        if answer.error is not None:
+            raise answer.error
+        if len(results) < len(rows):
+            # A stored answer does not keep the error of a step.
+            message = "a row failed, and its error was lost with the first answer; the rows before it are written"
+            raise make_error("SQLITE_ERROR", message)
+        return sum(result.affected_rows for result in results)
+
+    def _count(self, statement: Statement, result: Result, was_repeated: bool) -> None:
+        if statement.kind is Kind.DML or (statement.kind is Kind.OTHER and result.affected_rows):
+            self.total_changes += result.affected_rows
+            # After any other statement, 0 means that this session has inserted nothing yet.
+            if result.last_insert_rowid or (statement.is_insert and result.affected_rows):
+                self.last_insert_rowid = result.last_insert_rowid or 0
+            # A stored answer does not set the counters of the new session.
+            if not was_repeated and self.session.lost_counters:
+                self.session.lost_counters -= {"changes", "syncline_receipt"}
+                if statement.is_insert and result.affected_rows:
+                    self.session.lost_counters.discard("last_insert_rowid")
+
+
+def _functions_called(statement: Statement) -> frozenset[str]:
+    """A trigger or a view only mentions its functions."""
+    return frozenset() if statement.kind is Kind.SCHEMA else statement.session_functions
+
+
+def _last_result(answer: Answer) -> Result:
+    if answer.error is not None:
+        raise answer.error
+    result = answer.results[-1]
+    assert result is not None, "a step is skipped only after an error"
+    return result
+
+
+def _batches(rows: Iterable[str], max_bytes: int) -> Iterator[list[str]]:
+    """Groups the rows. If one cannot be produced or bound, the rows before it still run, as in `sqlite3`."""
+    batch: list[str] = []
+    size = 0
+    remaining = iter(rows)
+    while True:
+        try:
+            row = next(remaining, None)
+            if row is None:
+                break
+            row_size = len(row.encode()) + _STEP_OVERHEAD_BYTES
+        except Exception:
+            if batch:
+                yield batch
+            raise
+        if batch and (size + row_size > max_bytes or len(batch) == _MAX_BATCH_ROWS):
+            yield batch
+            batch = []
+            size = 0
+        batch.append(row)
+        size += row_size
+    if batch:
+        yield batch

@@ -1,0 +1,278 @@
+"""A connection's session at a node, and what happens when that session is lost.
+
+A node ends a session that idles for ten seconds, and a session dies with its node. What the driver does next depends on
+the state of the session:
+
+    outside a transaction   open a new session, restore the settings, and repeat the request. A write carries an
+                            Idempotency-Key, so it happens once.
+    inside a transaction    raise, and refuse every statement until the application rolls back.
+    during COMMIT           repeat the COMMIT on a new session under its key. The node gives the stored answer if the
+                            first one has happened.
+"""
+
+import contextlib
+import enum
+import os
+from dataclasses import dataclass
+
+from . import encode
+from .decode import Answer
+from .errors import Error, make_error
+from .nodes import PIPELINE, Failover, NodeFailure, Nodes, failure_of
+from .options import Options
+
+# A node lets a schema change run for ten minutes.
+_SCHEMA_TIMEOUT = 660.0
+# The node looks a key up before it runs the SQL. So these errors prove that no earlier attempt has been written.
+_SQL_ERROR_CODES = ("SQLITE_CONSTRAINT", "SQLITE_ERROR", "SQLITE_MISMATCH", "SQL_PARSE_ERROR", "ARGS_INVALID")
+_COUNTERS = frozenset({"last_insert_rowid", "changes", "total_changes", "syncline_receipt"})
+
+
+class Repeat(enum.Enum):
+    """Whether a request may be sent again after its answer was lost."""
+
+    FREELY = enum.auto()
+    UNDER_KEY = enum.auto()
+    NEVER = enum.auto()
+
+
+class Transaction(enum.Enum):
+    NONE = enum.auto()
+    OPEN = enum.auto()
+    LOST = enum.auto()
+    """The node has rolled it back, and the application has not ended it yet."""
+
+
+@dataclass(slots=True)
+class Request:
+    route: str
+    members: str
+    """The body's members after the baton."""
+    repeat: Repeat
+    is_slow: bool = False
+    functions: frozenset[str] = frozenset()
+    """The session's functions that it calls."""
+    was_repeated: bool = False
+    """Set if an earlier attempt may have run, so that the answer may be a stored one."""
+
+
+def pipeline(requests: list[str], repeat: Repeat, is_slow: bool = False) -> Request:
+    """Builds a pipeline that ends by asking whether a transaction is open."""
+    return Request(PIPELINE, f'"requests":[{",".join([*requests, encode.GET_AUTOCOMMIT])}]', repeat, is_slow)
+
+
+class Session:
+    def __init__(self, options: Options) -> None:
+        self._options = options
+        self._nodes = Nodes(options)
+        self._baton: str | None = None
+        self._receipt: str | None = None
+        # Once a session has seen the receipt, its later reads need not name it.
+        self._has_seen_receipt = False
+        self.transaction = Transaction.NONE
+        self.read = options.read
+        self.acknowledge = options.acknowledge
+        self.settings: dict[str, int] = {}
+        """The PRAGMAs that every new session is given."""
+        self.holds_lock = False
+        """Whether syncline_lock() fences the session's writes. The driver cannot restore that."""
+        self.lost_counters: set[str] = set()
+        """Functions such as last_insert_rowid() whose value went with an earlier session."""
+        if options.foreign_keys is not None:
+            self.settings["foreign_keys"] = int(options.foreign_keys)
+
+    @property
+    def receipt(self) -> str | None:
+        return self._receipt
+
+    @receipt.setter
+    def receipt(self, receipt: str | None) -> None:
+        self._receipt = receipt
+        self._has_seen_receipt = False
+
+    def run(self, request: Request) -> Answer:
+        """Runs a request that does not commit an open transaction. An error of its SQL is part of the answer."""
+        if self.transaction is Transaction.NONE:
+            return self._run_with_failover(request)
+        if self.transaction is Transaction.LOST:
+            raise transaction_lost()
+        self._check_state(request)
+        try:
+            return self._exchange(request, None)
+        except NodeFailure as failure:
+            self.abandon()
+            raise transaction_lost(failure.error) from failure.error
+
+    def commit(self, request: Request) -> Answer:
+        """Runs a request that may commit the open transaction, and finds out its outcome if the answer is lost."""
+        assert self.transaction is Transaction.OPEN
+        key = _new_key()
+        try:
+            return self._exchange(request, key)
+        except NodeFailure as failure:
+            first = failure
+        if first.may_have_run and self._baton is not None:
+            # A baton works once. If the first attempt never arrived, this one finds the transaction still open.
+            with contextlib.suppress(NodeFailure, Error):
+                return self._exchange(request, key)
+        self.abandon()
+        self.transaction = Transaction.NONE
+        if not first.may_have_run:
+            raise transaction_lost(first.error) from first.error
+        request.was_repeated = True
+        answer = self._run_with_failover(request, key)
+        # Without a stored answer nothing is committed yet, but the first attempt may still be on its way.
+        if answer.error is not None:
+            raise outcome_unknown(first.error) from first.error
+        return answer
+
+    def abandon(self) -> None:
+        """Gives up the session. The node rolls its transaction back when it expires."""
+        if self._baton is not None:
+            self.lost_counters = set(_COUNTERS)
+        self._baton = None
+        self._has_seen_receipt = False
+        if self.transaction is Transaction.OPEN:
+            self.transaction = Transaction.LOST
+
+    def close(self) -> None:
+        """Ends the session, so that the node need not wait for it to expire."""
+        try:
+            if self._baton is not None:
+                body = f'{{"baton":"{self._baton}","requests":[{encode.CLOSE}]}}'
+                with contextlib.suppress(NodeFailure, Error):
+                    self._nodes.post(PIPELINE, "", body.encode(), self._options.connect_timeout)
+        finally:
+            self.disconnect()
+
+    def disconnect(self) -> None:
+        self.abandon()
+        self._nodes.disconnect()
+
+    def _run_with_failover(self, request: Request, key: str | None = None) -> Answer:
+        if key is None and request.repeat is Repeat.UNDER_KEY:
+            key = _new_key()
+        failover = None
+        while True:
+            try:
+                return self._attempt(request, key)
+            except NodeFailure as caught:
+                failure = caught
+            except Error as error:
+                if request.was_repeated:
+                    raise outcome_unknown(error) from error
+                raise
+            self.abandon()
+            if failure.may_have_run and request.repeat is not Repeat.FREELY:
+                request.was_repeated = True
+            may_repeat = request.repeat is not Repeat.NEVER or not request.was_repeated
+            failover = failover or Failover(self._nodes, self._options)
+            if not may_repeat or not failover.prepare_retry(failure):
+                if request.was_repeated:
+                    raise outcome_unknown(failure.error) from failure.error
+                raise failure.error from failure.__cause__
+
+    def _attempt(self, request: Request, key: str | None) -> Answer:
+        assert self.transaction is Transaction.NONE
+        self._check_state(request)
+        if self._baton is None and self.settings:
+            self._restore_settings()
+        answer = self._exchange(request, key)
+        error = answer.error
+        if error is not None and request.was_repeated and error.code not in _SQL_ERROR_CODES:
+            if error.code == "SQLITE_BUSY":
+                raise NodeFailure(error, may_have_run=False)
+            raise error
+        return answer
+
+    def _check_state(self, request: Request) -> None:
+        if self.holds_lock and self._baton is None and "syncline_lock" not in request.functions:
+            message = "the session that called syncline_lock() has ended, so writes are no longer fenced"
+            raise make_error("STREAM_EXPIRED", message, "call syncline_lock() again, with '' to go on without a lock")
+        for function in request.functions & self.lost_counters:
+            message = f"the value of {function}() was lost with the connection's earlier session"
+            raise make_error("STREAM_EXPIRED", message, "use the cursor's lastrowid or rowcount, or RETURNING")
+
+    def _restore_settings(self) -> None:
+        """This takes a request of its own, because an Idempotency-Key covers only one statement."""
+        pragmas = [encode.execute(f"PRAGMA {name} = {value}") for name, value in self.settings.items()]
+        try:
+            answer = self._exchange(pipeline(pragmas, Repeat.FREELY), None)
+        except NodeFailure as failure:
+            raise NodeFailure(failure.error, may_have_run=False) from failure.__cause__
+        if answer.error is not None:
+            self._baton = None
+            raise answer.error
+        if self._baton is None:
+            raise NodeFailure(make_error("STREAM_EXPIRED", "the node has ended the new session"), may_have_run=False)
+
+    def _exchange(self, request: Request, key: str | None) -> Answer:
+        """Sends the request once, and takes over the state that the answer reports."""
+        baton = "null" if self._baton is None else f'"{self._baton}"'
+        body = f'{{"baton":{baton},{request.members}}}'.encode()
+        timeout = self._options.response_timeout + (self._options.timeout or 0)
+        if request.is_slow:
+            timeout = max(timeout, _SCHEMA_TIMEOUT)
+        try:
+            answer, receipt = self._nodes.post(request.route, self._headers(key), body, timeout)
+        except (NodeFailure, Error):
+            raise
+        except BaseException:
+            self.abandon()
+            raise
+        if answer.baton is not None:
+            self._baton = answer.baton
+        if receipt is not None:
+            self._receipt = receipt
+            self._has_seen_receipt = True
+        if answer.error is not None:
+            self._handle_error(request, answer.error)
+        elif request.route != PIPELINE and self.transaction is Transaction.NONE:
+            self._has_seen_receipt = True
+        if answer.is_autocommit is not None:
+            self.transaction = Transaction.NONE if answer.is_autocommit else Transaction.OPEN
+        if answer.baton is None:
+            self.abandon()
+        return answer
+
+    def _handle_error(self, request: Request, error: Error) -> None:
+        # The application learns once that its write is gone. After that the connection is usable again.
+        if error.code in ("UNDONE", "RECEIPT_FOREIGN", "RECEIPT_INVALID"):
+            self._receipt = None
+        failure = failure_of(error)
+        if failure is None:
+            return
+        # The statements of a script before the failed one have run.
+        if request.repeat is Repeat.NEVER and error.code != "STREAM_EXPIRED":
+            failure.may_have_run = True
+        raise failure
+
+    def _headers(self, key: str | None) -> str:
+        headers = ""
+        read = self.read
+        if self._receipt is not None and not self._has_seen_receipt:
+            read = f"{read},after={self._receipt}" if read else f"after={self._receipt}"
+        if read:
+            headers += f"Syncline-Read: {read}\r\n"
+        if self.acknowledge:
+            headers += f"Syncline-Acknowledge: {self.acknowledge}\r\n"
+        if key is not None:
+            headers += f"Idempotency-Key: {key}\r\n"
+        return headers
+
+
+def _new_key() -> str:
+    """A random name for each write, since a counter would be copied by fork()."""
+    return f"py-{os.urandom(12).hex()}, 1"
+
+
+def transaction_lost(cause: Error | None = None) -> Error:
+    message = "the transaction was rolled back, because its session was lost"
+    if cause is not None:
+        message += f" ({cause.code})"
+    return make_error("TRANSACTION_ROLLED_BACK", message, "call rollback(), and run the transaction again")
+
+
+def outcome_unknown(cause: Error) -> Error:
+    message = f"the outcome of the write is unknown: it may or may not have happened ({cause})"
+    return make_error("OUTCOME_UNKNOWN", message, "look for its rows before you repeat it")
