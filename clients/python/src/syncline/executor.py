@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from . import encode
 from .decode import Answer, Result
-from .errors import Error, make_error
+from .errors import Error, IntegrityError, make_error
 from .nodes import CURSOR
 from .session import Repeat, Request, Session, Transaction, pipeline, transaction_lost
 from .statement import Kind, Statement, classify, settings_in
@@ -241,6 +241,9 @@ class Executor:
             with contextlib.suppress(Error):
                 self.rollback()
         self._forget_deferral()
+        if commits and answer.results[-1] is None and isinstance(answer.error, IntegrityError):
+            # OR ROLLBACK or a deferred key has undone the whole batch. In autocommit it may undo only its own row.
+            return sum(self._execute_alone(statement, arguments).affected_rows for arguments in rows)
         for result in results:
             self._count(statement, result, request.was_repeated)
         if answer.error is not None:

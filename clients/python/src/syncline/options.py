@@ -60,7 +60,7 @@ def header_value(name: str, value: object) -> str:
     return value.strip()
 
 
-def _check(name: str, value: Any) -> object:
+def _check(name: str, value: Any) -> Any:
     if name in ("token", "read", "acknowledge"):
         return header_value(name, value) or None
     if name == "ca":

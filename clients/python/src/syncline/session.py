@@ -114,17 +114,22 @@ class Session:
         if first.may_have_run and self._baton is not None:
             # A baton works once. If the first attempt never arrived, this one finds the transaction still open.
             with contextlib.suppress(NodeFailure, Error):
-                return self._exchange(request, key)
+                answer = self._exchange(request, key)
+                if answer.error is None or answer.error.code == "SQLITE_CONSTRAINT":
+                    return answer
         self.abandon()
         self.transaction = Transaction.NONE
-        if not first.may_have_run:
-            raise transaction_lost(first.error) from first.error
-        request.was_repeated = True
-        answer = self._run_with_failover(request, key)
-        # Without a stored answer nothing is committed yet, but the first attempt may still be on its way.
-        if answer.error is not None:
+        was_sent = first.may_have_run or first.error.code != "UNREACHABLE"
+        if was_sent:
+            request.was_repeated = True
+            with contextlib.suppress(Error):
+                answer = self._run_with_failover(request, key)
+                if answer.error is None:
+                    return answer
+        # A node without a stored answer has not committed yet, but the first attempt may still be on its way.
+        if first.may_have_run:
             raise outcome_unknown(first.error) from first.error
-        return answer
+        raise transaction_lost(first.error) from first.error
 
     def abandon(self) -> None:
         """Gives up the session. The node rolls its transaction back when it expires."""
@@ -231,7 +236,8 @@ class Session:
             self._has_seen_receipt = True
         if answer.is_autocommit is not None:
             self.transaction = Transaction.NONE if answer.is_autocommit else Transaction.OPEN
-        if answer.baton is None:
+        # A session whose transaction state is not known could leave later writes uncommitted.
+        if answer.baton is None or (request.route == PIPELINE and answer.is_autocommit is None):
             self.abandon()
         return answer
 

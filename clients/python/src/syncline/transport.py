@@ -38,7 +38,7 @@ class HttpConnection:
         except BaseException:
             self._socket.close()
             raise
-        self._reader: io.BufferedReader = self._socket.makefile("rb", 65536)
+        self._reader = io.BufferedReader(self._socket.makefile("rb", buffering=0), 65536)
         self._address = address
         self._host = f"Host: {address.authority}\r\n"
         self._timeout = connect_timeout
