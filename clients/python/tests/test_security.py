@@ -1,0 +1,65 @@
+"""A node with TLS from a private authority, and tokens."""
+
+import subprocess
+
+import pytest
+import sqlalchemy as sa
+from nodes import PROGRAM, Node
+
+import syncline
+
+CERTIFICATES = """
+    key="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc"
+    openssl req -x509 $key -days 2 -subj /CN=authority -addext keyUsage=keyCertSign -keyout ca.key -out ca.pem
+    openssl req -x509 $key -days 2 -subj /CN=node -CA ca.pem -CAkey ca.key -keyout node.key -out node.pem \
+        -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE
+"""
+
+
+@pytest.fixture(scope="module")
+def guarded(tmp_path_factory):
+    with Node(tmp_path_factory.mktemp("guarded")) as node:
+        here = node.directory
+        subprocess.run(["sh", "-ec", CERTIFICATES], cwd=here, check=True, capture_output=True)
+        node.tokens = {}
+        for scope in ("ddl", "read"):
+            command = [PROGRAM, "token", "create", scope, "--scope", f"*:{scope}", "--file", "tokens"]
+            node.tokens[scope] = subprocess.check_output(command, cwd=here, text=True).strip()
+        node.url = f"https://127.0.0.1:{node.port}"
+        node.ca = here / "ca.pem"
+        node.configure(
+            f'[tls]\nmode = "files"\ncert = "{here}/node.pem"\nkey = "{here}/node.key"\n'
+            f'[auth]\nmode = "tokens"\ntokens_file = "{here}/tokens"\n' + node.database("main", "default = true")
+        )
+        yield node.start(lambda: error_of(node.url, node.tokens["ddl"], ca=node.ca) is None)
+
+
+def error_of(url, token, sql="SELECT 1", **options):
+    db = syncline.connect(url, token, **options)
+    try:
+        db.execute(sql)
+    except syncline.Error as error:
+        return error
+    finally:
+        db.close()
+
+
+def test_a_token_may_do_what_its_scope_allows(guarded):
+    create = "CREATE TABLE t (a)"
+    assert error_of(guarded.url, None, ca=guarded.ca).code == "AUTH_REQUIRED"
+    assert error_of(guarded.url, "wrong", ca=guarded.ca).code == "AUTH_REQUIRED"
+    assert error_of(guarded.url, guarded.tokens["read"], create, ca=guarded.ca).code == "AUTH_SCOPE"
+    assert error_of(f"{guarded.url}?token={guarded.tokens['ddl']}&ca={guarded.ca}", None, create) is None
+
+
+def test_the_certificate_and_its_name_are_checked(guarded):
+    assert "certificate verify failed" in str(error_of(guarded.url, guarded.tokens["ddl"]))
+    by_other_name = guarded.url.replace("127.0.0.1", "localhost")
+    assert "mismatch" in str(error_of(by_other_name, guarded.tokens["ddl"], ca=guarded.ca))
+
+
+def test_sqlalchemy_takes_the_token_as_the_password(guarded):
+    engine = sa.create_engine(f"syncline+https://:{guarded.tokens['read']}@127.0.0.1:{guarded.port}?ca={guarded.ca}")
+    with engine.connect() as connection:
+        assert connection.scalar(sa.select(1)) == 1
+    engine.dispose()

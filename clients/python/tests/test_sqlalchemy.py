@@ -1,0 +1,100 @@
+"""What SQLAlchemy's own suite does not cover: URLs, and Alembic's batch mode on a parent table."""
+
+import textwrap
+
+import pytest
+import sqlalchemy as sa
+from alembic import command
+from alembic.config import Config
+from alembic.migration import MigrationContext
+from alembic.operations import Operations
+
+
+@pytest.fixture
+def url(node, db):
+    db.executescript("""
+        CREATE TABLE parent (id INTEGER PRIMARY KEY, name TEXT, old TEXT);
+        CREATE TABLE child (parent INTEGER REFERENCES parent (id) ON DELETE CASCADE);
+        INSERT INTO parent (id) VALUES (1);
+        INSERT INTO child VALUES (1);
+    """)
+    return f"syncline://127.0.0.1:{node.port}/main"
+
+
+@pytest.fixture
+def engine(url):
+    engine = sa.create_engine(url)
+    yield engine
+    engine.dispose()
+
+
+def rebuild_parent(connection):
+    with Operations(MigrationContext.configure(connection)).batch_alter_table("parent", recreate="always") as batch:
+        batch.drop_column("old")
+
+
+def assert_rebuilt_with_children(db):
+    assert [column[0] for column in db.execute("SELECT * FROM parent").description] == ["id", "name"]
+    assert db.execute("SELECT * FROM child").fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize("first", ["pass", "op.execute(\"UPDATE parent SET name = 'a'\")"], ids=["alone", "after_dml"])
+def test_an_unmodified_alembic_project_keeps_the_children(url, db, tmp_path, first):
+    config = Config()
+    config.set_main_option("script_location", str(tmp_path / "migrations"))
+    config.set_main_option("sqlalchemy.url", url)
+    command.init(Config(tmp_path / "alembic.ini"), str(tmp_path / "migrations"))
+    migration = f"""
+        from alembic import op
+
+        revision = "one"
+        down_revision = None
+
+        def upgrade():
+            {first}
+            with op.batch_alter_table("parent", recreate="always") as batch:
+                batch.drop_column("old")
+            with op.batch_alter_table("parent") as batch:
+                batch.create_unique_constraint("one_name", ["name"])
+    """
+    (tmp_path / "migrations/versions/one.py").write_text(textwrap.dedent(migration))
+    command.upgrade(config, "head")
+    assert_rebuilt_with_children(db)
+    assert db.execute("SELECT * FROM alembic_version").fetchall() == [("one",)]
+
+
+@pytest.mark.parametrize("isolation_level", ["SERIALIZABLE", "AUTOCOMMIT"])
+def test_foreign_keys_are_on_again_after_a_rebuild(engine, db, isolation_level):
+    with engine.connect().execution_options(isolation_level=isolation_level) as connection:
+        rebuild_parent(connection)
+        connection.commit()
+        assert_rebuilt_with_children(db)
+        with pytest.raises(sa.exc.IntegrityError):
+            connection.exec_driver_sql("INSERT INTO child VALUES (2)")
+
+
+def test_the_pool_gets_no_connection_with_foreign_keys_off(engine):
+    with engine.begin() as connection:
+        rebuild_parent(connection)
+    raw = engine.raw_connection()
+    assert raw.cursor().execute("PRAGMA foreign_keys").fetchone() == (1,)
+    raw.close()
+
+
+def test_a_rebuild_that_would_cascade_is_refused(engine, url, db):
+    with pytest.raises(sa.exc.OperationalError, match="foreign_keys=off"), engine.begin() as connection:
+        connection.exec_driver_sql("BEGIN")
+        rebuild_parent(connection)
+
+    with sa.create_engine(f"{url}?foreign_keys=off", poolclass=sa.NullPool).begin() as connection:
+        connection.exec_driver_sql("BEGIN")
+        rebuild_parent(connection)
+    assert_rebuilt_with_children(db)
+
+
+def test_the_url_names_further_nodes_and_options(own_node, proxy):
+    url = f"syncline://127.0.0.1:{own_node.port}/main?nodes=127.0.0.1:{proxy.port}&read=writer"
+    with sa.create_engine(url, poolclass=sa.NullPool).connect() as connection:
+        assert connection.scalar(sa.select(1)) == 1
+    headers, _ = proxy.requests[0]
+    assert headers["Syncline-Read"] == "writer"
