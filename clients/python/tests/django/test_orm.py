@@ -3,6 +3,7 @@
 import datetime
 import decimal
 import uuid
+from contextlib import suppress
 
 import support
 from django.db import DatabaseError, IntegrityError, connection, models, transaction
@@ -112,6 +113,38 @@ class Orm(support.TestCase):
                 support.restart_node()
                 Item.objects.create(number=2)
         self.assertEqual(stored_numbers(), [])
+
+    def test_transaction_lost_under_a_catch_all_handler_fails_its_block(self):
+        with self.assertRaises(DatabaseError), transaction.atomic():
+            Item.objects.create(number=1)
+            support.restart_node()
+            with suppress(Exception):
+                Item.objects.create(number=2)
+        self.assertEqual(stored_numbers(), [])
+
+        # In the next transaction, a caught error rolls back without another, as on every backend.
+        with transaction.atomic():
+            Item.objects.create(number=3)
+            with suppress(IntegrityError):
+                Item.objects.create(number=3)
+        self.assertEqual(stored_numbers(), [])
+
+    def test_conflict_under_a_catch_all_handler_fails_its_block(self):
+        connection.ensure_connection()
+        connection.transaction_mode = "DEFERRED"
+        with self.assertRaises(DatabaseError), transaction.atomic():
+            count = Item.objects.count()
+            support.sql("INSERT INTO orm_item (number) VALUES (7)")
+            with suppress(Exception):
+                Item.objects.create(number=count)
+        self.assertEqual(stored_numbers(), [7])
+
+    def test_requested_rollback_of_a_lost_transaction_succeeds(self):
+        with transaction.atomic():
+            support.restart_node()
+            with suppress(DatabaseError):
+                Item.objects.create(number=1)
+            transaction.set_rollback(True)
 
     def test_query_log_quotes_as_sqlite_does(self):
         for value in [

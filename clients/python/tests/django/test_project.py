@@ -137,11 +137,17 @@ class Project(support.TestCase):
         creation._destroy_test_db(self.test, verbosity=0)
         self.assertEqual(support.tables("test_main"), [])
 
-    def test_wrong_settings_say_what_to_write(self):
+    def test_a_file_as_name_says_what_to_write(self):
         with self.assertRaisesRegex(ImproperlyConfigured, "http://HOST:8080/DATABASE"):
             self.connect(NAME=Path("db.sqlite3")).cursor()
-        with self.assertRaisesRegex(ImproperlyConfigured, "CONCURRENT, DEFERRED"):
-            self.connect(NAME=self.real, OPTIONS={"transaction_mode": "serial"}).cursor()
+
+    def test_statistics_are_not_among_the_tables(self):
+        support.sql("CREATE TABLE item (id INTEGER PRIMARY KEY, name UNIQUE)", "ANALYZE")
+        self.assertEqual(connection.introspection.table_names(), ["item"])
+
+    def test_foreign_keys_are_on_whatever_the_databases_default(self):
+        node = self.enterContext(nodes.single(self.folder, "[databases.main]\nforeign_keys = false\n"))
+        self.assertEqual(self.connect(NAME=node.url).cursor().execute("PRAGMA foreign_keys").fetchone(), (1,))
 
     def test_version_is_the_nodes(self):
         [(version,)] = support.sql("SELECT sqlite_version()")

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import DatabaseError
 from django.db.backends.sqlite3 import base as sqlite
 from django.utils.asyncio import async_unsafe
 from django.utils.dateparse import parse_date, parse_datetime, parse_time
@@ -19,8 +18,10 @@ import syncline
 from .client import DatabaseClient
 from .creation import DatabaseCreation
 from .features import DatabaseFeatures
+from .introspection import DatabaseIntrospection
 from .operations import DatabaseOperations
 from .schema import DatabaseSchemaEditor
+from .transactions import LostTransactions
 
 # What Django's SQLite backend registers with `sqlite3`.
 syncline.register_converter("bool", lambda value: value == b"1")
@@ -32,31 +33,21 @@ syncline.register_adapter(decimal.Decimal, str)
 syncline.register_adapter(datetime.date, sqlite.adapt_date)
 syncline.register_adapter(datetime.datetime, sqlite.adapt_datetime)
 
-DEFAULT_OPTIONS = {
-    # A request must see what the one before it wrote, although another process served that one.
-    "read": "writer",
-    # Django does not retry a transaction, and one that begins by reading can fail at its first write.
-    "transaction_mode": "IMMEDIATE",
-}
 
-LOST_TRANSACTION_CODES = ("TRANSACTION_ROLLED_BACK", "TRANSACTION_TIMEOUT")
-
-
-class DatabaseWrapper(sqlite.DatabaseWrapper):
+class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
     # `vendor` stays "sqlite": it selects the SQL of Django's expressions, and of other packages.
     display_name = "Syncline"
-    transaction_modes = sqlite.DatabaseWrapper.transaction_modes | {"CONCURRENT"}
 
     Database = syncline
     SchemaEditorClass = DatabaseSchemaEditor
     client_class = DatabaseClient
     creation_class = DatabaseCreation
     features_class = DatabaseFeatures
+    introspection_class = DatabaseIntrospection
     ops_class = DatabaseOperations
 
     #: While a schema editor is open, foreign keys are off, also on a connection that replaces a closed one.
     open_schema_editors = 0
-    _lost_savepoint: str | None = None
 
     def get_connection_params(self) -> dict[str, Any]:
         settings = self.settings_dict
@@ -65,26 +56,19 @@ class DatabaseWrapper(sqlite.DatabaseWrapper):
                 f"settings.DATABASES[{self.alias!r}]['NAME'] is not the address of a database. "
                 "Write it as 'http://HOST:8080/DATABASE', or several of them with commas."
             )
-        params = {
+        params = super().get_connection_params()
+        del params["database"], params["uri"]
+        # Django does not retry a transaction, and one that begins by reading can fail at its first write.
+        if "transaction_mode" not in settings["OPTIONS"]:
+            self.transaction_mode = "IMMEDIATE"
+        return {
             "token": settings["PASSWORD"] or None,
-            "detect_types": syncline.PARSE_DECLTYPES | syncline.PARSE_COLNAMES,
-            **DEFAULT_OPTIONS,
-            **settings["OPTIONS"],
+            # A request must see what the one before it wrote, although another process served that one.
+            "read": "writer",
+            **params,
             "url": settings["NAME"],
             "foreign_keys": self.open_schema_editors == 0,
-            # Django checks this itself, and lets a test's live server share a connection.
-            "check_same_thread": False,
         }
-
-        mode = params.pop("transaction_mode")
-        self.transaction_mode = mode.upper() if mode else None
-        if mode and self.transaction_mode not in self.transaction_modes:
-            raise ImproperlyConfigured(
-                f"settings.DATABASES[{self.alias!r}]['OPTIONS']['transaction_mode'] is {mode!r}. "
-                f"Use one of {', '.join(sorted(self.transaction_modes))}, or None."
-            )
-        self.init_commands = params.pop("init_command", "").split(";")
-        return params
 
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> syncline.Connection:
@@ -100,21 +84,6 @@ class DatabaseWrapper(sqlite.DatabaseWrapper):
 
     def create_cursor(self, name: str | None = None) -> Any:
         return self.connection.cursor(factory=FormatCursor)
-
-    def _savepoint_rollback(self, sid: str) -> None:
-        # If this raises, Django rolls the outer block back without an error, so an application that has caught
-        # the inner block's error takes the outer one for committed. Instead, let the outer COMMIT fail.
-        try:
-            super()._savepoint_rollback(sid)
-        except DatabaseError as error:
-            if getattr(error.__cause__, "code", None) not in LOST_TRANSACTION_CODES:
-                raise
-            self._lost_savepoint = sid
-
-    def _savepoint_commit(self, sid: str) -> None:
-        # Django releases a savepoint after it has rolled back to it.
-        if sid != self._lost_savepoint:
-            super()._savepoint_commit(sid)
 
     @cached_property
     def sqlite_version(self) -> tuple[int, ...]:

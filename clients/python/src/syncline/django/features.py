@@ -12,9 +12,10 @@ class DatabaseFeatures(sqlite.DatabaseFeatures):
     can_alter_table_drop_column = True
     can_return_columns_from_insert = True
     supports_aggregate_order_by_clause = True
-    supports_json_field = True
     supports_uuid7_function = True
     supports_regex_backreferencing = False
+    # Django's probe for this would begin a transaction, and so wait for the writer.
+    supports_json_field = True
 
     # This only sizes batches. A node takes 32,766 parameters, but so many can exceed `limits.request`.
     max_query_params = 999
