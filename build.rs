@@ -23,6 +23,14 @@ const OURS: &[&str] = &[
     "SQLITE_OMIT_XFER_OPT",
 ];
 
+/// What SQL that was written for Debian's SQLite, or for SQLite's own shell, expects.
+const USUAL: &[&str] = &[
+    "SQLITE_ENABLE_GEOPOLY",
+    "SQLITE_ENABLE_MATH_FUNCTIONS",
+    "SQLITE_ENABLE_PERCENTILE",
+    "SQLITE_MAX_VARIABLE_NUMBER=250000",
+];
+
 /// The options of `libsqlite3-sys` 0.39, to be compared when it is upgraded.
 const THEIRS: &[&str] = &[
     "SQLITE_CORE",
@@ -48,16 +56,28 @@ const THEIRS: &[&str] = &[
     "_POSIX_THREAD_SAFE_FUNCTIONS",
 ];
 
-/// Code to insert into `sqlite3.c`, each piece before a text that must occur exactly once: the hooks, and their calls.
+/// Code to insert into `sqlite3.c`, each piece before a text that must occur exactly once: mostly the hooks, and their calls.
 const PATCHES: &[(&str, &str)] = &[
     ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/hooks.c")),
     ("  if( *piTime==0 ){\n", "  synclineNow(p->pOut->db, piTime);\n"),
+    // One system call for a frame of the WAL instead of two.
+    (
+        "  rc = walWriteToLog(p, aFrame, sizeof(aFrame), iOffset);\n",
+        r"
+  if( p->szPage==4096 ){
+    u8 aWhole[WAL_FRAME_HDRSIZE + 4096];
+    memcpy(aWhole, aFrame, WAL_FRAME_HDRSIZE);
+    memcpy(aWhole + WAL_FRAME_HDRSIZE, pData, 4096);
+    return walWriteToLog(p, aWhole, sizeof(aWhole), iOffset);
+  }
+",
+    ),
     // random() and randomblob().
     (
         "  sqlite3_randomness(sizeof(r), &r);\n  if( r<0 ){\n",
-        "  if( !synclineRandom(context, sizeof(r), &r) )\n",
+        "  if( !synclineRandom(context->pOut->db, sizeof(r), &r) )\n",
     ),
-    ("    sqlite3_randomness(n, p);\n", "    if( !synclineRandom(context, n, p) )\n"),
+    ("    sqlite3_randomness(n, p);\n", "    if( !synclineRandom(context->pOut->db, n, p) )\n"),
     // A sequential key in OP_NewRowid. The OP_MemMax that follows raises an AUTOINCREMENT counter to it. If no key is
     // left, SQLite goes on as it does after the largest integer.
     (
@@ -109,7 +129,7 @@ fn main() {
         env::var("DEP_SQLITE3_INCLUDE").expect("libsqlite3-sys compiles the bundled SQLite");
     let mut build = cc::Build::new();
     build.file(patch(&Path::new(&sources).join("sqlite3.c"))).warnings(false).debug(false);
-    for option in OURS.iter().chain(THEIRS) {
+    for option in OURS.iter().chain(USUAL).chain(THEIRS) {
         let (name, value) = option.split_once('=').map_or((*option, None), |(n, v)| (n, Some(v)));
         build.define(name, value);
     }

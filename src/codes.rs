@@ -428,6 +428,9 @@ codes! {
     FORWARD_SOURCE, retry: No,
         "the source cannot be forwarded",
         "give a node's URL, sqlite:PATH or a postgres:// URL";
+    FUNCTION_NOT_EVERYWHERE, retry: No,
+        "a schema change uses a function that a copy on release 0.2.0 would lack",
+        "upgrade every copy; where copies cannot report, then set format_upgrade = \"now\"";
     GATEWAY_GARBLED, retry: Yes,
         "the data between the gateway and its client was damaged",
         "try again; if it stays so, something between the two ends changes what it passes on";
@@ -506,6 +509,9 @@ codes! {
     IMPORT_TITLE, retry: No,
         "the first line has one field and the others have more, so it may be a title",
         "pass over it with --skip; if each line is one value, give a --delimiter that is in none of them";
+    IMPORT_UNKNOWN_FUNCTION, retry: No,
+        "a trigger calls a function that the node lacks, so its table would refuse writes",
+        "leave the trigger out with --exclude";
     IMPORT_UNREADABLE, retry: No,
         "the source cannot be read",
         "check the file's name and permissions";

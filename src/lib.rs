@@ -66,7 +66,7 @@
 //!           backup                    snapshots and commits in a folder or a bucket; restores
 //!  protocol   transport   sync        the presets' decisions, pure; messages between nodes; diff and sync
 //!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
-//!             net                     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS
+//!      net   functions                reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions
 //!           change                    values, commits, positions, digests: pure
 //! buffers  background  reloading      memory that all large things share; threads; secrets whose files change
 //!  codes   quantity   backoff         error codes; durations as text; pauses between retries
@@ -74,7 +74,7 @@
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
-//! [`endpoint`], [`queue`], [`net`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
+//! [`endpoint`], [`queue`], [`net`], [`functions`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
 //! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose nouns all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
@@ -95,6 +95,7 @@ pub mod config;
 pub mod endpoint;
 pub mod engine;
 pub mod error;
+mod functions;
 mod net;
 mod protocol;
 mod quantity;

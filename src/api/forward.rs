@@ -13,7 +13,9 @@ use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
-use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, RECEIPT, TIMEOUT};
+use super::http::headers::{
+    ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, RECEIPT, TIMEOUT, VALUES,
+};
 use super::http::reply::{self, ApiResult};
 use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};
@@ -38,11 +40,12 @@ const MOST_HOPS: usize = 4;
 const PROXY_FAILURES: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::GATEWAY_TIMEOUT];
 
 /// The headers that go with a request.
-const PASSED_ON: [HeaderName; 9] = [
+const PASSED_ON: [HeaderName; 10] = [
     LOCK,
     READ,
     ACKNOWLEDGE,
     TIMEOUT,
+    VALUES,
     IDEMPOTENCY_KEY,
     AUTHORIZATION,
     CONTENT_TYPE,

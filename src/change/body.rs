@@ -46,6 +46,8 @@ const SAME: u8 = 5;
 
 /// The name of the note with which a commit asks every copy to vacuum.
 const VACUUM: &str = "syncline_vacuum";
+/// The same for gathering the query planner's statistics.
+const ANALYZE: &str = "syncline_analyze";
 
 const CREATE: u8 = 0;
 const DROP: u8 = 1;
@@ -197,6 +199,10 @@ impl Change<'_> {
         matches!(self, Change::Sequence { table, before: None, after: None } if table == VACUUM)
     }
 
+    pub(crate) fn is_analyze(&self) -> bool {
+        matches!(self, Change::Sequence { table, before: None, after: None } if table == ANALYZE)
+    }
+
     pub(crate) fn note(&self) -> Option<RowNote> {
         let Change::Sequence { table, before: None, after: None } = self else { return None };
         [RowNote::Ignores, RowNote::Fired].into_iter().find(|note| note.name() == table)
@@ -327,6 +333,10 @@ impl BodyWriter {
 
     pub(crate) fn note(&mut self, note: RowNote) {
         self.sequence(note.name(), None, None);
+    }
+
+    pub(crate) fn analyze(&mut self) {
+        self.sequence(ANALYZE, None, None);
     }
 
     pub(crate) fn vacuum(&mut self) {

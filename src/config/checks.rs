@@ -187,6 +187,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(reserved(database));
         found.extend(unsupported_acknowledge(database));
         found.extend(forwarding_writer(database));
+        found.extend(writers_without_foreign_keys(database));
         found.extend(reader_without_backing(config, database));
         found.extend(timers(database));
         found.extend(peers(database));
@@ -368,6 +369,14 @@ fn missing_queue(config: &Config, database: &Database) -> Option<Error> {
     ((database.ship == Ship::Queue || database.writers.is_some()) && config.written.get(&key).is_none()).then(|| {
         Error::invalid(codes::CONFIG_MISSING, format!("{key} is missing"))
             .hint("write the same on every node: queue = \"http://HOST:PORT\" for a queue on that node, or the URL of a broker")
+    })
+}
+
+fn writers_without_foreign_keys(database: &Database) -> Option<Error> {
+    (database.writers.is_some() && !database.foreign_keys).then(|| {
+        let what =
+            format!("databases.{}: many writers check foreign keys at every commit", database.name);
+        conflict(what, "leave foreign_keys out")
     })
 }
 

@@ -176,6 +176,8 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
+        [.foreign_keys] key("databases.*.foreign_keys", Bool, Some("true"),
+            "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. The same on every node."),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
         [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to replicate hidden rowids and compress the log, which nodes of 0.2.0 cannot read: where it helps and every copy has shown that it is later, at once, or not yet."),

@@ -110,6 +110,7 @@ impl Database {
             backup: self.backup.clone(),
             format_upgrade: self.format_upgrade,
             transactions: self.transactions,
+            foreign_keys: self.foreign_keys,
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),

@@ -204,6 +204,8 @@ pub struct Database {
     pub format_upgrade: engine::FormatUpgrade,
     /// How interactive write transactions share the writer.
     pub transactions: engine::TransactionMode,
+    /// Whether a new session enforces foreign keys.
+    pub foreign_keys: bool,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
 }

@@ -78,6 +78,8 @@ impl Type {
             () if has("DATE") => Type::Date,
             () if has("UUID") || has("GUID") => Type::Uuid,
             () if has("JSON") => Type::Json,
+            // Such as INTEGER_OR_TEXT.
+            () if has("INT") && has("TEXT") && has("_OR_") => Type::Stored,
             () if has("INT") && !has("POINT") => Type::Integer,
             () if has("TIME") => Type::Time { digits: 6 },
             // As `--create` declares decimals of more digits than a double has.

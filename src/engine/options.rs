@@ -269,6 +269,8 @@ pub struct DatabaseOptions {
     pub acknowledge: Level,
     /// How interactive write transactions share the writer.
     pub transactions: TransactionMode,
+    /// Whether a new session enforces foreign keys.
+    pub foreign_keys: bool,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
     /// How often a reader polls the backing database when nothing wakes it.
@@ -327,6 +329,7 @@ impl DatabaseOptions {
             writer: None,
             acknowledge: Level::Disk,
             transactions: TransactionMode::Serial,
+            foreign_keys: true,
             flush_every: Duration::from_millis(100),
             check_every: Duration::from_secs(40),
             full_every: Duration::from_secs(300),

@@ -15,6 +15,7 @@ mod project;
 mod readers;
 mod relay;
 mod releases;
+mod sql;
 mod sync;
 mod writers;
 

@@ -86,7 +86,7 @@ pub(in crate::api) async fn answer(
             }
             open => open?,
         };
-    open.stream().set_fence(&head.headers)?;
+    open.stream().take_headers(&head.headers)?;
     let begun = if belongs_to_writer(database, &options, open.stream()) {
         BatchStart::NeedsWriter(open)
     } else {
@@ -125,6 +125,7 @@ fn buffered(
     let limit = context.database.options().limits.response_bytes;
     let receipt = ran.as_ref().ok().and_then(|outcome| outcome.receipt);
     let mut lines = context.first_line(open.keep(context.node).as_deref());
+    lines.json.is_plain = headers::wants_plain_values(&context.head.headers)?;
     early.iter().for_each(|chunk| lines.json.bytes.extend_from_slice(chunk));
     let ran = lines.outcome(ran, limit);
     lines.tail(ran.err().as_ref());

@@ -18,12 +18,14 @@ pub(super) struct Json {
     pub bytes: Vec<u8>,
     /// Rows are no longer written beyond this many bytes.
     pub limit: usize,
+    /// For `Syncline-Values: plain`.
+    pub is_plain: bool,
     share: Share,
 }
 
 impl Default for Json {
     fn default() -> Self {
-        Json { bytes: Vec::new(), limit: usize::MAX, share: Share::default() }
+        Json { bytes: Vec::new(), limit: usize::MAX, is_plain: false, share: Share::default() }
     }
 }
 
@@ -35,7 +37,7 @@ impl Json {
 
     /// Like [`counted`](Self::counted), with at most `limit` bytes.
     pub fn limited(limit: usize, buffers: &Buffers) -> Self {
-        Json { bytes: Vec::with_capacity(512), limit, share: buffers.share() }
+        Json { bytes: Vec::with_capacity(512), limit, ..Json::counted(buffers) }
     }
 
     /// Reserves buffer memory for what is written.
@@ -109,25 +111,33 @@ impl Json {
         self.raw("]")
     }
 
-    /// Appends a value with its type.
+    /// Appends a value of a row.
     pub fn value(&mut self, value: ValueRef<'_>) {
-        match value {
-            ValueRef::Integer(n) => {
-                self.raw(r#"{"type":"integer","value":"#).decimal(n).raw("}");
+        match (value, self.is_plain) {
+            (ValueRef::Null, true) => self.raw("null"),
+            (ValueRef::Integer(n), true) => self.put(&n),
+            (ValueRef::Real(n), true) => self.real(n),
+            (ValueRef::Text(text), true) => self.put(text),
+            (ValueRef::Null, false) => self.raw(r#"{"type":"null"}"#),
+            (ValueRef::Integer(n), false) => {
+                self.raw(r#"{"type":"integer","value":"#).decimal(n).raw("}")
             }
-            // Infinite ones were refused where the row was taken.
-            ValueRef::Real(n) => {
-                self.raw(r#"{"type":"float","value":"#).put(&n).raw("}");
+            (ValueRef::Real(n), false) => self.raw(r#"{"type":"float","value":"#).real(n).raw("}"),
+            (ValueRef::Text(text), false) => {
+                self.raw(r#"{"type":"text","value":"#).put(text).raw("}")
             }
-            ValueRef::Null => {
-                self.raw(r#"{"type":"null"}"#);
+            (ValueRef::Blob(bytes), _) => {
+                self.raw(r#"{"type":"blob","base64":""#).base64(bytes).raw("\"}")
             }
-            ValueRef::Text(text) => {
-                self.raw(r#"{"type":"text","value":"#).put(text).raw("}");
-            }
-            ValueRef::Blob(bytes) => {
-                self.raw(r#"{"type":"blob","base64":""#).base64(bytes).raw("\"}");
-            }
+        };
+    }
+
+    /// Appends a number with a point or an exponent. Infinity is a number that no double reaches.
+    fn real(&mut self, n: f64) -> &mut Self {
+        match n {
+            f64::INFINITY => self.raw("1e999"),
+            f64::NEG_INFINITY => self.raw("-1e999"),
+            finite => self.put(&finite),
         }
     }
 
@@ -219,6 +229,9 @@ impl Json {
         self.raw(r#","code":"#).put(error.code());
         if error.extended() != error.code() || error.code().starts_with("SQLITE_") {
             self.raw(r#","extended_code":"#).put(error.extended());
+        }
+        if self.is_plain && !error.hint_text().is_empty() {
+            self.raw(r#","hint":"#).put(error.hint_text());
         }
         self.raw("}")
     }

@@ -90,7 +90,8 @@ impl CursorLines {
     fn cells(&mut self, row: &Row<'_>) -> Result<()> {
         self.json.raw(r#"{"type":"row","row":["#);
         for column in 0..row.columns() {
-            self.json.comma().value(row.for_client(column)?);
+            let value = if self.json.is_plain { row.get(column) } else { row.for_client(column) };
+            self.json.comma().value(value?);
         }
         self.json.raw("]}\n");
         Ok(())
@@ -147,6 +148,10 @@ impl CursorSink {
         let (runtime, left) = (Handle::current(), Instant::now());
         let lines = CursorLines::counted(buffers);
         (CursorSink { lines, chunks, runtime, left, taken: 0, steps, limit }, taken)
+    }
+
+    pub fn set_plain_values(&mut self, is_plain: bool) {
+        self.lines.json.is_plain = is_plain;
     }
 
     /// Sends what is written; false if there is no room.

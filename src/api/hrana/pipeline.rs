@@ -44,6 +44,7 @@ pub(super) async fn run(
     principal: &Principal,
 ) -> ApiResult {
     let options = headers::options(&head.headers)?;
+    let is_plain = headers::wants_plain_values(&head.headers)?;
     let pipeline = parse(body)?;
     one_write_for_each_key(&pipeline, &options)?;
     let closes = pipeline.requests.last().is_some_and(|last| last.verb == RequestType::Close);
@@ -69,6 +70,7 @@ pub(super) async fn run(
         receipt: None,
         acknowledged: None,
     };
+    run.out.is_plain = is_plain;
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
         Ok(None) if closes => run.finish(head, None, None),
@@ -226,7 +228,7 @@ impl PipelineRun<'_> {
         requests: Vec<Request<'_>>,
         stream: &mut SqlStream,
     ) -> Result<Option<Box<Response>>> {
-        stream.set_fence(self.headers)?;
+        stream.take_headers(self.headers)?;
         self.out.raw(r#"{"results":["#);
         if belongs_to_writer(self.database, &self.options, stream) {
             return Box::pin(self.forward(stream, 0)).await;

@@ -205,6 +205,12 @@ fn value(given: Value<'_>) -> Result<change::Value> {
         (ValueKind::Integer, Some(Scalar::Integer(n))) => change::Value::Integer(n),
         (ValueKind::Float, Some(Scalar::Float(n))) => change::Value::Real(n),
         (ValueKind::Float, Some(Scalar::Integer(n))) => change::Value::Real(n as f64),
+        (ValueKind::Float, Some(Scalar::Text(text))) if text == "Infinity" => {
+            change::Value::Real(f64::INFINITY)
+        }
+        (ValueKind::Float, Some(Scalar::Text(text))) if text == "-Infinity" => {
+            change::Value::Real(f64::NEG_INFINITY)
+        }
         (ValueKind::Text, Some(Scalar::Text(text))) => change::Value::Text(text.into_owned()),
         (ValueKind::Blob, None) => {
             let base64 = given.base64.ok_or_else(|| wrong("of type blob has no base64"))?;

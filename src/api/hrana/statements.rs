@@ -18,6 +18,7 @@ use super::relayed::{PipelineResponse, WithResult, parse, rewrite};
 use super::request::{Scalar, Text, Value, from_json};
 use crate::api::http::body::read;
 use crate::api::http::handler::ApiRequest;
+use crate::api::http::headers::VALUES;
 use crate::api::http::reply::ApiResult;
 use crate::api::node::Node;
 use crate::codes;
@@ -79,7 +80,9 @@ pub(in crate::api) async fn answer(
     database: &Database,
     call: ApiRequest,
 ) -> ApiResult {
-    let ApiRequest { head, body, principal, .. } = call;
+    let ApiRequest { mut head, body, principal, .. } = call;
+    // The answer is rewritten from typed values.
+    head.headers.remove(VALUES);
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let asked: StatementsBody = from_json(&body.bytes)?;
     let transaction = asked.statements.len() > 1;

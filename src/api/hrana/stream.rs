@@ -75,10 +75,12 @@ impl SqlStream {
         self.principal = principal.clone();
     }
 
-    pub(super) fn set_fence(&mut self, headers: &HeaderMap) -> Result<()> {
+    pub(super) fn take_headers(&mut self, headers: &HeaderMap) -> Result<()> {
         let fence = headers::fence(headers)?;
+        let is_plain = headers::wants_plain_values(headers)?;
         if let StreamLocation::Local(session) = &mut self.place {
             session.set_fence(fence);
+            session.set_takes_infinities(is_plain);
         }
         Ok(())
     }

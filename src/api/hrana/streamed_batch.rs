@@ -54,11 +54,12 @@ async fn run<H: StreamHolder>(
     mut holder: H,
     program: Program,
     options: RequestOptions,
-    pipe: CursorSink,
+    mut pipe: CursorSink,
 ) -> (H, Result<Outcome>) {
     let StreamLocation::Local(session) = &mut holder.stream().place else {
         unreachable!("a stream at the writer is forwarded as a whole")
     };
+    pipe.set_plain_values(session.takes_infinities());
     let ran = session.run_into(program, &options, Some(Box::new(pipe))).await;
     (holder, ran)
 }

@@ -23,6 +23,8 @@ pub(crate) const READ: HeaderName = HeaderName::from_static("syncline-read");
 pub(crate) const ACKNOWLEDGE: HeaderName = HeaderName::from_static("syncline-acknowledge");
 /// `NAME=TOKEN`: writes happen only while that token holds the lock.
 pub(crate) const LOCK: HeaderName = HeaderName::from_static("syncline-lock");
+/// `plain`: rows come as JSON's own numbers, strings and nulls.
+pub(crate) const VALUES: HeaderName = HeaderName::from_static("syncline-values");
 /// How long the caller waits.
 pub(crate) const TIMEOUT: HeaderName = HeaderName::from_static("syncline-timeout");
 /// The client's own id of a write.
@@ -54,6 +56,14 @@ pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
         options.request = Some(request_id(key)?);
     }
     Ok(options)
+}
+
+pub(crate) fn wants_plain_values(headers: &HeaderMap) -> Result<bool> {
+    match text(headers, &VALUES)?.map(str::trim) {
+        None | Some("typed") => Ok(false),
+        Some("plain") => Ok(true),
+        Some(_) => Err(Error::invalid(codes::HEADER_INVALID, "Syncline-Values is plain or typed")),
+    }
 }
 
 pub(crate) fn fence(headers: &HeaderMap) -> Result<Option<Fence>> {

@@ -115,6 +115,7 @@ fn makes_the_table(table: &Table) -> bool {
 fn run_in_memory(table: &Table) -> rusqlite::Result<Vec<String>> {
     let mut empty = Connection::open_in_memory()?;
     never_attach(&empty)?;
+    crate::functions::install(&empty)?;
     empty.authorizer(Some(authorize_ddl))?;
     table.made_by.iter().try_for_each(|sql| empty.execute(sql, []).map(drop))?;
     let mut select = empty.prepare(

@@ -13,6 +13,7 @@ mod create;
 mod describe;
 mod failure;
 mod filter;
+mod held_types;
 mod pages;
 mod read;
 mod read_only;
@@ -39,6 +40,7 @@ use super::{
 use crate::change::quoted;
 use crate::codes;
 use crate::error::{Error, Result};
+use crate::functions;
 use failure::failed;
 
 /// A SQLite file.
@@ -69,6 +71,7 @@ const BUSY: Duration = Duration::from_secs(10);
 fn prepare(connection: &Connection) -> rusqlite::Result<()> {
     connection.busy_timeout(BUSY)?;
     create::never_attach(connection)?;
+    functions::install(connection)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, false)?;
     connection.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA cache_size = -8000")
 }
@@ -237,6 +240,13 @@ impl Endpoint for SqliteEndpoint {
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
         apply::state(&self.connection, prefix)
+    }
+
+    fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
+        tables
+            .into_iter()
+            .map(|table| held_types::with_held_types(&self.connection, table))
+            .collect()
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {

@@ -34,6 +34,7 @@ pub(crate) fn fall_asleep(database: &Database) -> Result<()> {
     // A short write-ahead log makes the next opening quick.
     database.with_replica(|replica| {
         while replica.shared.role() == Role::Reader && replica.trim()? {}
+        while replica.refresh_statistics()? {}
         replica.store.checkpoint_rest(true)
     })?;
     let _role = try_lock_role(database)?;

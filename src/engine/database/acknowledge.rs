@@ -153,8 +153,7 @@ impl Database {
             return Ok(());
         }
         // A read can see a commit a moment before the writer publishes its position.
-        let flushed = self.confirm().map_err(|_| unconfirmed())?.get();
-        self.unless_stalled(flushed).await??;
+        self.confirm_for_read(self.write_queue().map_err(|_| unconfirmed())?).await?;
         let seen = self.position();
         let beat = self.begin_beat();
         if seen.epoch == before.epoch

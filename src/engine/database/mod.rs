@@ -332,7 +332,16 @@ impl Database {
 
     /// Checks that this writer still has the epoch, and makes durable all that its reads see.
     pub(super) fn confirm(&self) -> Result<TaskResult<()>> {
-        Ok(self.write_queue()?.task(|leader| leader.flush().and_then(|()| leader.confirm())))
+        Ok(self.write_queue()?.task(flush_and_confirm))
+    }
+
+    /// The same for a read, which as a rule need not wait for another client's open transaction.
+    pub(super) async fn confirm_for_read(&self, queue: WriteQueue) -> Result<()> {
+        let checked = queue.prompt_task(|leader| Ok(leader.is_confirmed()));
+        if self.unless_stalled(checked.get()).await?? {
+            return Ok(());
+        }
+        self.unless_stalled(queue.task(flush_and_confirm).get()).await?
     }
 
     /// This reader's signed report for its writer.
@@ -369,4 +378,9 @@ impl Database {
         self.stop_confirming();
         directory.take();
     }
+}
+
+fn flush_and_confirm(leader: &mut dyn Leader) -> Result<()> {
+    leader.flush()?;
+    leader.confirm()
 }

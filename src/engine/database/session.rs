@@ -108,7 +108,7 @@ impl Database {
     pub fn session(&self) -> Session {
         Session {
             database: self.clone(),
-            stream: Stream::default(),
+            stream: Stream::new(self.options().foreign_keys),
             open: None,
             admission: None,
             may_block: false,
@@ -143,6 +143,15 @@ impl Session {
         if fence.is_some() || self.open.is_none() {
             self.stream.request_fence = fence.map(Box::new);
         }
+    }
+
+    /// Whether rows may hold infinite numbers. Otherwise such a row fails its statement.
+    pub(crate) fn takes_infinities(&self) -> bool {
+        self.stream.takes_infinities
+    }
+
+    pub(crate) fn set_takes_infinities(&mut self, takes_infinities: bool) {
+        self.stream.takes_infinities = takes_infinities;
     }
 
     /// `description` stands for the program in the fingerprint of an idempotency key.
@@ -365,7 +374,7 @@ impl Session {
         if asked.linearizable {
             Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
             if self.database.policy() <= Level::Disk {
-                self.database.unless_stalled(self.database.confirm()?.get()).await??;
+                Box::pin(self.database.confirm_for_read(self.database.write_queue()?)).await?;
             }
         }
         Ok(())

@@ -138,6 +138,7 @@ impl Follower {
                 shared.was_fresh(age);
                 shared.set_health(State::Ok, "");
                 self.trim();
+                self.refresh_statistics();
             }
             Err(HealError::Source(error)) if is_damage(&error) => {}
             Err(HealError::Source(error)) => {
@@ -275,6 +276,12 @@ impl Follower {
             Err(_) => {}
         }
         loaded
+    }
+
+    fn refresh_statistics(&mut self) {
+        if let Some(Err(error)) = self.replica.as_mut().map(Replica::refresh_statistics) {
+            tracing::warn!(%error, "could not refresh the copy's statistics");
+        }
     }
 
     fn trim(&mut self) {

@@ -112,13 +112,13 @@ impl OwnDiskLeader {
             was_disk_low: false,
         };
         leader.begin_epoch(promotion)?;
-        leader.replica.store.serve_clients()?;
+        leader.replica.serve_clients()?;
         Ok(leader)
     }
 
     /// Goes on with the epoch that this process leads, after a sleep.
-    pub fn resume(replica: Replica) -> Result<OwnDiskLeader> {
-        replica.store.serve_clients()?;
+    pub fn resume(mut replica: Replica) -> Result<OwnDiskLeader> {
+        replica.serve_clients()?;
         Ok(OwnDiskLeader {
             files: files_of(&replica)?,
             replica,
@@ -329,6 +329,10 @@ impl Leader for OwnDiskLeader {
         }
         self.set_sync(if level == Level::Memory { Sync::Normal } else { Sync::Full })?;
         self.replica.begin()
+    }
+
+    fn can_begin_at_once(&self) -> bool {
+        self.epoch_state == EpochState::Open
     }
 
     fn commit(&mut self, level: Level) -> Result<Position> {

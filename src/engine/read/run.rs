@@ -11,7 +11,7 @@ use crate::engine::options::TransactionMode;
 use crate::engine::sql::journal::{AnswerHasher, Entry, Recorded};
 use crate::engine::sql::program::{ClassifiedProgram, StepOutcome, misplaced, write_in_readonly};
 use crate::engine::sql::rights::Rights;
-use crate::engine::sql::stream::{Settings, Stream, TransactionKind};
+use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
@@ -41,7 +41,8 @@ impl ReadRun<'_> {
         let context = self.reader.context.clone();
         self.stream.enter(&context, &self.shared.options.node, position);
         self.reader.db.set_last_insert_rowid(self.stream.last_insert_rowid);
-        let special = self.stream.settings != Settings::default();
+        self.room.takes_infinities = self.stream.takes_infinities;
+        let special = self.stream.settings != self.stream.defaults;
         if special {
             self.stream.settings.apply(self.reader.db, &mut self.reader.client)?;
         }
@@ -63,7 +64,7 @@ impl ReadRun<'_> {
             outcomes.push(outcome);
         }
         if special {
-            Settings::default().apply(self.reader.db, &mut self.reader.client)?;
+            self.stream.defaults.apply(self.reader.db, &mut self.reader.client)?;
         }
         Ok(outcomes)
     }

@@ -150,7 +150,7 @@ impl BackedLeader {
     }
 
     pub fn serve(&mut self) -> Result<()> {
-        self.replica.store.serve_clients()?;
+        self.replica.serve_clients()?;
         if let Backing::Server(server) = &self.backing {
             self.replica.store.set_refusals(server.refusals());
         }
@@ -321,6 +321,14 @@ impl Leader for BackedLeader {
         self.durable().confirm().map_err(|error| self.explain_fence(error))
     }
 
+    fn is_confirmed(&mut self) -> bool {
+        !self.has_unflushed()
+            && self.ensure_leader().is_ok()
+            && !self.needs_recovery
+            && matches!(self.was_replaced(), Ok(false))
+            && self.durable().confirm().is_ok()
+    }
+
     fn renew(&mut self) -> Result<()> {
         self.ensure_leader()?;
         self.ensure_recovered()?;
@@ -356,6 +364,10 @@ impl Leader for BackedLeader {
             file.compresses_log = may_compress;
         }
         self.replica.begin().map_err(|error| self.explain_fence(error))
+    }
+
+    fn can_begin_at_once(&self) -> bool {
+        self.backing.is_itself() && !self.needs_recovery && !self.unflushed
     }
 
     fn commit(&mut self, level: Level) -> Result<Position> {

@@ -70,7 +70,7 @@ impl BackedLeader {
             // Without clients' triggers and key actions.
             self.replica.store.follow()?;
             let followed = self.follow_backing();
-            self.replica.store.serve_clients()?;
+            self.replica.serve_clients()?;
             followed?;
         }
         self.needs_recovery = false;

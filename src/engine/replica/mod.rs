@@ -161,6 +161,13 @@ impl Replica {
         self.shared.publish(self.store.position(), self.store.position().version);
     }
 
+    /// Switches from applying commits to running clients' SQL.
+    pub fn serve_clients(&mut self) -> Result<()> {
+        self.store.serve_clients()?;
+        self.settings.foreign_keys = true;
+        self.set_stream(Settings::initial(self.shared.options.foreign_keys))
+    }
+
     /// Gives the connection the settings of the stream whose transaction comes next.
     pub fn set_stream(&mut self, settings: Settings) -> Result<()> {
         if self.settings != settings {
@@ -195,6 +202,14 @@ impl Replica {
             }
         }
         Ok(())
+    }
+
+    /// Does a round of work on the query planner's statistics, and returns whether more is due. Call it between groups.
+    pub fn refresh_statistics(&mut self) -> Result<bool> {
+        if self.shared.membership.disk.is_low() {
+            return Ok(false);
+        }
+        self.store.refresh_statistics()
     }
 
     /// Recounts every stored row.

@@ -28,6 +28,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// What a database's streams begin with.
+    pub fn initial(foreign_keys: bool) -> Settings {
+        Settings { foreign_keys, ..Settings::default() }
+    }
+
     /// Sets them on a connection, outside any transaction.
     pub fn apply(&self, db: Db, client: &mut StatementRunner) -> Result<()> {
         let on = |on: bool| if on { "ON" } else { "OFF" };
@@ -61,6 +66,10 @@ pub(crate) struct AuditEvents {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Stream {
     pub settings: Settings,
+    /// The settings of its database, which connections have between programs.
+    pub defaults: Settings,
+    /// Whether its rows may hold infinite numbers; set anew with each request.
+    pub takes_infinities: bool,
     /// What its caller may do; set anew with each request.
     pub rights: Rights,
     /// The caller to notify, if any.
@@ -123,6 +132,11 @@ pub(crate) enum TransactionKind {
 }
 
 impl Stream {
+    pub fn new(foreign_keys: bool) -> Stream {
+        let defaults = Settings::initial(foreign_keys);
+        Stream { settings: defaults, defaults, ..Stream::default() }
+    }
+
     /// Answers a PRAGMA that concerns the stream alone; none if SQLite has to.
     pub fn pragma(
         &mut self,
@@ -133,6 +147,9 @@ impl Stream {
         if let Some((name, settled)) = FIXED_PRAGMAS.iter().find(|(n, _)| *n == name) {
             let settled = settled.parse().map_or(Value::Text((*settled).into()), Value::Integer);
             return Some(one(name, settled));
+        }
+        if name == "legacy_alter_table" && value.as_deref().is_some_and(is_off) {
+            return Some(StatementResult::default());
         }
         if name == "database_list" {
             return Some(database_list());
@@ -170,7 +187,7 @@ impl Stream {
 
     /// Whether it may share a transaction with others.
     pub fn has_default_settings(&self) -> bool {
-        self.settings == Settings::default() && !self.defer_next
+        self.settings == self.defaults && !self.defer_next
     }
 
     /// Gives Syncline's SQL functions this stream's values.
@@ -207,6 +224,10 @@ impl Stream {
         }
         Ok(())
     }
+}
+
+fn is_off(value: &str) -> bool {
+    matches!(value, "0" | "off" | "false" | "no")
 }
 
 fn is_on(value: &str) -> bool {

@@ -39,6 +39,11 @@ pub(crate) trait WriteRules: Any + Send + Sync {
     fn has_shared_log(&self) -> bool {
         false
     }
+
+    /// Whether another writer may still run release 0.2.0.
+    fn has_older_writers(&self) -> bool {
+        false
+    }
 }
 
 /// The rules of all presets but `writers`.

@@ -1,4 +1,5 @@
-//! Decides when a database may use what release 0.2.0 cannot read: replicated rowids, and a compressed backing file.
+//! Decides when a database may use what release 0.2.0 cannot read: replicated rowids, a compressed backing file, and
+//! new functions in its schema.
 //!
 //! By itself a leader switches only a database whose schema needs it. Until then, older nodes can still join it.
 
@@ -39,6 +40,31 @@ pub(in crate::engine) fn copies_are_upgraded(shared: &Shared) -> bool {
     }
     let followers = &state.file.record.roster.followers;
     registry.are_all_upgraded() && followers.iter().all(|it| registry.is_upgraded(&it.contact.name))
+}
+
+/// What the operator can do, if the schema may not use the functions that 0.2.0 lacks.
+pub(super) fn new_functions_obstacle(shared: &Shared) -> Option<&'static str> {
+    let options = &shared.options;
+    let has_destinations =
+        options.replication.queue.is_some() && !shared.write_rules.has_shared_log();
+    match options.format_upgrade {
+        // No older copy can follow that format.
+        _ if shared.is_format_2.load(Ordering::Relaxed) => None,
+        _ if shared.write_rules.has_older_writers() => {
+            Some("upgrade every writer, and let each be heard")
+        }
+        FormatUpgrade::Now => None,
+        FormatUpgrade::Never => {
+            Some("format_upgrade is \"never\": remove that once no copy runs 0.2.0")
+        }
+        FormatUpgrade::Auto if has_destinations || options.advertise.is_empty() => {
+            Some("once no copy runs 0.2.0, set format_upgrade = \"now\"")
+        }
+        FormatUpgrade::Auto if !copies_are_upgraded(shared) => Some(
+            "upgrade and start every copy, and give them 10 s after the leader's start to report",
+        ),
+        FormatUpgrade::Auto => None,
+    }
 }
 
 /// A writer's progress towards format 2.

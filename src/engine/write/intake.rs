@@ -55,6 +55,7 @@ pub(super) struct Intake {
     pub abandoned: Vec<u64>,
     /// Work within open transactions.
     pub within: Vec<(u64, Task<dyn Leader>)>,
+    prompt: Vec<Task<dyn Leader>>,
     urgent: Vec<Task<dyn Leader>>,
     deferred: Vec<Task<dyn Leader>>,
     pub closing: bool,
@@ -72,6 +73,7 @@ impl Intake {
             WriterMessage::Run(job) => self.queue.push_back(job),
             WriterMessage::Abandon(id) => self.abandoned.push(id),
             WriterMessage::Within(id, work) => self.within.push((id, work)),
+            WriterMessage::Prompt(task) => self.prompt.push(task),
             WriterMessage::Urgent(task) => self.urgent.push(task),
             WriterMessage::Deferred(task) => self.deferred.push(task),
             WriterMessage::Close => self.closing = true,
@@ -82,6 +84,11 @@ impl Intake {
         while let Ok(message) = receiver.try_recv() {
             self.take(message);
         }
+    }
+
+    pub fn take_prompt_tasks(&mut self) -> Vec<Task<dyn Leader>> {
+        self.waiting.tasks.fetch_sub(self.prompt.len(), Ordering::Relaxed);
+        std::mem::take(&mut self.prompt)
     }
 
     /// All tasks that run between groups.
@@ -106,7 +113,7 @@ impl Intake {
     /// Whether something has arrived that does not wait for the writer to be free.
     pub fn has_news(&self) -> bool {
         let continues = !self.continued.is_empty() || !self.within.is_empty();
-        self.closing || continues || !self.abandoned.is_empty()
+        self.closing || continues || !self.abandoned.is_empty() || !self.prompt.is_empty()
     }
 
     /// Whether nothing waits, and the last sync was not shared.

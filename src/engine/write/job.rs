@@ -171,6 +171,8 @@ pub(super) enum WriterMessage {
     Abandon(u64),
     /// A task inside this open transaction; dropped if the transaction is over.
     Within(u64, Task<dyn Leader>),
+    /// A task between two statements, which changes nothing.
+    Prompt(Task<dyn Leader>),
     /// A task between groups. Like a waiting write, it shortens the time that a transaction may be idle.
     Urgent(Task<dyn Leader>),
     /// A task between groups that waits until clients' transactions are over.

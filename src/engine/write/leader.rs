@@ -25,11 +25,20 @@ pub(crate) trait Leader: Any + Send {
     /// Fails unless the epoch is still this node's, checked now.
     fn confirm(&mut self) -> Result<()>;
 
+    /// Whether all commits are durable, and [`confirm`](Self::confirm) would succeed. It changes nothing, so a group may
+    /// be open.
+    fn is_confirmed(&mut self) -> bool {
+        !self.has_unflushed() && self.ensure_leader().is_ok()
+    }
+
     /// Keeps the epoch alive; called three times in each `lease`.
     fn renew(&mut self) -> Result<()>;
 
     /// Begins a group that will commit at `level`.
     fn begin(&mut self, level: Level) -> Result<()>;
+
+    /// Whether [`begin`](Self::begin) would neither write nor ask a server.
+    fn can_begin_at_once(&self) -> bool;
 
     /// Commits the open group, as durably as `level` says, and publishes its position.
     ///

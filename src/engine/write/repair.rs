@@ -32,7 +32,7 @@ impl dyn Leader {
         self.store().follow()?;
         let replayed = commit(self);
         let undone = if replayed.is_err() { self.store().rollback() } else { Ok(()) };
-        let ended = undone.and(self.store().serve_clients());
+        let ended = undone.and(self.replica().serve_clients());
         if ended.is_ok() && self.store().db().is_autocommit() {
             return replayed;
         }
@@ -92,7 +92,7 @@ impl dyn Leader {
         if repaired.is_err() {
             self.store().rollback()?;
         }
-        self.store().serve_clients()?;
+        self.replica().serve_clients()?;
         repaired
     }
 

@@ -9,6 +9,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::format::new_functions_obstacle;
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::job::SystemWrite;
 use super::leader::Leader;
@@ -121,7 +122,9 @@ impl<'a> Runner<'a> {
         level: Level,
         request: Option<&'a IdempotentRequest>,
     ) -> Self {
-        let (room, answers) = (leader.shared().options.limits.room(), StoredAnswers::to(request));
+        let mut room = leader.shared().options.limits.room();
+        room.takes_infinities = stream.takes_infinities;
+        let answers = StoredAnswers::to(request);
         Runner {
             leader,
             stream,
@@ -394,6 +397,10 @@ impl<'a> Runner<'a> {
         statement: &Statement,
         kind: &StatementKind,
     ) -> Result<StatementResult, StatementFailure> {
+        if *kind == StatementKind::Schema {
+            self.leader.store().new_functions_obstacle =
+                new_functions_obstacle(self.leader.shared());
+        }
         let limits = &self.leader.shared().options.limits;
         let is_in_migration = self.transaction.as_ref().is_some_and(|open| open.is_migration);
         let time = match kind {

@@ -271,7 +271,8 @@ impl Scheduler {
     }
 
     fn after_alone(&mut self) {
-        if let Err(error) = self.leader.replica().set_stream(Settings::default()) {
+        let defaults = Settings::initial(self.leader.shared().options.foreign_keys);
+        if let Err(error) = self.leader.replica().set_stream(defaults) {
             self.leader.shared().storage_failed(&error);
         }
         self.note_prepared();

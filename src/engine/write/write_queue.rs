@@ -58,7 +58,7 @@ impl WriteQueue {
             && self.writer.try_lock().is_ok()
     }
 
-    /// Sends a program to the writer, or runs it at once if it is a short statement of the resident transaction. Refused
+    /// Sends a program to the writer, or runs it at once if it is a short statement of a transaction. Refused
     /// with `WRITER_BUSY` if too many wait.
     pub fn run(&self, mut job: Box<WriteJob>) -> Result<()> {
         let others = self.waiting.programs.fetch_add(1, Ordering::Relaxed);
@@ -67,7 +67,7 @@ impl WriteQueue {
             return Err(Error::retry(codes::WRITER_BUSY, "too many writes wait already")
                 .hint("send fewer at once, or raise limits.queue"));
         }
-        if job.transaction.is_some()
+        if job.is_interactive
             && let Ok(mut writer) = self.writer.try_lock()
             && let Some(writer) = writer.as_mut()
         {
@@ -107,6 +107,14 @@ impl WriteQueue {
         let (task, result) = new_task::<dyn Leader, _>(work);
         let _ = self.sender.send(WriterMessage::Within(transaction, task));
         result
+    }
+
+    /// Runs `work` between two statements, whatever is open. It must change nothing.
+    pub fn prompt_task<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut dyn Leader) -> Result<T> + Send + 'static,
+    ) -> TaskResult<T> {
+        self.send(new_task::<dyn Leader, _>(work), WriterMessage::Prompt)
     }
 
     /// Runs `work` between two groups.

@@ -150,6 +150,9 @@ impl Writer {
             if let Some(receiver) = arrivals {
                 self.scheduler.intake.take_all(receiver);
             }
+            for task in self.scheduler.intake.take_prompt_tasks() {
+                task(self.scheduler.leader.as_mut());
+            }
             has_worked |= self.serve_transactions(arrivals);
             if self.scheduler.intake.closing && self.scheduler.group.is_empty() {
                 return;
@@ -324,6 +327,9 @@ impl Writer {
                 tracing::warn!(%error, "could not renew the lease");
             } else if let Err(error) = locks::sweep(leader) {
                 tracing::warn!(%error, "could not delete expired locks");
+            } else if let Err(error) = leader.replica().refresh_statistics() {
+                let error = leader.failed(error);
+                tracing::warn!(%error, "could not refresh the statistics");
             }
         }
     }

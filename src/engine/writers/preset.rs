@@ -56,6 +56,10 @@ impl WriteRules for MergeState {
     fn has_shared_log(&self) -> bool {
         true
     }
+
+    fn has_older_writers(&self) -> bool {
+        !self.has_current_rules.load(std::sync::atomic::Ordering::Relaxed)
+    }
 }
 
 /// A write has its final place once its writer has read it back from the shared log.

@@ -65,6 +65,7 @@ fn never_attach(connection: &Connection) -> Result<()> {
 pub(crate) fn in_memory() -> Result<Connection> {
     let connection = Connection::open_in_memory().map_err(from_rusqlite)?;
     never_attach(&connection)?;
+    crate::functions::install(&connection).map_err(from_rusqlite)?;
     Ok(connection)
 }
 
@@ -94,6 +95,7 @@ fn open(disk: &dyn Disk, path: &Path, flags: OpenFlags) -> Result<Connection> {
     })?;
     connection.busy_timeout(BUSY).map_err(from_rusqlite)?;
     never_attach(&connection)?;
+    crate::functions::install(&connection).map_err(from_rusqlite)?;
     set_length_limit(Db::of(&connection), LOG_LIMIT);
     Ok(connection)
 }

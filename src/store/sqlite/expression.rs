@@ -13,8 +13,7 @@ use crate::error::{Error, Result};
 
 /// A limit in steps of SQLite's machine, and not in time, so that every writer gives up at the same place.
 const MOST_STEPS: i32 = 10_000_000;
-const VARYING: [&str; 5] =
-    ["random", "randomblob", "current_time", "current_date", "current_timestamp"];
+const VARYING: &str = "random randomblob rand uuid uuid4 uuid7 uuidv4 uuidv7 current_time current_date current_timestamp";
 
 pub(crate) struct Evaluator {
     statements: HashMap<String, RawStatement>,
@@ -34,7 +33,7 @@ impl Evaluator {
         if !self.statements.contains_key(expression) {
             let sql = format!("SELECT ({expression}\n) FROM (SELECT ?1 AS older, ?2 AS newer)");
             if !is_single(&sql, false)
-                || VARYING.iter().any(|word| has_word(&sql, word))
+                || VARYING.split(' ').any(|word| has_word(&sql, word))
                 || sql.to_ascii_lowercase().contains("'now'")
             {
                 return Err(failed(

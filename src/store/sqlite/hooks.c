@@ -19,8 +19,8 @@ static void synclineNow(sqlite3 *db, sqlite3_int64 *piTime){
 }
 
 /* SQLite's own generator, ChaCha20, under a key of this statement. Returns 0 if the hook is not set. */
-static int synclineRandom(sqlite3_context *pCtx, i64 nByte, void *pBuf){
-  struct SynclineChance *p = sqlite3_get_clientdata(pCtx->pOut->db, "syncline_chance");
+static int synclineRandom(sqlite3 *db, i64 nByte, void *pBuf){
+  struct SynclineChance *p = sqlite3_get_clientdata(db, "syncline_chance");
   u32 aIn[16] = { 0x61707865, 0x3320646e, 0x79622d32, 0x6b206574 };
   u32 aOut[16];
   i64 i;
@@ -37,6 +37,18 @@ static int synclineRandom(sqlite3_context *pCtx, i64 nByte, void *pBuf){
     memcpy((u8*)pBuf + i, aOut, MIN(nByte - i, (i64)sizeof(aOut)));
   }
   return 1;
+}
+
+/* The same two for Syncline's own SQL functions. */
+void syncline_random(sqlite3 *db, int nByte, void *pBuf){
+  if( !synclineRandom(db, nByte, pBuf) ) sqlite3_randomness(nByte, pBuf);
+}
+
+i64 syncline_now(sqlite3 *db){
+  i64 iNow = 0;
+  synclineNow(db, &iNow);
+  if( iNow==0 ) sqlite3OsCurrentTimeInt64(db->pVfs, &iNow);
+  return iNow;
 }
 
 /* `Hook` and `Proposal` in write/generated_keys.rs. */

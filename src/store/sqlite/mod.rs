@@ -16,6 +16,7 @@
 //! | [`meta`] | Syncline's own tables: position, log, held commits, responses |
 //! | [`schema`] | table shapes, keys and schema steps |
 //! | [`recount`], [`checkpoint`] | recomputes digests; checkpoints the WAL |
+//! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
 //! | [`expression`] | evaluates merge rules |
@@ -46,14 +47,17 @@ mod recount;
 mod revert;
 mod schema;
 mod source;
+mod statistics;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod vacuum;
 mod write;
 
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 
@@ -112,6 +116,16 @@ struct GroupStatements {
     sequences: Option<RawStatement>,
 }
 
+/// What [`statistics`] keeps between its rounds.
+#[derive(Default)]
+struct StatisticsWork {
+    /// How many rows the planner takes each table to have; none if that must be read again. A table with a new index
+    /// is left out.
+    believed: Option<HashMap<String, u64>>,
+    due: BTreeSet<String>,
+    last_round: Option<Instant>,
+}
+
 /// A copy of one database in SQLite, with the connection that writes it.
 pub struct SqliteStore {
     // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
@@ -142,6 +156,9 @@ pub struct SqliteStore {
     pub(crate) compresses_log: bool,
     /// An applied commit has asked for a [`vacuum`](Self::vacuum).
     pub(crate) is_vacuum_due: bool,
+    statistics: StatisticsWork,
+    /// What the operator can do, while the schema must keep to the functions of release 0.2.0.
+    pub(crate) new_functions_obstacle: Option<&'static str>,
     group: Option<write::group::OpenGroup>,
     unit: Option<write::group::OpenUnit>,
     path: PathBuf,
@@ -197,6 +214,12 @@ impl SqliteStore {
     pub(crate) fn close_without_log(self) -> Result<()> {
         self.wait_for_checkpoint();
         self.db.execute_batch("PRAGMA journal_mode = DELETE")
+    }
+
+    /// Whether a group waits for another process's lock on the file, or fails at once.
+    pub(crate) fn set_waits_for_locks(&self, waits: bool) {
+        let timeout = if waits { connection::BUSY } else { Duration::ZERO };
+        self.connection.busy_timeout(timeout).expect("an open connection takes any timeout");
     }
 
     pub(crate) fn set_sync(&self, sync: Sync) -> Result<()> {

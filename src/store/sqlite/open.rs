@@ -82,6 +82,8 @@ impl SqliteStore {
             releases_held: false,
             compresses_log: false,
             is_vacuum_due: false,
+            statistics: Default::default(),
+            new_functions_obstacle: None,
             rows: Default::default(),
             writer_share: None,
             reservations: Default::default(),

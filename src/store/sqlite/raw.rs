@@ -111,6 +111,13 @@ impl Db {
         if rc == ffi::SQLITE_OK { Ok(()) } else { Err(self.error(rc)) }
     }
 
+    pub fn is_configured(self, option: c_int) -> bool {
+        let mut is_on: c_int = 0;
+        // SAFETY: as in `configure`. A negative value changes nothing.
+        unsafe { ffi::sqlite3_db_config(self.0, option, -1, &raw mut is_on) };
+        is_on != 0
+    }
+
     /// Sets one of the hooks of `hooks.c`, until the guard is dropped.
     ///
     /// # Safety

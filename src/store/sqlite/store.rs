@@ -21,6 +21,10 @@ impl Store for SqliteStore {
     }
 
     fn confirm(&mut self) -> Result<()> {
+        // An open group has passed the fence, and holds the write lock.
+        if self.has_group() {
+            return Ok(());
+        }
         self.begin()?;
         self.rollback()
     }
@@ -104,7 +108,10 @@ impl SqliteStore {
     }
 
     /// Runs `work` in a transaction behind the fence.
-    fn in_group(&mut self, work: impl FnOnce(&mut SqliteStore) -> Result<()>) -> Result<()> {
+    pub(super) fn in_group(
+        &mut self,
+        work: impl FnOnce(&mut SqliteStore) -> Result<()>,
+    ) -> Result<()> {
         self.begin()?;
         let done = work(self).and_then(|()| self.commit().map(|_| ()));
         if done.is_err() {

@@ -21,7 +21,7 @@ const LAYERS: &[&[&str]] = &[
     &["codes", "quantity", "backoff"],
     &["buffers", "background", "reloading", "wire_error"],
     &["change"],
-    &["net"],
+    &["net", "functions"],
     &["store", "endpoint", "queue"],
     &["protocol", "transport", "sync"],
     &["backup"],

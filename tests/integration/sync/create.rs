@@ -75,6 +75,26 @@ fn an_application_can_go_on_with_the_copy() {
     assert_eq!(server.sql(name_in(&url), look).trim(), "4\t8\tnew");
 }
 
+const OWN_TYPES: &str = "CREATE TABLE own (id INTEGER PRIMARY KEY, place POINT, code INTEGER_OR_TEXT, untyped, \
+        who CANDIDATE, price MONEY, hits COUNTER, part INTERVAL, mixed GEOMETRY, unused MULTIPOLYGON); \
+    INSERT INTO own VALUES (1, x'4750ff', 7030, x'ff', 'Ada', 1.5, 1, '1 day', x'ff', NULL), \
+        (2, NULL, 'MOON', NULL, '2024-01-01T10:00', 9007199254740993, 2, 5, 'text', NULL)";
+
+#[test]
+fn an_applications_own_type_names_go_by_what_the_columns_hold() {
+    let Some(server) = postgres::Server::get() else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let a = file(&dir, OWN_TYPES);
+    let url = server.database();
+    created(&a, &url).unwrap();
+    let types = "SELECT string_agg(format_type(atttypid, atttypmod), ' ' ORDER BY attnum) FROM pg_attribute \
+        WHERE attrelid = 'own'::regclass AND attnum > 0";
+    let expected = "bigint bytea text bytea text numeric bigint text bytea text";
+    assert_eq!(server.sql(name_in(&url), types).trim(), expected);
+    let Some(server) = mariadb::Server::get() else { return };
+    created(&a, &server.database()).unwrap();
+}
+
 const CLINIC: &str = "CREATE SCHEMA archive; CREATE TYPE mood AS ENUM ('good', 'bad'); \
     CREATE TABLE visits (id serial PRIMARY KEY, tags text[] DEFAULT '{}', span interval, small smallint, \
         address inet, mood mood, length int GENERATED ALWAYS AS (small * 2) STORED, day date DEFAULT CURRENT_DATE, \

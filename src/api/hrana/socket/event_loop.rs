@@ -24,6 +24,7 @@ use crate::api::hrana::operation::Operation;
 use crate::api::hrana::program::{StoredSql, batch, missing};
 use crate::api::hrana::request::{Request, RequestType, Text};
 use crate::api::http::connection::{Busy, ClientConnection, ServerStage};
+use crate::api::http::headers::VALUES;
 use crate::api::node::Node;
 use crate::buffers::{Buffers, Share};
 use crate::codes;
@@ -303,6 +304,8 @@ impl EventLoop {
         let principal = self.node.guard.login(self.token.as_deref(), self.connection.peer)?;
         let database = self.node.database_for_sql(self.name.as_deref(), &principal)?.clone();
         let mut headers = self.headers.clone();
+        // A WebSocket has only the protocol's typed values.
+        headers.remove(VALUES);
         if let Some(shown) = principal.authorization() {
             headers.insert(AUTHORIZATION, shown.clone());
         }

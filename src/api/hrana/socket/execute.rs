@@ -161,7 +161,7 @@ impl StreamState {
     fn stream_of(&mut self, caller: &SocketCaller) -> Result<&mut SqlStream, Error> {
         let stream = self.stream()?;
         stream.renew(&caller.principal)?;
-        stream.set_fence(&caller.headers)?;
+        stream.take_headers(&caller.headers)?;
         Ok(stream)
     }
 

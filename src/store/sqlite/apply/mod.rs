@@ -135,6 +135,7 @@ impl SqliteStore {
                 }
                 Change::Schema(step) => self.apply_step(&step)?,
                 note if note.note().is_some() => {}
+                note if note.is_analyze() => self.request_statistics(),
                 note if note.is_vacuum() => self.is_vacuum_due = true,
                 Change::Sequence { table, after, .. } => sequences::set(self.db, &table, after)?,
                 Change::Setting { name, after, .. } => self.set_setting(&name, after)?,

@@ -31,6 +31,10 @@ pub(crate) struct StatementEffects {
     pub pragma: bool,
     /// Is ANALYZE or REINDEX, or writes what ANALYZE found out.
     pub maintains: bool,
+    /// Is ANALYZE.
+    pub analyzes: bool,
+    /// Is `PRAGMA optimize`.
+    pub optimizes: bool,
 }
 
 impl StatementEffects {
@@ -409,7 +413,11 @@ impl AuthorizerState {
             | DropVtable { .. }
             | DropTrigger { .. }
             | DropIndex { .. } => facts.drops = true,
-            Analyze { .. } | Reindex { .. } => facts.maintains = true,
+            Analyze { .. } => {
+                facts.maintains = true;
+                facts.analyzes = true;
+            }
+            Reindex { .. } => facts.maintains = true,
             Insert { table_name: table }
             | Update { table_name: table, .. }
             | Delete { table_name: table } => {
@@ -426,6 +434,7 @@ impl AuthorizerState {
 
     fn pragma(&mut self, name: &str, value: Option<&str>) -> Authorization {
         self.facts.pragma = true;
+        self.facts.optimizes |= name.eq_ignore_ascii_case("optimize");
         let listed = |list: &[&str]| is_listed(list, name);
         // Also from within `pragma_table_info('…')` and its like.
         let about = value.unwrap_or_default().to_ascii_lowercase();

@@ -17,6 +17,8 @@ CREATE TEMP VIEW syncline_schema AS
     SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema
     WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\'
       AND tbl_name NOT LIKE '\_syncline\_%' ESCAPE '\' AND tbl_name NOT IN {system};
+CREATE TEMP VIEW syncline_temp_schema AS
+    SELECT * FROM syncline_schema WHERE 0;
 CREATE TEMP VIEW syncline_table_list AS
     SELECT * FROM pragma_table_list
     WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\' AND name NOT LIKE 'syncline\_%' ESCAPE '\';

@@ -333,7 +333,7 @@ impl StatementRunner {
         let mut rows = Vec::new();
         let before = room.taken;
         let ran = self.run_each(statement, (began, time), deadline, &mut |row| {
-            let row = to_owned(row)?;
+            let row = to_owned(row, room.takes_infinities)?;
             room.take(&row)?;
             rows.push(row);
             Ok(())
@@ -451,8 +451,9 @@ fn walk(
     Ok(())
 }
 
-fn to_owned(row: &Row<'_>) -> Result<Vec<Value>> {
-    (0..row.columns()).map(|i| row.for_client(i).map(ValueRef::to_owned)).collect()
+fn to_owned(row: &Row<'_>, takes_infinities: bool) -> Result<Vec<Value>> {
+    let value = |column| if takes_infinities { row.get(column) } else { row.for_client(column) };
+    (0..row.columns()).map(|column| value(column).map(ValueRef::to_owned)).collect()
 }
 
 fn infinite(column: &str) -> Error {

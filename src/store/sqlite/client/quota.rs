@@ -21,13 +21,21 @@ pub(super) struct QuotaUsage {
 pub(crate) struct ResultQuota {
     rows: usize,
     bytes: usize,
+    /// Whether the response has a form for infinite numbers.
+    pub takes_infinities: bool,
     pub(super) taken: QuotaUsage,
     share: Share,
 }
 
 impl ResultQuota {
     pub fn new(rows: usize, bytes: usize, buffers: &Buffers) -> ResultQuota {
-        ResultQuota { rows, bytes, taken: QuotaUsage::default(), share: buffers.share() }
+        ResultQuota {
+            rows,
+            bytes,
+            takes_infinities: false,
+            taken: QuotaUsage::default(),
+            share: buffers.share(),
+        }
     }
 
     /// Accounts for one more row.

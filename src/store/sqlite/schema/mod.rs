@@ -6,13 +6,14 @@
 //! | [`keys`] | how rows are addressed |
 //! | [`constraints`] | unique and foreign keys |
 //! | [`layout`] | a table as merging sees it |
+//! | [`new_functions`] | what release 0.2.0 could not compute |
 //! | [`sequences`] | AUTOINCREMENT counters |
 //! | `catalogue` | a schema without rows, for stores on other engines |
 //!
 //! Schema is logged as the difference of `sqlite_schema` before and after a statement, never as the
 //! client's text: the text may hold `IF NOT EXISTS`, a SELECT, or a function of the time.
 //!
-//! Left out: `sqlite_stat*` (ANALYZE stays local) and TEMP objects (refused).
+//! Left out: `sqlite_stat*` (each copy keeps its own) and TEMP objects (refused).
 
 pub(super) mod apply_schema;
 #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
@@ -20,6 +21,7 @@ pub(super) mod catalogue;
 pub(super) mod constraints;
 pub(super) mod keys;
 pub(super) mod layout;
+pub(super) mod new_functions;
 pub(super) mod sequences;
 
 use std::collections::{BTreeMap, HashMap};

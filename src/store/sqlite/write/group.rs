@@ -245,6 +245,7 @@ impl SqliteStore {
 
     pub(crate) fn schema_changed(&mut self) {
         self.capture.set_schema(self.db, &self.schema);
+        self.statistics.believed = None;
         self.appliers.clear();
         self.rows.tables.clear();
         self.rows.has_foreign_keys = None;

@@ -51,6 +51,23 @@ impl SqliteStore {
         &mut self,
         statement: &Statement,
         budget: Budget<'_>,
+        draws: &mut Draws,
+    ) -> Result<StatementResult, StatementFailure> {
+        let facts =
+            self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?.facts;
+        if !facts.maintains && !facts.optimizes {
+            return self.run_captured(statement, budget, draws);
+        }
+        let before = self.stored_statistics().map_err(StatementFailure::Statement)?;
+        let result = self.run_captured(statement, budget, draws)?;
+        self.share_statistics(&before, facts.analyzes).map_err(StatementFailure::Unit)?;
+        Ok(result)
+    }
+
+    fn run_captured(
+        &mut self,
+        statement: &Statement,
+        budget: Budget<'_>,
         Draws { chance, keys }: &mut Draws,
     ) -> Result<StatementResult, StatementFailure> {
         let prepared = self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?;

@@ -1,0 +1,75 @@
+//! Chooses the types for `--create` where a declared name says little: SQLite takes any word, such as POINT.
+//!
+//! A standard name keeps its meaning, so that one stray text in an INTEGER column is held and does not make it text.
+
+use rusqlite::Connection;
+
+use super::failure::failed;
+use crate::change::quoted;
+use crate::endpoint::{Column, Table, Type};
+use crate::error::Result;
+
+/// The words of which SQL's and other engines' type names consist, without digits.
+const STANDARD_WORDS: &str = "BIG BIGINT BINARY BLOB BOOL BOOLEAN BYTEA CHAR CHARACTER CLOB DATE DATETIME DEC DECIMAL \
+    DOUBLE FLOAT GUID INT INTEGER JSON JSONB LONGBLOB LONGTEXT MEDIUMBLOB MEDIUMINT MEDIUMTEXT NATIVE NCHAR NUM NUMBER \
+    NUMERIC NVARCHAR PRECISION REAL SMALLINT TEXT TIME TIMESTAMP TIMESTAMPTZ TIMEZONE TINYBLOB TINYINT TINYTEXT \
+    UNSIGNED UUID VARBINARY VARCHAR VARYING WITH WITHOUT ZONE";
+
+/// A bit for each storage class.
+const INTEGER: i64 = 1;
+const REAL: i64 = 2;
+const TEXT: i64 = 4;
+const BLOB: i64 = 8;
+
+/// Reads the table once if it has such columns.
+pub(super) fn with_held_types(connection: &Connection, mut table: Table) -> Result<Table> {
+    let open: Vec<&mut Column> = table
+        .columns
+        .iter_mut()
+        .filter(|column| !column.generated && !is_standard(&column.declared))
+        .collect();
+    if open.is_empty() {
+        return Ok(table);
+    }
+    let classes_of = |column: &&mut Column| {
+        format!(
+            "coalesce(bit_or(CASE typeof({}) WHEN 'integer' THEN {INTEGER} WHEN 'real' THEN {REAL} \
+             WHEN 'text' THEN {TEXT} WHEN 'blob' THEN {BLOB} END), 0)",
+            quoted(&column.name)
+        )
+    };
+    let list: Vec<String> = open.iter().map(classes_of).collect();
+    let sql = format!("SELECT {} FROM {}", list.join(", "), quoted(&table.name));
+    let classes =
+        connection.query_row(&sql, [], |row| (0..list.len()).map(|i| row.get(i)).collect());
+    let classes: Vec<i64> = classes.map_err(failed)?;
+    for (column, classes) in open.into_iter().zip(classes) {
+        if let Some(kind) = held_type(column, classes).filter(|kind| *kind != column.kind) {
+            column.kind = kind;
+            column.size = None;
+            column.scale = None;
+        }
+    }
+    Ok(table)
+}
+
+fn is_standard(declared: &str) -> bool {
+    let mut words =
+        declared.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+    let is_known = |word: &str| STANDARD_WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(word));
+    !declared.is_empty() && words.all(is_known)
+}
+
+/// None if the rows give no reason to differ from the name.
+fn held_type(column: &Column, classes: i64) -> Option<Type> {
+    let is_untyped = column.declared.is_empty() || column.declared.eq_ignore_ascii_case("ANY");
+    match classes {
+        0 => None,
+        _ if classes & BLOB != 0 => Some(Type::Bytes),
+        _ if is_untyped => None,
+        _ if classes & TEXT != 0 => Some(Type::Text { padded: false }),
+        _ if matches!(column.kind, Type::Real { .. } | Type::Decimal { .. }) => None,
+        INTEGER => Some(Type::Integer),
+        _ => Some(Type::Decimal { exact: true }),
+    }
+}

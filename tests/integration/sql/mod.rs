@@ -1,0 +1,19 @@
+//! SQL as applications bring it: functions, statistics, the default of foreign keys, and plain values.
+
+mod foreign_keys;
+mod functions;
+mod plain_values;
+mod statistics;
+
+use crate::support::peers::Peer;
+
+/// The last column of each row, as text.
+fn answer(node: &Peer, sql: &str) -> String {
+    let result = node.sql(sql);
+    let rows = result["rows"].as_array().unwrap().iter();
+    let cells = rows.map(|row| &row.as_array().unwrap().last().unwrap()["value"]);
+    cells
+        .map(|cell| cell.as_str().map_or(cell.to_string(), String::from))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
