@@ -107,7 +107,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l types -d 'Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l columns -d 'The columns\' names in the file\'s order, in place of those on its first line' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l primary-key -d 'The primary key of a created table, separated by commas' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l exclude -d 'Leaves this table of the SQLite file out; may be given several times, or with commas' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l exclude -d 'Leaves this table or trigger of the SQLite file out; may be given several times, or with commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l batch -d 'How much goes into one request, and so into one transaction. It is halved when a node or a proxy refuses it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l no-header -d 'The first line holds values, not names'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l json -d 'One JSON object a line'

@@ -25,7 +25,7 @@ pub struct ImportArgs {
     pub table: Option<String>,
     #[command(flatten)]
     pub reading: CsvArgs,
-    /// Leaves this table of the SQLite file out; may be given several times, or with commas.
+    /// Leaves this table or trigger of the SQLite file out; may be given several times, or with commas.
     #[arg(long, value_name = "TABLE", value_delimiter = ',', conflicts_with = "csv")]
     pub exclude: Vec<String>,
     /// How much goes into one request, and so into one transaction. It is halved when a node or a proxy refuses it.

@@ -27,7 +27,7 @@ use rusqlite::types::ValueRef as ColumnConverter;
 use rusqlite::{Connection, OptionalExtension, Params, Statement, params_from_iter};
 
 use super::super::exit::{Exit, Failure};
-use super::dependents::broken_dependents;
+use super::dependents::{broken_dependents, with_unknown_functions};
 use super::items::{InsertTarget, Packer};
 use super::order::{CircleOrder, CircleRow, References};
 use crate::change::layout::is_system_table;
@@ -50,6 +50,8 @@ pub struct SqliteFile {
     versions: Vec<String>,
     /// Views and triggers that need a table that is left out, and are left out with it.
     pub broken: Vec<String>,
+    /// Views that call a function which a node lacks, each with that function.
+    pub unreadable_views: Vec<String>,
     /// Rows that were read.
     pub read: Arc<AtomicU64>,
     /// Rows that it has, where it is small enough to count them.
@@ -138,8 +140,10 @@ impl SqliteFile {
             false => broken_dependents(&entries),
         };
         entries.retain(|entry| !broken.contains(&entry.name));
+        let unreadable_views = check_functions(&entries)?;
         let mut file = SqliteFile {
             broken,
+            unreadable_views,
             tables: Vec::new(),
             early_indexes: Vec::new(),
             keeps_references: false,
@@ -408,6 +412,28 @@ fn check(entry: &SourceObject, kinds: &[(String, String)]) -> Result<(), Failure
         ));
     }
     check_name(name, &format!("rename it, or leave it out with --exclude {name}"))
+}
+
+/// Refuses triggers that call a function which a node lacks, and describes the views that do.
+fn check_functions(entries: &[SourceObject]) -> Result<Vec<String>, Failure> {
+    let (triggers, views): (Vec<_>, Vec<_>) =
+        with_unknown_functions(entries).into_iter().partition(|(entry, _)| entry.kind == "trigger");
+    let describe =
+        |(entry, function): &(&SourceObject, String)| format!("{} calls {function}()", entry.name);
+    if triggers.is_empty() {
+        return Ok(views.iter().map(describe).collect());
+    }
+    let calls: Vec<String> = triggers.iter().map(describe).collect();
+    let names: Vec<&str> = triggers.iter().map(|(entry, _)| entry.name.as_str()).collect();
+    Err(Failure::new(
+        Exit::Usage,
+        codes::IMPORT_UNKNOWN_FUNCTION,
+        &format!(
+            "triggers call functions that a node lacks, so their tables would refuse writes: {}",
+            calls.join(", ")
+        ),
+        &format!("import with --exclude {}, and do their work in the application", names.join(",")),
+    ))
 }
 
 /// Refuses names of Syncline's own.

@@ -155,6 +155,12 @@ async fn file_job(
             file.broken.join(", ")
         ));
     }
+    if !file.unreadable_views.is_empty() {
+        note(format_args!(
+            "note: these views cannot be read, since a node lacks their functions: {}",
+            file.unreadable_views.join(", ")
+        ));
+    }
     let names = target.names().await?;
     let there = |table: &str| names.iter().any(|name| name.eq_ignore_ascii_case(table));
     let place = target.place().await?;

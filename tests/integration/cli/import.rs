@@ -495,6 +495,24 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
     );
     execute(node.listen, "INSERT INTO notes VALUES (1), (NULL)", &[]).unwrap();
     assert_eq!(count(&node, "notes"), 1, "the other trigger is there");
+    let shapes = source(
+        "shapes.db",
+        "CREATE TABLE shapes (shape); CREATE VIEW areas AS SELECT area(shape) FROM shapes;
+         CREATE TRIGGER known AFTER INSERT ON shapes BEGIN SELECT sha256(new.shape); END;
+         CREATE TRIGGER measure AFTER UPDATE OF shape ON shapes BEGIN SELECT st_area(new.shape); END;",
+    );
+    let output = import(&node, &["--sqlite", &shapes]);
+    assert_eq!(output.status.code(), Some(2));
+    for part in ["measure calls st_area() (IMPORT_UNKNOWN_FUNCTION)", "--exclude measure,"] {
+        assert!(said(&output).contains(part), "{}", said(&output));
+    }
+    let output = import(&node, &["--sqlite", &shapes, "--exclude", "measure"]);
+    assert!(
+        output.status.success() && said(&output).contains("areas calls area()"),
+        "{}",
+        said(&output)
+    );
+    execute(node.listen, "UPDATE shapes SET shape = 1", &[]).unwrap();
     imported(&node, &["--sqlite", &shadowed_key]);
     assert_eq!(count(&node, "s"), 1);
     let neither = import(&node, &["--table", "t"]);
