@@ -3,12 +3,14 @@
 //! Such a statement takes a few microseconds, and waking the writer's thread and then the caller's takes ten times that.
 //! It takes no lock on the file and syncs nothing. If it needs more than a millisecond, or ends its transaction, it is
 //! undone, and the writer's thread resumes the transaction and runs it again.
+//!
+//! A lone client's first write runs so too, if the lock on the file is free. Only its COMMIT goes to the writer's thread.
 
 use std::time::Duration;
 
 use super::attempt::Interruption;
-use super::job::WriteJob;
-use super::run::GroupAbort;
+use super::job::{JobResult, WriteJob};
+use super::run::{GroupAbort, RunMode};
 use super::schedule::Scheduler;
 use super::transactions::is_heavy;
 use crate::codes;
@@ -26,6 +28,9 @@ impl Scheduler {
         mut job: Box<WriteJob>,
         do_others_wait: bool,
     ) -> Option<Box<WriteJob>> {
+        if job.transaction.is_none() {
+            return if do_others_wait { Some(job) } else { self.begin_briefly(job) };
+        }
         if !self.may_run_briefly(&job, do_others_wait) {
             return Some(job);
         }
@@ -36,9 +41,8 @@ impl Scheduler {
         job.time_limit = Duration::MAX;
         self.brief_runs.end(began);
 
-        let is_cut_short = |step: &StepOutcome| matches!(step, StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT);
         match ran {
-            Ok(result) if attempt.can_be_recorded && !is_cut_short(&result.outcome.steps[0]) => {
+            Ok(result) if attempt.can_be_recorded && !is_cut_short(&result) => {
                 self.keep_open(job, attempt, result, true);
                 None
             }
@@ -56,19 +60,83 @@ impl Scheduler {
         }
     }
 
+    /// Runs the first write of a serial transaction, which then holds the writer.
+    fn begin_briefly(&mut self, mut job: Box<WriteJob>) -> Option<Box<WriteJob>> {
+        if !self.may_begin_briefly(&job) {
+            return Some(job);
+        }
+        let Some(began) = self.brief_runs.begin() else { return Some(job) };
+        self.group.begins(job.options.level);
+        job.time_limit = BRIEF;
+        self.leader.store().set_waits_for_locks(false);
+        let (attempt, ran) = self.attempt(&mut job, RunMode::Alone);
+        self.leader.store().set_waits_for_locks(true);
+        job.time_limit = Duration::MAX;
+        self.brief_runs.end(began);
+
+        match ran {
+            Ok(result)
+                if attempt.transaction.is_some()
+                    && attempt.can_be_recorded
+                    && !is_cut_short(&result) =>
+            {
+                self.keep_open(job, attempt, result, true);
+                None
+            }
+            Err(stop @ Interruption::Abort(GroupAbort::Stop(_))) => {
+                self.recover(job, &attempt, stop, None);
+                None
+            }
+            _ => {
+                // The group has no members, so ending it only rolls back.
+                self.end_group(None);
+                job.draws.clear();
+                Some(job)
+            }
+        }
+    }
+
+    fn may_begin_briefly(&mut self, job: &WriteJob) -> bool {
+        let options = &self.leader.shared().options;
+        // The writer's thread is not told. It sleeps until it has to renew the lease at most, and then sees the deadline.
+        let expires_late = options.limits.idle_transaction.min(options.limits.total_transaction)
+            >= options.lease / 3;
+        let has_only_begun =
+            job.journal.as_deref().is_some_and(|it| it.entries.is_empty() && !it.is_concurrent);
+        has_only_begun
+            && expires_late
+            && job.options.request.is_none()
+            && self.is_small(job)
+            && self.transactions.is_empty()
+            && self.intake.is_alone()
+            && !self.intake.has_tasks()
+            && self.group.is_empty()
+            && !self.leader.store().has_group()
+            && self.leader.can_begin_at_once()
+    }
+
     fn may_run_briefly(&self, job: &WriteJob, do_others_wait: bool) -> bool {
+        let has_its_turn = self.transactions.holder() == job.transaction || !do_others_wait;
+        self.transactions.is_resident(job)
+            && has_its_turn
+            && self.is_small(job)
+            && !self.must_wait_for_sync(job)
+            && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
+    }
+
+    /// Whether it is one short statement that can run again, and needs no room to be made on the disk.
+    fn is_small(&self, job: &WriteJob) -> bool {
         let ([step], [StatementKind::Query | StatementKind::Other]) =
             (&job.program.steps[..], &job.program.kinds[..])
         else {
             return false;
         };
-        let has_its_turn = self.transactions.holder() == job.transaction || !do_others_wait;
-        self.transactions.is_resident(job)
-            && has_its_turn
-            && step.statement.bytes() <= MAX_BYTES
+        step.statement.bytes() <= MAX_BYTES
             && self.is_repeatable(job)
-            && !self.must_wait_for_sync(job)
-            && self.journal_of(job).is_some_and(|journal| !is_heavy(journal))
             && !self.leader.shared().membership.disk.is_low()
     }
+}
+
+fn is_cut_short(result: &JobResult) -> bool {
+    matches!(&result.outcome.steps[0], StepOutcome::Failed(error) if error.code() == codes::STATEMENT_TIMEOUT)
 }

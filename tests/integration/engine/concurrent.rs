@@ -484,3 +484,49 @@ fn a_failed_step_that_has_written_keeps_its_rows() {
     assert_eq!(count(&mut session, "note"), seen);
     node.close();
 }
+
+#[test]
+fn a_linearizable_read_does_not_wait_for_a_transaction_that_holds_the_writer() {
+    let node = Node::start(TransactionMode::Serial);
+    let mut holder = node.database.session();
+    one_by_one(&mut holder, &["BEGIN IMMEDIATE", "UPDATE account SET n = 0"]);
+    let mut reader = node.database.session();
+    ok(&mut reader, &["SELECT syncline_read('linearizable')"]);
+    assert_eq!(number(&mut reader, "SELECT sum(n) FROM account"), 20);
+    ok(&mut holder, &["COMMIT"]);
+    assert_eq!(number(&mut reader, "SELECT sum(n) FROM account"), 0);
+    node.close();
+}
+
+/// A lone client's first write is tried on its own thread, for a millisecond and without waiting for a lock.
+#[test]
+fn a_first_write_that_is_slow_or_meets_a_lock_takes_effect_once() {
+    let node = Node::start(TransactionMode::Serial);
+    let mut session = node.database.session();
+    one_by_one(&mut session, &["BEGIN", "INSERT INTO note (a) VALUES (0)", "ROLLBACK"]);
+
+    let other =
+        rusqlite::Connection::open(node.database.options().backing.file().unwrap()).unwrap();
+    other.execute_batch("BEGIN IMMEDIATE").unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            one_by_one(&mut session, &["BEGIN", "INSERT INTO note (a) VALUES (0)", "COMMIT"])
+        });
+        // If the write comes later than this, it only finds the lock free.
+        thread::sleep(Duration::from_millis(100));
+        other.execute_batch("ROLLBACK").unwrap();
+    });
+    drop(other);
+
+    // After a long statement, the next hundred are not tried briefly.
+    for _ in 0..3 {
+        one_by_one(
+            &mut session,
+            &["BEGIN", "INSERT INTO note (a) SELECT value FROM generate_series(1, 20000)"],
+        );
+        one_by_one(&mut session, &["SELECT 1"; 100]);
+        one_by_one(&mut session, &["COMMIT"]);
+    }
+    assert_eq!(node.number("SELECT count(*) FROM note"), 60001);
+    node.close();
+}
