@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 DEADLINE_SECONDS = 120
+QUORUM = '[databases.main]\npreset = "quorum"\n'
 
 
 def wait_until(what: str, is_done: Callable[[], object]) -> None:
@@ -95,11 +96,11 @@ def single(folder: Path, sections: str) -> Iterator[Node]:
 class Cluster:
     """Three nodes with the database `main` under `quorum`."""
 
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, lease: str) -> None:
         self.nodes = [Node(stack, folder, name) for name in "abc"]
         members = ", ".join(f'{node.name} = "{node.url}"' for node in self.nodes)
         for node in self.nodes:
-            node.configure(f'[cluster]\nmembers = {{ {members} }}\nlease = "3s"\n[databases.main]\npreset = "quorum"\n')
+            node.configure(f'[cluster]\nmembers = {{ {members} }}\nlease = "{lease}"\n{QUORUM}')
             node.start()
         self.wait_until_well()
 

@@ -154,7 +154,7 @@ class Project(support.TestCase):
         self.assertEqual(".".join(map(str, connection.get_database_version())), version)
 
     def test_new_connections_read_earlier_writes_at_any_node_and_fail_over(self):
-        cluster = nodes.Cluster(self.enterContext(ExitStack()), self.folder)
+        cluster = nodes.Cluster(self.enterContext(ExitStack()), self.folder, lease="2s")
         members = cluster.leader_first()
         writer = self.connect(**documented_database([node.url for node in members], None)).cursor()
         writer.execute("CREATE TABLE session (id INTEGER PRIMARY KEY)")

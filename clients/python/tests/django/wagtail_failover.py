@@ -109,7 +109,7 @@ def wait_for_pages(editors: list[Editor]) -> None:
 
 
 def publish_through_failovers(stack: ExitStack) -> None:
-    cluster = nodes.Cluster(stack, Path.cwd())
+    cluster = nodes.Cluster(stack, Path.cwd(), lease="5s")
     addresses = [node.url for node in cluster.leader_first()]
     url = ",".join(addresses)
 
