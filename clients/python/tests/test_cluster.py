@@ -18,7 +18,8 @@ def cluster(tmp_path):
         nodes = [stack.enter_context(Node(tmp_path, name)) for name in "abc"]
         members = ", ".join(f'{node.name} = "{node.url}"' for node in nodes)
         for node in nodes:
-            node.configure(f'[cluster]\nmembers = {{ {members} }}\nlease = "2s"\n[databases.main]\npreset = "quorum"')
+            sections = f'[cluster]\nmembers = {{ {members} }}\nlease = "2s"\n[databases.main]\npreset = "quorum"'
+            node.configure(sections, response="1MiB")
             node.spawn()
         for node in nodes:
             node.wait_until_ready()
@@ -95,3 +96,24 @@ def test_a_receipt_makes_a_stale_node_catch_up_first(cluster, connect):
     reader.receipt = writer.receipt
     follower.start(is_ready=lambda: follower.admin("/health"))
     assert reader.execute("SELECT * FROM t").fetchall() == [(1,)]
+
+
+def test_a_follower_gives_results_beyond_the_limit_of_a_forwarded_answer(cluster, connect):
+    leader, follower, _ = cluster
+    writer = connect(leader.url, isolation_level=None)
+    writer.execute("CREATE TABLE t (a)")
+    writer.executemany("INSERT INTO t VALUES (?)", [(i,) for i in range(20)])
+    large = "SELECT zeroblob(100000) FROM t"
+    for count, level in enumerate(["writer", "linearizable"], start=21):
+        writer.execute("INSERT INTO t VALUES (0)")
+        reader = connect(follower.url, read=level)
+        assert len(reader.execute(large).fetchall()) == count
+
+    reader.read = None
+    reader.execute("BEGIN TRANSACTION READONLY")
+    assert len(reader.execute(large).fetchall()) == 22
+    reader.rollback()
+    reader.execute("BEGIN")
+    with pytest.raises(syncline.DataError, match="outside the transaction"):
+        reader.execute(large)
+    reader.rollback()

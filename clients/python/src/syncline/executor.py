@@ -89,9 +89,20 @@ class Executor:
         return changed
 
     def _query(self, statement: Statement, arguments: str) -> Result:
-        step = encode.step(encode.statement(statement.sql, arguments))
-        members = f'"batch":{{"steps":[{step}]}}'
-        request = Request(CURSOR, members, Repeat.FREELY, self._is_migration, statement.session_functions)
+        request = _cursor_request(statement.sql, arguments)
+        request.is_slow = self._is_migration
+        request.functions = statement.session_functions
+        answer = self.session.run(request)
+        if answer.error is None or answer.error.code != "RESPONSE_TOO_LARGE":
+            return _last_result(answer)
+        if self.in_transaction:
+            message = "the result is too large for a transaction that writes, or that a follower forwards"
+            hint = "run the query outside the transaction, or read it in pages with LIMIT"
+            raise make_error("RESPONSE_TOO_LARGE", message, hint) from answer.error
+        # A follower streams only what it reads itself. Once it has reached the position that the connection's read
+        # level sees now, its own copy is at least as fresh.
+        position = _last_result(self.session.run(_cursor_request("SELECT syncline_position()", "")))
+        request.after = position.rows[0][0]
         return _last_result(self.session.run(request))
 
     def _execute_alone(self, statement: Statement, arguments: str) -> Result:
@@ -265,6 +276,11 @@ class Executor:
                 self.session.lost_counters -= {"changes", "syncline_receipt"}
                 if statement.is_insert and result.affected_rows:
                     self.session.lost_counters.discard("last_insert_rowid")
+
+
+def _cursor_request(sql: str, arguments: str) -> Request:
+    step = encode.step(encode.statement(sql, arguments))
+    return Request(CURSOR, f'"batch":{{"steps":[{step}]}}', Repeat.FREELY)
 
 
 def _functions_called(statement: Statement) -> frozenset[str]:

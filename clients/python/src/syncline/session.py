@@ -52,6 +52,8 @@ class Request:
     is_slow: bool = False
     functions: frozenset[str] = frozenset()
     """The session's functions that it calls."""
+    after: str | None = None
+    """A position that replaces the connection's read level and receipt."""
     was_repeated: bool = False
     """Set if an earlier attempt may have run, so that the answer may be a stored one."""
 
@@ -219,7 +221,7 @@ class Session:
         if request.is_slow:
             timeout = max(timeout, _SCHEMA_TIMEOUT)
         try:
-            answer, receipt = self._nodes.post(request.route, self._headers(key), body, timeout)
+            answer, receipt = self._nodes.post(request.route, self._headers(request, key), body, timeout)
         except (NodeFailure, Error):
             raise
         except BaseException:
@@ -243,7 +245,7 @@ class Session:
 
     def _handle_error(self, request: Request, error: Error) -> None:
         # The application learns once that its write is gone. After that the connection is usable again.
-        if error.code in ("UNDONE", "RECEIPT_FOREIGN", "RECEIPT_INVALID"):
+        if request.after is None and error.code in ("UNDONE", "RECEIPT_FOREIGN", "RECEIPT_INVALID"):
             self._receipt = None
         failure = failure_of(error)
         if failure is None:
@@ -253,10 +255,12 @@ class Session:
             failure.may_have_run = True
         raise failure
 
-    def _headers(self, key: str | None) -> str:
+    def _headers(self, request: Request, key: str | None) -> str:
         headers = ""
         read = self.read
-        if self._receipt is not None and not self._has_seen_receipt:
+        if request.after is not None:
+            read = f"after={request.after}"
+        elif self._receipt is not None and not self._has_seen_receipt:
             read = f"{read},after={self._receipt}" if read else f"after={self._receipt}"
         if read:
             headers += f"Syncline-Read: {read}\r\n"
