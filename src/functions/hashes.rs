@@ -48,7 +48,8 @@ fn base64(call: &Context<'_>) -> Result<Value> {
         }
         ValueRef::Text(encoded) => {
             let mut digits = encoded.to_vec();
-            digits.retain(|byte| !byte.is_ascii_whitespace() && *byte != b'=');
+            digits.retain(|byte| !byte.is_ascii_whitespace());
+            while digits.pop_if(|byte| *byte == b'=').is_some() {}
             let decoded = STANDARD_NO_PAD.decode(digits);
             decoded.map(Value::Blob).map_err(|_| failure("the text is not Base64"))
         }

@@ -102,7 +102,9 @@ unsafe impl VTabCursor for SeriesCursor {
                 ValueRef::Integer(number) => number,
                 ValueRef::Real(number) => number as i64,
                 ValueRef::Text(text) | ValueRef::Blob(text) => {
-                    String::from_utf8_lossy(text).trim().parse().unwrap_or(0)
+                    let number = String::from_utf8_lossy(text).trim().parse();
+                    number
+                        .map_err(|_| Error::ModuleError("generate_series takes integers".into()))?
                 }
             };
         }

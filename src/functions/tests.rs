@@ -69,7 +69,7 @@ fn hashes_are_the_standard_ones() {
         sha256(12) = sha256('12') AND sha256(NULL) IS NULL => 1
         base64(x'00ff') = 'AP8=' || char(10) => 1
         base64(base64(zeroblob(200))) = zeroblob(200) => 1
-        base64('*') => the text is not Base64",
+        base64('YQ==YQ==') => the text is not Base64",
     );
 }
 
@@ -102,6 +102,7 @@ fn series_go_both_ways_and_end_with_the_integers() {
         SELECT count(*) FROM generate_series(9223372036854775806, 9223372036854775807) => 2
         SELECT group_concat(value) FROM (SELECT * FROM generate_series WHERE start = 7 AND step = 2 LIMIT 2) => '7,9'
         SELECT sum(b.value) FROM generate_series(1, a.value) AS b, generate_series(1, 3) AS a => 10
+        SELECT count(*) FROM generate_series('2020-01-01', '2020-01-05') => generate_series takes integers
         SELECT count(*) FROM generate_series => generate_series needs its first argument",
     );
 }

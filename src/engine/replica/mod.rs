@@ -204,7 +204,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Does a round of work on the query planner's statistics, and returns whether more is due. Call it between groups.
+    /// Does a round of work on the query planner's statistics, and returns whether it has stored any. Call it between groups.
     pub fn refresh_statistics(&mut self) -> Result<bool> {
         if self.shared.membership.disk.is_low() {
             return Ok(false);

@@ -326,5 +326,5 @@ pub(crate) fn transaction_gone() -> Error {
         codes::TRANSACTION_TIMEOUT,
         "the transaction was idle or open for too long, and was rolled back",
     )
-    .hint("roll back, and begin it again; keep transactions short")
+    .hint("roll back, and begin it again; the limits are idle_transaction, total_transaction and, while others wait, contended_idle_transaction")
 }

@@ -123,12 +123,14 @@ struct StatisticsWork {
     /// is left out.
     believed: Option<HashMap<String, u64>>,
     due: BTreeSet<String>,
-    last_round: Option<Instant>,
+    running: Option<statistics::measure::Measurement>,
+    paused_until: Option<Instant>,
 }
 
 /// A copy of one database in SQLite, with the connection that writes it.
 pub struct SqliteStore {
     // Fields drop in declaration order: statements before their connection, the hooks' contexts after it.
+    statistics: StatisticsWork,
     statements: GroupStatements,
     appliers: apply::appliers::Appliers,
     rows: Box<write::keyed_table::RowAccess>,
@@ -156,7 +158,6 @@ pub struct SqliteStore {
     pub(crate) compresses_log: bool,
     /// An applied commit has asked for a [`vacuum`](Self::vacuum).
     pub(crate) is_vacuum_due: bool,
-    statistics: StatisticsWork,
     /// What the operator can do, while the schema must keep to the functions of release 0.2.0.
     pub(crate) new_functions_obstacle: Option<&'static str>,
     group: Option<write::group::OpenGroup>,
@@ -211,7 +212,8 @@ impl SqliteStore {
     }
 
     /// Leaves everything in the main file, so that it can be moved. Fails if another connection has it open.
-    pub(crate) fn close_without_log(self) -> Result<()> {
+    pub(crate) fn close_without_log(mut self) -> Result<()> {
+        self.statistics.running = None;
         self.wait_for_checkpoint();
         self.db.execute_batch("PRAGMA journal_mode = DELETE")
     }

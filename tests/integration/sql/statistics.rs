@@ -38,8 +38,8 @@ fn copies_analyze_tables_that_have_grown_and_indexes_that_are_new() {
     equal(&[&leader, &follower]);
     let position = leader.status()["position"].take();
     let wait_for = |expected: &str| {
-        let sql =
-            "SELECT concat_ws(' ', tbl, idx, CAST(stat AS INTEGER)) FROM sqlite_stat1 ORDER BY 1";
+        let sql = "SELECT concat_ws(' ', tbl, idx, CAST(stat AS INTEGER)) FROM sqlite_stat1 \
+        WHERE idx NOT NULL OR tbl = 't' ORDER BY 1";
         for node in [&leader, &follower] {
             wait_until("the selective index is chosen", || uses(node, "by_who"));
             wait_until(expected, || answer(node, sql) == expected);
@@ -106,4 +106,40 @@ fn followers_of_a_cluster_analyze_right_after_the_last_commit() {
             if plan.contains("by_who") { Ok(()) } else { Err(plan) }
         });
     }
+}
+
+/// The first 2,500 entries of the index `by_state` are distinct, and all others are equal.
+#[test]
+fn skewed_values_of_a_large_table_are_counted_exactly() {
+    let site = Site::new();
+    let leader = site.leader("lease = '3s'");
+    let follower = site.follower("b", &leader, "");
+    leader.wait_counted(1);
+    leader.sql("CREATE TABLE jobs (state)");
+    leader.sql("CREATE INDEX by_state ON jobs (state)");
+    leader.sql("INSERT INTO jobs SELECT iif(value <= 2500, value, 'pending') FROM generate_series(1, 20000)");
+    let figures = "SELECT stat FROM sqlite_stat1 WHERE idx = 'by_state'";
+    for node in [&leader, &follower] {
+        let has_them = || {
+            execute(node.listen, figures, &[])
+                .is_ok_and(|rows| rows.to_string().contains("20000 8"))
+        };
+        wait_until("the index is measured", has_them);
+    }
+}
+
+#[test]
+fn what_applications_send_out_of_habit_works_every_time() {
+    let site = Site::new();
+    let leader = site.leader("");
+    let follower = site.follower("b", &leader, "");
+    leader.wait_counted(1);
+    fill(&leader, 500);
+    for node in [&leader, &follower, &leader, &follower] {
+        for sql in ["PRAGMA optimize", "PRAGMA optimize = 0x10002", "ANALYZE sqlite_schema"] {
+            node.sql(sql);
+        }
+    }
+    assert!(uses(&leader, "by_who"));
+    assert_eq!(leader.send(&["SELECT * FROM pragma_optimize"], "").code, "BLOCKED");
 }

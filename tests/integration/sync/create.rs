@@ -76,9 +76,10 @@ fn an_application_can_go_on_with_the_copy() {
 }
 
 const OWN_TYPES: &str = "CREATE TABLE own (id INTEGER PRIMARY KEY, place POINT, code INTEGER_OR_TEXT, untyped, \
-        who CANDIDATE, price MONEY, hits COUNTER, part INTERVAL, mixed GEOMETRY, unused MULTIPOLYGON); \
-    INSERT INTO own VALUES (1, x'4750ff', 7030, x'ff', 'Ada', 1.5, 1, '1 day', x'ff', NULL), \
-        (2, NULL, 'MOON', NULL, '2024-01-01T10:00', 9007199254740993, 2, 5, 'text', NULL)";
+        who CANDIDATE, price MONEY, hits COUNTER, part INTERVAL, mixed GEOMETRY, unused MULTIPOLYGON, \
+        packed JSONB, document JSONB, short VARCHAR(3), long VARCHAR(3)); \
+    INSERT INTO own VALUES (1, x'4750ff', 7030, x'ff', 'Ada', 1.5, 1, '1 day', x'ff', NULL, jsonb('[1]'), '[1]', 'abc', 'abcd'), \
+        (2, NULL, 'MOON', NULL, '2024-01-01T10:00', 9007199254740993, 2, 5, 'text', NULL, NULL, NULL, NULL, NULL)";
 
 #[test]
 fn an_applications_own_type_names_go_by_what_the_columns_hold() {
@@ -89,7 +90,7 @@ fn an_applications_own_type_names_go_by_what_the_columns_hold() {
     created(&a, &url).unwrap();
     let types = "SELECT string_agg(format_type(atttypid, atttypmod), ' ' ORDER BY attnum) FROM pg_attribute \
         WHERE attrelid = 'own'::regclass AND attnum > 0";
-    let expected = "bigint bytea text bytea text numeric bigint text bytea text";
+    let expected = "bigint bytea text bytea text numeric bigint text bytea text bytea jsonb character varying(3) text";
     assert_eq!(server.sql(name_in(&url), types).trim(), expected);
     let Some(server) = mariadb::Server::get() else { return };
     created(&a, &server.database()).unwrap();

@@ -205,8 +205,10 @@ impl Authorizer {
     }
 
     /// Enables the checks while a client's statement runs, since SQLite may prepare it again.
-    pub fn enter(&self) {
-        self.lock().begin(false);
+    pub fn enter(&self, prepared: StatementEffects) {
+        let mut state = self.lock();
+        state.begin(false);
+        state.facts.optimizes = prepared.optimizes;
     }
 
     /// Ends what [`enter`](Self::enter) began; gives the refusal, if preparing again met one.
@@ -434,7 +436,8 @@ impl AuthorizerState {
 
     fn pragma(&mut self, name: &str, value: Option<&str>) -> Authorization {
         self.facts.pragma = true;
-        self.facts.optimizes |= name.eq_ignore_ascii_case("optimize");
+        let is_optimize = name.eq_ignore_ascii_case("optimize");
+        self.facts.optimizes |= is_optimize && self.preparing;
         let listed = |list: &[&str]| is_listed(list, name);
         // Also from within `pragma_table_info('…')` and its like.
         let about = value.unwrap_or_default().to_ascii_lowercase();
@@ -442,7 +445,7 @@ impl AuthorizerState {
             return self.authorize_table("_syncline_");
         }
         // `pragma_optimize()` prepares it at run time, after the statement's effects were checked.
-        if !self.preparing && name.eq_ignore_ascii_case("optimize") {
+        if is_optimize && !self.facts.optimizes {
             return self
                 .refuse("PRAGMA optimize is a statement of its own", "send PRAGMA optimize");
         }

@@ -304,7 +304,7 @@ impl StatementRunner {
         }
         let stmt = &mut prepared.stmt;
         bind_positional(stmt, arguments)?;
-        authorizer.enter();
+        authorizer.enter(prepared.facts);
         let ran = walk(stmt, true, &mut each);
         stmt.reset();
         authorizer.leave().map_or(ran, Err)
@@ -356,7 +356,7 @@ impl StatementRunner {
         let (db, authorizer) = (self.db, self.authorizer.clone());
         let prepared = self.prepared(&statement.sql)?;
         let total = db.total_changes();
-        authorizer.enter();
+        authorizer.enter(prepared.facts);
         deadline.set(time.map(|time| began + time));
         let ran = bind(&mut prepared.stmt, &statement.arguments)
             .and_then(|()| walk(&mut prepared.stmt, statement.want_rows, each))

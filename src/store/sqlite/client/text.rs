@@ -294,6 +294,34 @@ pub(crate) fn has_quoted_operand(sql: &str, is_index: bool, word: &str) -> bool 
     false
 }
 
+/// The terms of a CREATE INDEX without ASC and DESC, and its WHERE clause, which may be empty.
+pub(crate) fn index_parts(sql: &str) -> (Vec<&str>, &str) {
+    let mut all = tokens(sql).skip_while(|token| token.text != "(");
+    let mut start = all.next().map_or(0, |open| open.start + 1);
+    let mut end = start;
+    let mut depth = 0;
+    let mut terms = Vec::new();
+    while let Some(token) = all.next() {
+        if depth == 0 && matches!(token.text, "," | ")") {
+            terms.push(&sql[start..end.max(start)]);
+            start = token.start + 1;
+            if token.text == ")" {
+                return (terms, all.next().map_or("", |word| &sql[word.start..]));
+            }
+            continue;
+        }
+        match token.text {
+            "(" => depth += 1,
+            ")" => depth -= 1,
+            _ => {}
+        }
+        if !token.is("ASC") && !token.is("DESC") {
+            end = token.start + token.text.len();
+        }
+    }
+    (terms, "")
+}
+
 /// The functions that a CREATE statement calls and the module that it uses, in lower case. Some keywords are among them.
 pub(crate) fn called_functions(sql: &str) -> Vec<String> {
     /// After these, a parenthesis follows the name of a table or a type.
@@ -493,7 +521,8 @@ const VIEWS: [(&str, &str); 6] = [
 pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
     let lower = sql.to_ascii_lowercase();
     // What is created is stored as it was written, and must mean the same everywhere.
-    if begins_with(sql, &["CREATE"]) {
+    // `ANALYZE sqlite_schema` shows nothing.
+    if begins_with(sql, &["CREATE", "ANALYZE"]) {
         return Cow::Borrowed(sql);
     }
     if !VIEWS.iter().any(|(name, _)| lower.contains(name)) && !lower.contains("table_list") {

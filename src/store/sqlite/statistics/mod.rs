@@ -1,65 +1,87 @@
 //! Keeps the query planner's statistics current. Each copy gathers its own, so they are in no commit and no digest.
 //!
 //! The digests count every table's rows, so it costs nothing to see which table has doubled or halved since it was
-//! analyzed. Such a table is sampled, as `PRAGMA optimize` would. A client's ANALYZE makes every copy sample all tables.
+//! measured. A client's ANALYZE makes every copy measure all tables. A small table is measured between two groups, and a
+//! large one on a thread of its own, from a snapshot.
+//!
+//! SQLite's ANALYZE would stop writes while it reads. With `analysis_limit` it reads only the start of each index, and
+//! on skewed values that gives worse plans than no statistics do.
 //!
 //! Left out: values that shift while the number of rows stays. That takes an ANALYZE.
+
+pub(super) mod measure;
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use rusqlite::ffi;
 
+use self::measure::{Entry, FEWEST_ROWS, Measurement, measure};
 use super::SqliteStore;
 use super::client::text::has_word;
-use super::meta::state::int;
+use super::connection::open_readonly;
 use super::schema::cookie;
 use crate::change::layout::is_system_table;
-use crate::change::{ObjectKind, ValueRef, quoted};
+use crate::change::{ObjectKind, ValueRef};
 use crate::error::Result;
 
 /// Until one table has so many rows, no plan is slow, and a database gets no statistics.
 const FIRST_AT_ROWS: u64 = 1000;
-/// A smaller table counts as so large. Otherwise SQLite would scan it, also in the transaction that makes it grow.
-const FEWEST_ROWS: u64 = 100;
-/// So many entries of each index are read.
-const SAMPLE: u32 = 2000;
+/// A table with more rows than this is measured in the background.
+const SMALL_TABLE: u64 = 10_000;
 /// Writes wait for a round, so it begins no further table after this time.
 const ROUND: Duration = Duration::from_millis(20);
-/// A table that swells and shrinks all the time is not analyzed more often than this.
+/// A table that swells and shrinks all the time is not measured more often than this.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// A row of `sqlite_stat1`.
-#[derive(PartialEq)]
-pub(super) struct Entry {
-    table: String,
-    index: String,
-    /// The number of rows, and then how many share each prefix of the index.
-    numbers: String,
-}
+/// A round that fails may have read a whole table.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(600);
 
 impl SqliteStore {
-    /// Makes the next rounds sample every table.
+    /// Makes the next rounds measure every table.
     pub(super) fn request_statistics(&mut self) {
         self.statistics.due = self.user_tables().map(|(name, _)| name.clone()).collect();
     }
 
-    /// Analyzes some of the tables that need it, and returns whether more do. No transaction may be open.
+    /// Measures some of the tables that need it, and returns whether it has stored any. No transaction may be open.
     pub(crate) fn refresh_statistics(&mut self) -> Result<bool> {
-        if self.statistics.last_round.is_none_or(|at| at.elapsed() >= PAUSE) {
+        if self.statistics.paused_until.is_none_or(|until| Instant::now() >= until) {
             let stale = self.stale_tables()?;
             self.statistics.due.extend(stale);
         }
+        let stored = self.run_round();
+        if !matches!(stored, Ok(false)) {
+            let pause = if stored.is_ok() { PAUSE } else { PAUSE_AFTER_FAILURE };
+            self.statistics.paused_until = Some(Instant::now() + pause);
+            self.statistics.believed = None;
+        }
+        stored
+    }
+
+    fn run_round(&mut self) -> Result<bool> {
+        let began = Instant::now();
+        let mut measured = Vec::new();
+        if let Some(finished) = self.statistics.running.take_if(|it| it.is_finished()) {
+            self.statistics.due.remove(&finished.table);
+            measured.push((finished.table.clone(), finished.entries()?));
+        }
         self.statistics.due.retain(|table| self.schema.shapes.contains_key(table));
-        if self.statistics.due.is_empty() {
+        for table in self.statistics.due.clone() {
+            if self.row_count(&table) > SMALL_TABLE {
+                if self.statistics.running.is_none() {
+                    let connection = open_readonly(self.disk.as_ref(), &self.path)?;
+                    self.statistics.running = Some(Measurement::begin(connection, table)?);
+                }
+            } else if began.elapsed() < ROUND {
+                self.statistics.due.remove(&table);
+                let entries = measure(self.db, &table)?;
+                measured.push((table, entries));
+            }
+        }
+        if measured.is_empty() {
             return Ok(false);
         }
-        self.statistics.believed = None;
-        self.statistics.last_round = Some(Instant::now());
-        self.db.execute_batch(&format!("PRAGMA analysis_limit = {SAMPLE}"))?;
-        let analyzed = self.in_group(SqliteStore::analyze_due_tables);
-        self.db.execute_batch("PRAGMA analysis_limit = 0")?;
-        analyzed.map(|()| !self.statistics.due.is_empty())
+        self.in_group(|store| store.store_statistics(&measured))?;
+        Ok(true)
     }
 
     /// Call it in the open unit, after a client's statement that may have changed the statistics.
@@ -133,31 +155,19 @@ impl SqliteStore {
         Ok(believed)
     }
 
-    fn analyze_due_tables(&mut self) -> Result<()> {
-        let began = Instant::now();
-        while let Some(table) = self.statistics.due.pop_first() {
-            self.analyze(&table)?;
-            if began.elapsed() >= ROUND {
-                break;
+    fn store_statistics(&mut self, measured: &[(String, Vec<Entry>)]) -> Result<()> {
+        // It only creates SQLite's tables for statistics.
+        self.db.execute_batch("ANALYZE main.sqlite_schema")?;
+        for (table, entries) in measured {
+            let name = ValueRef::Text(table);
+            self.db.execute("DELETE FROM main.sqlite_stat1 WHERE tbl = ?1", &[name])?;
+            self.db.execute("DELETE FROM main.sqlite_stat4 WHERE tbl = ?1", &[name])?;
+            for Entry { index, numbers, .. } in entries {
+                let sql = "INSERT INTO main.sqlite_stat1 VALUES (?1, nullif(?2, ''), ?3)";
+                self.db.execute(sql, &[name, ValueRef::Text(index), ValueRef::Text(numbers)])?;
             }
         }
         self.make_connections_reload()
-    }
-
-    /// A sample only estimates the number of rows, so the exact one is put in its place.
-    fn analyze(&self, table: &str) -> Result<()> {
-        self.db.execute_batch(&format!("ANALYZE main.{}", quoted(table)))?;
-        let arguments = [ValueRef::Text(table), int(self.row_count(table).max(FEWEST_ROWS))];
-        self.db.execute(
-            "UPDATE main.sqlite_stat1 SET stat = ?2 || substr(stat, instr(stat || ' ', ' ')) WHERE tbl = ?1 \
-             AND concat(idx) NOT IN (SELECT name FROM pragma_index_list(?1, 'main') WHERE partial)",
-            &arguments,
-        )?;
-        self.db.execute(
-            "INSERT INTO main.sqlite_stat1 SELECT ?1, NULL, ?2 || '' WHERE NOT EXISTS \
-             (SELECT 1 FROM main.sqlite_stat1 WHERE tbl = ?1 AND CAST(stat AS INTEGER) = ?2)",
-            &arguments,
-        )
     }
 
     /// A connection reads the statistics with the schema, so only a new schema version brings it new ones.
