@@ -7,6 +7,12 @@ from proxy import Proxy
 import syncline
 
 
+@pytest.fixture(autouse=True)
+def forget_silent_nodes(monkeypatch):
+    """A later test may get the port of a silent proxy."""
+    monkeypatch.setattr("syncline.silence._silent_until", {})
+
+
 @pytest.fixture(scope="session")
 def shared_node(tmp_path_factory):
     with Node(tmp_path_factory.mktemp("shared")) as node:
@@ -19,7 +25,7 @@ def node(shared_node):
     with contextlib.closing(syncline.connect(shared_node.url, foreign_keys=False)) as db:
         tables = db.execute("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%'")
         for (name,) in tables:
-            db.execute(f'DROP TABLE "{name}"')
+            db.execute(f"DROP TABLE [{name}]")
     return shared_node
 
 

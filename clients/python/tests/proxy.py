@@ -6,7 +6,7 @@ import http.client
 import http.server
 import threading
 
-from nodes import PATIENCE
+from nodes import PATIENCE, wait_until
 
 
 class Fault(enum.Enum):
@@ -16,6 +16,10 @@ class Fault(enum.Enum):
     BAD_GATEWAY = enum.auto()
     """The node gets the request, and the client gets a proxy's error page."""
     STAY_SILENT = enum.auto()
+    FREEZE = enum.auto()
+    """The node gets the request, and from then on the proxy answers nothing, not even a probe."""
+    ANSWER_LATE = enum.auto()
+    """The answer waits for two probes."""
 
 
 class Proxy(http.server.ThreadingHTTPServer):
@@ -28,6 +32,8 @@ class Proxy(http.server.ThreadingHTTPServer):
         """The headers and the body of each."""
         self.faults = []
         """Those that are still to come."""
+        self.probes = 0
+        self.is_frozen = False
         self.is_closing = threading.Event()
         threading.Thread(target=self.serve_forever, args=(0.01,)).start()
 
@@ -50,17 +56,30 @@ class Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 
+    def do_GET(self):
+        self.server.probes += 1
+        if self.server.is_frozen:
+            self.server.is_closing.wait()
+        else:
+            self.send_response(204)
+            self.end_headers()
+
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         self.server.requests.append((self.headers, body))
-        fault = self.server.take_fault(body)
+        fault = Fault.STAY_SILENT if self.server.is_frozen else self.server.take_fault(body)
         self.close_connection = fault is not None
         if fault is Fault.STAY_SILENT:
             self.server.is_closing.wait()
         if fault in (Fault.DROP_REQUEST, Fault.STAY_SILENT):
             return
         response, answer = self.ask_node(body)
-        if fault is Fault.BAD_GATEWAY:
+        if fault is Fault.ANSWER_LATE:
+            wait_until(lambda: self.server.probes >= 2, "the client has probed twice")
+        if fault is Fault.FREEZE:
+            self.server.is_frozen = True
+            self.server.is_closing.wait()
+        elif fault is Fault.BAD_GATEWAY:
             self.send_error(502)
         elif fault is not Fault.DROP_ANSWER:
             self.send_response(response.status)

@@ -1,9 +1,12 @@
 """A proxy loses requests and answers. A write must happen once, or the error must say that its outcome is unknown."""
 
 import pytest
+from nodes import PATIENCE
 from proxy import Fault
 
 import syncline
+from syncline import silence
+from syncline.options import Address
 
 LOSSES = [Fault.DROP_REQUEST, Fault.DROP_ANSWER, Fault.CUT_ANSWER, Fault.BAD_GATEWAY]
 
@@ -108,6 +111,39 @@ def test_a_lost_statement_ends_its_transaction(own_node, proxy, connect):
 def test_a_silent_node_is_left_for_the_next(proxy, node, connect):
     proxy.break_next("SELECT", Fault.STAY_SILENT, times=100)
     assert count(connect(f"{proxy.url},{node.url}", response_timeout=0.2)) == 0
+
+
+@pytest.mark.parametrize("isolation_level", [None, "IMMEDIATE"])
+def test_only_one_connection_waits_for_a_frozen_node(proxy, node, connect, isolation_level):
+    url = f"{proxy.url},{node.url}"
+    proxy.break_next("COMMIT" if isolation_level else "INSERT", Fault.FREEZE)
+    with connect(url, isolation_level=isolation_level, connect_timeout=0.5) as client:
+        client.execute("INSERT INTO t DEFAULT VALUES")
+    assert proxy.probes > 0
+
+    proxy.is_frozen = False
+    proxy.requests.clear()
+    assert count(connect(url)) == 1
+    assert not proxy.requests
+
+
+def test_a_slow_node_is_not_taken_for_frozen(proxy, node, connect, db, monkeypatch):
+    monkeypatch.setattr("syncline.transport._PROBE_AFTER_SECONDS", 0.05)
+    proxy.break_next("INSERT", Fault.ANSWER_LATE)
+    connect(f"{proxy.url},{node.url}", connect_timeout=PATIENCE).executescript("INSERT INTO t DEFAULT VALUES")
+    assert count(db) == 1
+
+
+def test_a_silent_node_is_tried_last_and_then_forgotten(proxy, node, own_node, connect, monkeypatch):
+    address = Address(False, "127.0.0.1", proxy.port, "")
+    silence.remember(address)
+    assert count(connect(f"{proxy.url},{own_node.url}")) == 0
+
+    proxy.requests.clear()
+    monkeypatch.setattr(silence, "_REMEMBER_SECONDS", 0)
+    silence.remember(address)
+    count(connect(f"{proxy.url},{node.url}"))
+    assert proxy.requests
 
 
 def test_a_new_session_asks_for_the_last_write(proxy, connect):

@@ -1,4 +1,4 @@
-"""What SQLAlchemy's own suite does not cover: URLs, and Alembic's batch mode on a parent table."""
+"""What SQLAlchemy's own suite does not cover: URLs, and Alembic's rebuilds of a parent table."""
 
 import textwrap
 
@@ -90,6 +90,59 @@ def test_a_rebuild_that_would_cascade_is_refused(engine, url, db):
         connection.exec_driver_sql("BEGIN")
         rebuild_parent(connection)
     assert_rebuilt_with_children(db)
+
+
+def rebuild_parent_by_hand(op):
+    op.execute("CREATE TABLE copy (id INTEGER PRIMARY KEY, name TEXT)")
+    op.execute("INSERT INTO copy SELECT id, name FROM parent")
+    op.drop_table("parent")
+    op.rename_table("copy", "parent")
+
+
+def test_a_rebuild_by_hand_that_would_cascade_is_refused(engine, db):
+    with pytest.raises(sa.exc.OperationalError, match="foreign_keys=off"), engine.begin() as connection:
+        connection.exec_driver_sql("UPDATE parent SET name = 'a'")
+        rebuild_parent_by_hand(Operations(MigrationContext.configure(connection)))
+
+    with engine.begin() as connection, Operations.context(MigrationContext.configure(connection)) as op:
+        rebuild_parent_by_hand(op)
+    assert_rebuilt_with_children(db)
+
+
+@pytest.mark.parametrize(
+    "drop",
+    [
+        "drop table PARENT;",
+        'DROP TABLE IF EXISTS "main"."parent"',
+        "DROP TABLE[parent]",
+        "DROP TABLE 'parent'",
+        "-- why\n/* a */ DROP /* b */ TABLE main . `parent` -- c",
+        'DROP TABLE "a ""b"""',
+    ],
+)
+def test_no_spelling_of_a_drop_cascades(engine, db, drop):
+    db.executescript("""
+        CREATE TABLE [a "b"] (id INTEGER PRIMARY KEY);
+        CREATE TABLE other (a REFERENCES [a "b"] ON DELETE SET NULL);
+    """)
+    with engine.begin() as connection, Operations.context(MigrationContext.configure(connection)) as op:
+        connection.connection.execute("BEGIN")
+        with pytest.raises(sa.exc.OperationalError) as raised:
+            op.get_bind().exec_driver_sql(drop)
+        assert raised.value.orig.code == "CASCADE_REFUSED"
+
+    with engine.begin() as connection:
+        Operations(MigrationContext.configure(connection)).execute(drop)
+    assert db.execute("SELECT * FROM child").fetchall() == [(1,)]
+
+
+def test_other_drops_are_not_refused(engine, db):
+    db.execute("CREATE TABLE tree (id INTEGER PRIMARY KEY, up REFERENCES tree ON DELETE CASCADE)")
+    with engine.begin() as connection:
+        connection.exec_driver_sql("BEGIN")
+        Operations(MigrationContext.configure(connection)).drop_table("tree")
+        connection.exec_driver_sql("DROP TABLE parent")
+    assert db.execute("SELECT * FROM child").fetchall() == []
 
 
 def test_the_url_names_further_nodes_and_options(own_node, proxy):

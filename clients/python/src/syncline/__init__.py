@@ -11,7 +11,7 @@ A statement passes through these modules, from the top down:
     connection, cursor   the DB-API, with `row` and `adapters`
     executor             the transaction rules of `sqlite3`, with `statement` and `encode`
     session              the state at the node, and what is repeated when it is lost
-    nodes                the addresses and failover, with `decode`
+    nodes                the addresses and failover, with `silence` and `decode`
     transport            HTTP
 
 `syncline.sqlalchemy` and `syncline.django` build on this interface.

@@ -245,7 +245,7 @@ def connect(
         acknowledge: `memory`, `disk`, `followers(N)`, `quorum` or `all`. The default is the database's.
         foreign_keys: Whether foreign keys are enforced. The default is the database's.
         timeout: Seconds that the node waits for a busy database or for followers. The default is the node's.
-        connect_timeout: Seconds to connect to one node (5).
+        connect_timeout: Seconds to connect to one node, or for a silent node to answer a probe (5).
         response_timeout: Seconds that a node may stay silent (60), beyond `timeout`. Schema changes get 11 minutes.
         failover_timeout: Seconds after a request's first failure in which the driver tries the nodes again (30).
     """

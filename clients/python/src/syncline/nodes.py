@@ -6,10 +6,10 @@ import ssl
 import time
 from typing import NamedTuple
 
-from . import decode
+from . import decode, silence
 from .errors import Error, ProgrammingError, from_json, make_error
 from .options import Options
-from .transport import HttpConnection, Response
+from .transport import HttpConnection, Response, is_silence
 
 PIPELINE = "/v3/pipeline"
 CURSOR = "/v3/cursor"
@@ -87,6 +87,13 @@ class Nodes:
         self.disconnect()
         self._index = (self._index + 1) % len(self._options.addresses)
 
+    def avoid_silent_node(self) -> None:
+        """Moves on if any connection has found the current node silent. The caller must have no session there."""
+        index = silence.choose(self._options.addresses, self._index)
+        if index != self._index:
+            self.disconnect()
+            self._index = index
+
     def post(self, route: str, headers: str, body: bytes, timeout: float) -> Reply:
         """Raises NodeFailure, or an Error if the node refused the whole request."""
         http = self._connect()
@@ -97,6 +104,7 @@ class Nodes:
             answer = decode.cursor(response.body) if route == CURSOR else decode.pipeline(response.body)
         except OSError as cause:
             self.disconnect()
+            self._remember_silence(cause)
             raise NodeFailure(self._unreachable("did not answer", cause), may_have_run=True) from cause
         except (ValueError, LookupError, TypeError) as cause:
             self.disconnect()
@@ -113,12 +121,19 @@ class Nodes:
             return self._http
         self.disconnect()
         address = self._options.addresses[self._index]
+        # Without another node to go to, giving up early gains nothing.
+        probes = len(self._options.addresses) > 1
         try:
-            self._http = HttpConnection(address, self._tls, self._options.connect_timeout)
+            self._http = HttpConnection(address, self._tls, self._options.connect_timeout, probes)
         except OSError as cause:
+            self._remember_silence(cause)
             raise NodeFailure(self._unreachable("cannot be reached", cause), may_have_run=False) from cause
         self.has_connected = True
         return self._http
+
+    def _remember_silence(self, cause: OSError) -> None:
+        if is_silence(cause):
+            silence.remember(self._options.addresses[self._index])
 
     def _refusal(self, response: Response) -> Exception:
         body = b"".join(response.body)

@@ -159,6 +159,8 @@ class Session:
     def _run_with_failover(self, request: Request, key: str | None = None) -> Answer:
         if key is None and request.repeat is Repeat.UNDER_KEY:
             key = _new_key()
+        if self._baton is None:
+            self._nodes.avoid_silent_node()
         failover = None
         while True:
             try:

@@ -1,15 +1,17 @@
-"""Keeps Alembic's batch mode from deleting child rows.
+"""Keeps Alembic's migrations from deleting child rows.
 
 `batch_alter_table` copies a table to `_alembic_tmp_NAME`, drops the original, and renames the copy. With foreign keys
 on, that DROP deletes every ON DELETE CASCADE child. Alembic relies on SQLite's default, which is off. A node's is on.
 
 `PRAGMA foreign_keys` has no effect in a transaction, and the copy opens one. So the connection switches foreign keys
 off before the first statement of a migration, or else before it creates the copy, and on again afterwards. If a
-transaction is open by then, it refuses to create the copy of a table whose children are at risk.
+transaction is open by then, it refuses to create the copy of a table whose children are at risk. A migration may also
+rebuild a table by hand, so each DROP TABLE of Alembic's gets the same treatment.
 """
 
 import re
 import sys
+import traceback
 from typing import Any
 
 from ..connection import Connection
@@ -18,14 +20,23 @@ from ..errors import make_error
 _CREATE_COPY = re.compile(r'\s*CREATE TABLE (?:"?main"?\.)?(?:"(_alembic_tmp_(?:[^"]|"")*)"|(_alembic_tmp_[^\s(]*))')
 _END_OF_COPY = re.compile(r'\s*(?:ALTER|DROP) TABLE (?:"?main"?\.)?"?_alembic_tmp_')
 
-# Alembic cuts the copy's name to 50 characters.
+_GAP = r"(?:[\s;\ufeff]|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
+_NAME = r"""(?:"(?:[^"]|"")*"|'(?:[^']|'')*'|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$\x80-\U0010ffff]+)"""
+_DROP_TABLE = re.compile(
+    rf"{_GAP}DROP\b{_GAP}TABLE\b{_GAP}(?:IF\b{_GAP}EXISTS\b{_GAP})?(?:{_NAME}{_GAP}\.{_GAP})?({_NAME})", re.IGNORECASE
+)
+
 _CHILDREN_AT_RISK = """
     SELECT child.name, key."table"
     FROM sqlite_master AS child, pragma_foreign_key_list(child.name) AS key
     WHERE child.type = 'table'
-        AND substr('_alembic_tmp_' || key."table", 1, 50) = ? COLLATE NOCASE
         AND key.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT')
 """
+# Alembic cuts the copy's name to 50 characters.
+_AT_RISK_BY_COPY = _CHILDREN_AT_RISK + """AND substr('_alembic_tmp_' || key."table", 1, 50) = ? COLLATE NOCASE"""
+_AT_RISK_BY_DROP = (
+    _CHILDREN_AT_RISK + """AND key."table" = ? COLLATE NOCASE AND child.name <> key."table" COLLATE NOCASE"""
+)
 
 
 class MigratingConnection(Connection):
@@ -40,12 +51,15 @@ class MigratingConnection(Connection):
     def prepare_for(self, sql: str, context: Any) -> None:
         """Runs before each of SQLAlchemy's statements."""
         if copy := _CREATE_COPY.match(sql):
-            self._begin_copy(copy[2] or copy[1].replace('""', '"'))
-        elif self._is_copying:
-            self._is_copying = not _END_OF_COPY.match(sql)
-        elif self.in_transaction:
+            self._protect_children(_AT_RISK_BY_COPY, copy[2] or copy[1].replace('""', '"'))
+            self._is_copying = True
+        elif self._is_copying and _END_OF_COPY.match(sql):
+            self._is_copying = False
+        elif (drop := _DROP_TABLE.match(sql)) and (_is_migration(context) or _is_called_by_alembic()):
+            self._protect_children(_AT_RISK_BY_DROP, _unquote(drop[1]))
+        elif self._is_copying or self.in_transaction:
             return
-        elif context is not None and context.root_connection is _alembic_connection():
+        elif _is_migration(context):
             if not self._is_migrating:
                 self._suspend_keys()
         else:
@@ -59,15 +73,16 @@ class MigratingConnection(Connection):
         self._is_migrating = False
         self._is_copying = False
 
-    def _begin_copy(self, name: str) -> None:
+    def _protect_children(self, at_risk: str, name: str) -> None:
         if not self.in_transaction:
             self._suspend_keys()
         elif self._enforces_keys():
-            for child, parent in self.cursor().execute(_CHILDREN_AT_RISK, (name,)):
-                message = f"rebuilding {parent} would delete or change the rows of {child}: foreign keys are on"
-                hint = "add ?foreign_keys=off to the URL of migrations, or commit before batch_alter_table"
+            for child, parent in self.cursor().execute(at_risk, (name,)):
+                message = (
+                    f"dropping or rebuilding {parent} would delete or change the rows of {child}: foreign keys are on"
+                )
+                hint = "add ?foreign_keys=off to the URL of migrations, or commit before this step"
                 raise make_error("CASCADE_REFUSED", message, hint)
-        self._is_copying = True
 
     def _suspend_keys(self) -> None:
         if self._enforces_keys():
@@ -77,6 +92,24 @@ class MigratingConnection(Connection):
 
     def _enforces_keys(self) -> bool:
         return bool(self.execute("PRAGMA foreign_keys").fetchone()[0])
+
+
+def _unquote(name: str) -> str:
+    quote = name[0]
+    if quote == "[":
+        return name[1:-1]
+    if quote in "\"'`":
+        return name[1:-1].replace(quote * 2, quote)
+    return name
+
+
+def _is_migration(context: Any) -> bool:
+    return context is not None and context.root_connection is _alembic_connection()
+
+
+def _is_called_by_alembic() -> bool:
+    """An `Operations` object that the application made itself shows only on the stack."""
+    return any(frame.f_globals.get("__name__", "").startswith("alembic.") for frame, _ in traceback.walk_stack(None))
 
 
 def _alembic_connection() -> object:
