@@ -36,7 +36,7 @@ impl Catalogue {
 
     pub fn carry_out(&mut self, step: &SchemaStep) -> Result<()> {
         apply_schema::apply(self.db, &self.authorizer, step)?;
-        let after = Schema::load(self.db)?;
+        let after = self.schema.load_again(self.db)?;
         let before = std::mem::replace(&mut self.schema, after);
         apply_schema::check_outcome(step, &before, &self.schema)
     }

@@ -24,7 +24,7 @@ pub(super) mod layout;
 pub(super) mod new_functions;
 pub(super) mod sequences;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use self::keys::key_kind;
 use super::client::text::{has_prefix, has_word, names};
@@ -185,13 +185,26 @@ pub(crate) struct Schema {
 
 impl Schema {
     pub fn load(db: Db) -> Result<Schema> {
+        Schema::default().load_again(db)
+    }
+
+    /// Takes over the shapes of the tables whose text is unchanged. Asking SQLite for all would make each statement of a
+    /// migration cost the square of the number of tables.
+    pub fn load_again(&self, db: Db) -> Result<Schema> {
         let (entries, ours) = all_entries(db)?;
         let has_virtual = entries.iter().any(SchemaEntry::is_virtual);
         let replicates_rowids = entries.iter().any(|entry| entry.object.name == ROWIDS_TABLE);
+        let mut known: HashSet<&str> = HashSet::new();
+        if replicates_rowids == self.replicates_rowids() {
+            known.extend(self.entries.iter().map(|entry| entry.object.sql.as_str()));
+        }
         let mut shapes = HashMap::new();
         for entry in &entries {
             if entry.object.kind == ObjectKind::Table && !entry.is_virtual() {
-                let shape = shape(db, &entry.object, replicates_rowids)?;
+                let shape = match self.shapes.get(&entry.object.name) {
+                    Some(kept) if known.contains(entry.object.sql.as_str()) => kept.clone(),
+                    _ => shape(db, &entry.object, replicates_rowids)?,
+                };
                 shapes.insert(entry.object.name.clone(), shape);
             }
         }
@@ -275,7 +288,7 @@ pub(crate) fn shape(db: Db, table: &Object, replicates_rowids: bool) -> Result<T
             hidden: row.i64(4) as u32,
         })
     })?;
-    let sql = "SELECT wr, strict FROM pragma_table_list WHERE schema = 'main' AND name = ?1";
+    let sql = "SELECT wr, strict FROM pragma_table_list(?1) WHERE schema = 'main'";
     let flags = db.query_row(sql, &[name], |row| Ok((row.i64(0) != 0, row.i64(1) != 0)))?;
     let (without_rowid, strict) = flags.unwrap_or_default();
     let key = key_kind(db, &table.name, &columns, without_rowid)?;

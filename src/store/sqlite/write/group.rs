@@ -25,7 +25,7 @@ use crate::store::sqlite::capture::{CaptureMark, CaptureMode};
 use crate::store::sqlite::meta::log;
 use crate::store::sqlite::meta::state::{self, int};
 use crate::store::sqlite::schema::sequences::Sequences;
-use crate::store::sqlite::schema::{SETTINGS, Schema, cookie, settings};
+use crate::store::sqlite::schema::{SETTINGS, cookie, settings};
 
 /// The open transaction.
 pub(crate) struct OpenGroup {
@@ -238,7 +238,7 @@ impl SqliteStore {
     }
 
     pub(crate) fn reload_schema(&mut self) -> Result<()> {
-        self.schema = Schema::load(self.db)?;
+        self.schema = self.schema.load_again(self.db)?;
         self.schema_changed();
         Ok(())
     }

@@ -24,7 +24,8 @@ impl SqliteStore {
         altered: bool,
         deadline: Option<Instant>,
     ) -> Result<()> {
-        let (before, after) = (&self.schema, Schema::load(self.db)?);
+        let before = &self.schema;
+        let after = before.load_again(self.db)?;
         let mut steps = schema::difference(&before.entries, &after.entries, altered);
         for step in &mut steps {
             name_dropped_column(step, before, &after);
