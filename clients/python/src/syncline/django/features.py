@@ -17,7 +17,7 @@ class DatabaseFeatures(sqlite.DatabaseFeatures):
     # Django's probe for this would begin a transaction, and so wait for the writer.
     supports_json_field = True
 
-    # This only sizes batches. A node takes 32,766 parameters, but so many can exceed `limits.request`.
+    # This only sizes batches. A node takes 250,000 parameters, but so many can exceed `limits.request`.
     max_query_params = 999
     can_clone_databases = False
 
