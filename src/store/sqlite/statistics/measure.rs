@@ -81,8 +81,8 @@ pub(super) fn measure(db: Db, table: &str) -> Result<Vec<Entry>> {
     })?;
     for (index, known_as, definition) in indexes {
         let (terms, condition) = index_parts(&definition);
-        // A line break ends a comment.
-        let source = format!("main.{} INDEXED BY {} {condition}\n", quoted(table), quoted(&index));
+        // SQLite finds the index by itself, and refuses INDEXED BY for some conditions. A line break ends a comment.
+        let source = format!("main.{} {condition}\n", quoted(table));
         let rows = if condition.is_empty() { table_rows } else { count(db, &source)? };
         if rows == 0 {
             continue;
@@ -138,6 +138,8 @@ mod tests {
             , g);
         CREATE INDEX partial ON t (b, id) WHERE a > 20 AND b <> ')' -- the end
         ;
+        CREATE INDEX always ON t (a) WHERE 1;
+        CREATE INDEX alike ON t (lower(b)) WHERE b LIKE 'a%';
         CREATE TABLE w (a, b, c, PRIMARY KEY (a, b)) WITHOUT ROWID;
         CREATE INDEX of_w ON w (c);
         INSERT INTO t SELECT value, iif(value < 300, NULL, value % 41), char(65 + value % 5 + 32 * (value % 2), 48 + value % 3),
@@ -163,6 +165,6 @@ mod tests {
             })
         });
         assert_eq!(ours, theirs.unwrap());
-        assert_eq!(ours.len(), 7);
+        assert_eq!(ours.len(), 9);
     }
 }

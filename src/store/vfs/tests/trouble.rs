@@ -83,8 +83,8 @@ fn a_fault_strikes_the_nth_call_on_its_file_once_or_for_ever() {
         ..fault(FaultOn::Write, FaultError::Io)
     };
     disk.fail(Fault { file: Some("-journal".into()), ..on_wal(1, Times::Forever) });
-    // Each commit writes one frame.
-    disk.fail(on_wal(2, Times::Once));
+    // The log's header, and then a frame for each commit.
+    disk.fail(on_wal(3, Times::Once));
     connection.execute_batch("INSERT INTO t VALUES (2)").unwrap();
     assert_eq!(failure(&connection, "INSERT INTO t VALUES (3)"), ffi::SQLITE_IOERR_WRITE);
     connection.execute_batch("INSERT INTO t VALUES (3)").unwrap();
