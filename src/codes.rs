@@ -521,6 +521,18 @@ codes! {
     IMPORT_VIRTUAL_TABLE, retry: No,
         "the table is virtual, and its content belongs to its module",
         "leave it out with --exclude, and create and fill it on the node";
+    INIT_CERTIFICATE, retry: No,
+        "a certificate cannot be made, or would outlive its authority",
+        "check the host names in nodes.toml, or give fewer --days";
+    INIT_EXISTS, retry: No,
+        "init would overwrite a file or a node's folder",
+        "choose another folder with --out; --add adds a node, and --renew renews the certificates";
+    INIT_FOLDER, retry: No,
+        "the folder of init cannot be written, or a file in it is missing or damaged",
+        "SYNCLINE_DIR, --out and --dir name the whole folder that `syncline init` wrote";
+    INIT_NODES, retry: No,
+        "a name, address, port or zone cannot be used, or the number of nodes is wrong",
+        "give one node, or three or more, each as NAME=https://HOST:PORT";
     INTERNAL, retry: Unknown,
         "Syncline met a bug of its own",
         "the log has the details; please report it";

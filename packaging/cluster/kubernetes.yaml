@@ -1,8 +1,5 @@
-# A cluster of three nodes; docs/cluster.md says how to start it. Replace the image with the one that you have pushed,
-# and create the Secret `syncline` first.
-#
-# Every request needs a token. Tokens cross the pod network in the clear: if that network does not encrypt, set up TLS
-# (docs/security.md).
+# A cluster of three nodes with TLS and tokens; docs/init.md says how to start it. Replace the image with the one that you
+# have pushed. The Secret `syncline` comes from `syncline init --kubernetes`, and has each pod's configuration.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: syncline}
@@ -34,41 +31,20 @@ spec:
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
-          # node.name is the host name, which is the pod's.
+          args: [serve, -c, /etc/syncline/secret/$(POD).toml]
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - {name: SYNCLINE__NODE__LISTEN, value: "0.0.0.0:8080"}
-            - {name: SYNCLINE__NODE__ADMIN_LISTEN, value: "0.0.0.0:8079"}
-            # Change cluster.local if your cluster has another domain.
-            - name: SYNCLINE__NODE__HOSTS
-              value: >-
-                syncline,
-                syncline.$(NAMESPACE),
-                syncline.$(NAMESPACE).svc,
-                syncline.$(NAMESPACE).svc.cluster.local,
-                $(POD).syncline-peers.$(NAMESPACE),
-                $(POD).syncline-peers.$(NAMESPACE).svc,
-                $(POD).syncline-peers.$(NAMESPACE).svc.cluster.local
-            - {name: SYNCLINE__AUTH__MODE, value: tokens}
-            - {name: SYNCLINE__AUTH__TOKENS_FILE, value: /etc/syncline/secret/tokens}
-            - {name: SYNCLINE__AUTH__NODE_TOKEN_FILE, value: /etc/syncline/secret/node-token}
-            # For the readiness probe, and for `kubectl exec`.
-            - {name: SYNCLINE_TOKEN_FILE, value: /etc/syncline/secret/node-token}
-            - {name: SYNCLINE__TLS__MODE, value: external}
-            - {name: SYNCLINE__DATABASES__MAIN__PRESET, value: quorum}
-            - name: SYNCLINE__CLUSTER__MEMBERS
-              value: >-
-                syncline-0=http://syncline-0.syncline-peers:8080,
-                syncline-1=http://syncline-1.syncline-peers:8080,
-                syncline-2=http://syncline-2.syncline-peers:8080
+            - {name: SYNCLINE__NODE__DATA_DIR, value: /var/lib/syncline}
+            - {name: SYNCLINE__TLS__CERT, value: /etc/syncline/secret/$(POD).crt}
+            - {name: SYNCLINE__TLS__KEY, value: /etc/syncline/secret/$(POD).key}
+            # For the readiness probe.
+            - {name: SYNCLINE_TOKEN_FILE, value: /etc/syncline/secret/node.token}
           ports:
             - {name: http, containerPort: 8080}
             - {name: admin, containerPort: 8079}
           livenessProbe:
-            httpGet: {path: /health, port: http}
+            httpGet: {path: /health, port: http, scheme: HTTPS}
           # It asks for /ready?max_stale=10s with a token, which httpGet cannot take from a Secret.
           readinessProbe:
             exec:
@@ -80,7 +56,7 @@ spec:
             - {name: secret, mountPath: /etc/syncline/secret, readOnly: true}
       volumes:
         - name: secret
-          secret: {secretName: syncline}
+          secret: {secretName: syncline, defaultMode: 288}   # 0440: root and fsGroup
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
@@ -99,7 +75,7 @@ spec:
   ports:
     - {name: http, port: 8080}
 ---
-# Clients use http://syncline:8080, or from another namespace http://syncline.NAMESPACE:8080.
+# Clients use https://syncline:8080, or from another namespace https://syncline.NAMESPACE:8080.
 apiVersion: v1
 kind: Service
 metadata: {name: syncline}

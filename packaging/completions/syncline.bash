@@ -64,6 +64,9 @@ _syncline() {
             syncline,import)
                 cmd="syncline__subcmd__import"
                 ;;
+            syncline,init)
+                cmd="syncline__subcmd__init"
+                ;;
             syncline,lock)
                 cmd="syncline__subcmd__lock"
                 ;;
@@ -289,6 +292,9 @@ _syncline() {
             syncline__subcmd__help,import)
                 cmd="syncline__subcmd__help__subcmd__import"
                 ;;
+            syncline__subcmd__help,init)
+                cmd="syncline__subcmd__help__subcmd__init"
+                ;;
             syncline__subcmd__help,lock)
                 cmd="syncline__subcmd__help__subcmd__lock"
                 ;;
@@ -416,7 +422,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1502,7 +1508,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore help"
+            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1991,6 +1997,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__init)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__lock)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -2239,6 +2259,48 @@ _syncline() {
                     return 0
                     ;;
                 --batch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__init)
+            opts="-h --node --out --add --renew --host --zone --admin-port --days --compose --kubernetes --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --node)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --out)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --host)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --zone)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --admin-port)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --days)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --kubernetes)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2534,7 +2596,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__token__subcmd__create)
-            opts="-c -h --scope --expires --file --config --help"
+            opts="-c -h --scope --expires --file --config --dir --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2557,6 +2619,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --dir)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2638,7 +2704,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__token__subcmd__list)
-            opts="-c -h --file --config --json --help"
+            opts="-c -h --file --config --dir --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2653,6 +2719,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --dir)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2664,7 +2734,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__token__subcmd__revoke)
-            opts="-c -h --file --config --help"
+            opts="-c -h --file --config --dir --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2679,6 +2749,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --dir)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

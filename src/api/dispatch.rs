@@ -126,6 +126,9 @@ async fn handle(
         RouteLookup::WrongMethod(method) => {
             Err(unsupported_protocol(&head).unwrap_or_else(|| wrong_method(&head, method)))
         }
+        RouteLookup::NotFound if routes::is_admin_only(&head.method, uri.path()) => {
+            Err(needs_admin_address(uri.path()))
+        }
         RouteLookup::NotFound => Err(no_route(&head)),
     }
 }
@@ -272,6 +275,13 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         }
         Route::Query => admin::query(node, database()?, call).await,
     }
+}
+
+fn needs_admin_address(path: &str) -> Error {
+    let message = format!("this is the node's client address, and {path} is at its admin address");
+    Error::invalid(codes::NOT_FOUND, message).hint(
+        "use the address in node.admin_listen (port 8079 by default), or set SYNCLINE_DIR to the folder of `syncline init`",
+    )
 }
 
 fn wrong_method(head: &Parts, method: Method) -> Error {

@@ -70,6 +70,7 @@ pub use auth::tokens::{Entry, Tokens, hash_of};
 pub use gateway::{Gateway, Opener};
 pub use http::limits::HttpLimits;
 pub(crate) use http::open_files::raised_limit;
+pub(crate) use http::routes::is_admin_only;
 pub use http::routes::routes;
 pub use http::tls::Tls;
 pub use metrics::{metrics_reference, record_metrics};

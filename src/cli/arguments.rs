@@ -8,7 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::comparison::duration;
 use super::exit::Failure;
 use crate::client::{Client, Endpoint};
-use crate::endpoint::http::Login;
+use crate::endpoint::http::Credentials;
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {
@@ -43,7 +43,8 @@ pub enum DemoPreset {
 
 #[derive(Debug, Args, Default)]
 pub struct ServeArgs {
-    /// The configuration; without it: one database `main`, a writer on `sqlite:main.db`.
+    /// The configuration, or its folder. Without it: the one that `init` wrote into the working directory, or else one
+    /// database `main`, a writer on `sqlite:main.db`.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Where the node keeps its own files.
@@ -93,8 +94,11 @@ pub struct NodeArgs {
 impl NodeArgs {
     /// A client of this node.
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
-        let login = Login::from_environment()?;
-        Ok(Client::new(Endpoint::parse(&self.url)?, timeout)?.with_token(login.token))
+        let endpoint = Endpoint::parse(&self.url)?;
+        let credentials = Credentials::for_urls(&[&endpoint.base])?;
+        let admin = credentials.admin_of(&endpoint.base);
+        let client = Client::trusting(endpoint, timeout, credentials.ca())?;
+        Ok(client.with_admin(admin).with_token(credentials.login.token))
     }
 }
 

@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, diff, end, forward, gateway, help, import, lock, sync,
-    token,
+    arguments, backup, cluster, conflicts, diff, end, forward, gateway, help, import, init, lock,
+    sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -75,6 +75,8 @@ pub enum Command {
     Backup(backup::BackupArgs),
     /// Brings back any moment of a backup, as a file or in a running database.
     Restore(backup::RestoreArgs),
+    /// Writes the configurations, certificates and tokens of a cluster.
+    Init(init::InitArgs),
 }
 
 #[cfg(test)]

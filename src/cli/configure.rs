@@ -1,6 +1,6 @@
 //! `config check` and `config show`; and where every command gets its configuration from.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
@@ -8,6 +8,7 @@ use super::output::{note, print, print_line};
 use crate::codes;
 use crate::config::{Config, Database, Flag, Problems, Sources};
 use crate::engine::Role;
+use crate::net::cluster_folder::CONFIG;
 
 /// Checks or shows a configuration.
 pub fn run(arguments: &ConfigArgs) -> Outcome {
@@ -54,7 +55,26 @@ pub fn role_name(db: &Database) -> &'static str {
 
 /// Reads a node's configuration: the file, this process's environment, the flags.
 pub fn load(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {
-    load_by(file, flags, Config::load)
+    load_by(locate(file).as_deref(), flags, Config::load)
+}
+
+/// A folder stands for its `syncline.toml`. The one in the working directory counts without `-c` only if it has
+/// `node.relative_to = "file"`, as `init` writes it: an unrelated file of this name must not change a node that runs on flags.
+fn locate(given: Option<&Path>) -> Option<PathBuf> {
+    match given {
+        Some(folder) if folder.is_dir() => Some(folder.join(CONFIG)),
+        Some(file) => Some(file.to_owned()),
+        None => {
+            let text = std::fs::read_to_string(CONFIG).ok()?;
+            has_relative_to(&text).then(|| CONFIG.into())
+        }
+    }
+}
+
+/// It reads lines and not TOML, so that a file with a syntax error is reported and not skipped.
+fn has_relative_to(text: &str) -> bool {
+    let mut settings = text.lines().filter_map(|line| line.split_once('='));
+    settings.any(|(key, value)| key.trim() == "relative_to" && !value.contains("working-directory"))
 }
 
 pub fn load_gateway(file: Option<&Path>, flags: Vec<Flag>) -> Result<Config, Failure> {

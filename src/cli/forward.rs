@@ -16,14 +16,12 @@ use crate::background::{Background, StopGuard};
 use crate::change::Position;
 use crate::codes;
 use crate::config::server_place;
-use crate::endpoint::http::Login;
+use crate::endpoint::http::Credentials;
 use crate::engine::{
     BackingPlace, Heartbeat, LogForwarder, LogOrigin, NodeOrigin, ReportReader, backing_log,
 };
-use crate::net::Peers;
 use crate::net::http::Target;
 use crate::queue::{self, Topic, TopicKind};
-use crate::reloading::SecretFile;
 use crate::transport::link::Link;
 
 const RETRY: Duration = Duration::from_millis(200);
@@ -58,16 +56,15 @@ pub fn run(arguments: &ForwardArgs) -> Outcome {
 
 fn start(arguments: &ForwardArgs) -> Outcome {
     let (broker, from) = (queue::broker(&arguments.to)?, arguments.from.as_str());
-    let is_node = from.starts_with("http://") || from.starts_with("https://");
-    let target = is_node.then(|| Target::read(from)).transpose().map_err(bad_source)?;
+    let target = is_node(from).then(|| Target::read(from)).transpose().map_err(bad_source)?;
     let database = target
         .as_ref()
         .and_then(|it| it.path.strip_prefix('/'))
         .unwrap_or(&arguments.database)
         .to_owned();
-    let token_file = Login::token_file().map(SecretFile::at);
     let ca = target.as_ref().and_then(|it| it.ca.clone());
-    let peers = Peers::with_token_file(Login::from_environment()?.token, token_file, ca);
+    let nodes: Vec<&str> = [from, &arguments.to].into_iter().filter(|url| is_node(url)).collect();
+    let peers = Credentials::for_urls(&nodes)?.into_peers(ca);
     let node = target.map(|it| {
         NodeOrigin::new(Link::new(&database, &peers, None), it.origin(), arguments.name.clone())
     });
@@ -87,6 +84,11 @@ fn start(arguments: &ForwardArgs) -> Outcome {
     let reports = ReportReader::new(broker.clone(), topic.clone(), heartbeat);
     let (_thread, resends) = collect_reports(reports, node)?;
     forward(LogForwarder::new(origin, broker, topic, heartbeat), &resends)
+}
+
+fn is_node(url: &str) -> bool {
+    let scheme = url.split("://").next().unwrap_or_default();
+    url.contains("://") && ["http", "https"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
 }
 
 fn bad_source(why: &str) -> Failure {

@@ -26,6 +26,7 @@ mod gateway;
 mod held;
 mod help;
 mod import;
+mod init;
 mod lock;
 mod log;
 mod output;
@@ -52,6 +53,7 @@ pub fn run(command: Command) -> Outcome {
     let _ = rustls::crypto::ring::default_provider().install_default();
     match command {
         Command::Demo(arguments) => demo::run(&arguments),
+        Command::Init(arguments) => init::run(&arguments),
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Shell(arguments) => shell::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),

@@ -41,6 +41,7 @@ const HEAD: &str = "# Command line
 A URL is `http://HOST:PORT`, or `http://HOST:PORT/DATABASE`. `shell` and `health` take the address
 that clients use (`listen`), the others the one for operators (`admin_listen`). The environment
 variable `SYNCLINE_URL` stands in for it; `SYNCLINE_TOKEN` holds a token, or `SYNCLINE_TOKEN_FILE` names its file: no argument does.
+`SYNCLINE_DIR` names [the folder of `init`](../init.md#run-commands), which has the token, the authority and the admin addresses.
 `adopt` and `release` take a PostgreSQL URL, or find it in `SYNCLINE_BACKING`.
 
 | exit code | says |

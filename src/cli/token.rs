@@ -15,6 +15,7 @@ use crate::api::{Entry, Grants, TokenFile, check_name, hash_of};
 use crate::change::{Clock, SystemClock, Timestamp, hex};
 use crate::codes;
 use crate::config::{Auth, units};
+use crate::net::cluster_folder::{ClusterFolder, TOKENS, node_file, unusable};
 
 #[derive(Debug, Args)]
 pub struct TokenArgs {
@@ -58,7 +59,7 @@ pub enum TokenAction {
 
 /// Where the tokens are.
 #[derive(Debug, Args)]
-#[group(required = true, multiple = false)]
+#[group(multiple = false)]
 pub struct TokenFileArgs {
     /// The file of tokens.
     #[arg(long, value_name = "FILE")]
@@ -66,6 +67,9 @@ pub struct TokenFileArgs {
     /// The configuration whose auth.tokens_file it is.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// The folder of `init`, for the files of all its nodes. Default: SYNCLINE_DIR.
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
 }
 
 fn grants(text: &str) -> Result<Grants, String> {
@@ -85,12 +89,16 @@ fn expiry(text: &str) -> Result<Timestamp, String> {
 }
 
 impl TokenFileArgs {
-    fn path(&self) -> Result<PathBuf, Failure> {
+    /// Never empty.
+    fn paths(&self) -> Result<Vec<PathBuf>, Failure> {
         if let Some(file) = &self.file {
-            return Ok(file.clone());
+            return Ok(vec![file.clone()]);
+        }
+        if self.config.is_none() {
+            return self.files_of_folder();
         }
         match configure::load(self.config.as_deref(), Vec::new())?.auth {
-            Auth::Tokens(file) => Ok(file),
+            Auth::Tokens(file) => Ok(vec![file]),
             _ => Err(Failure::new(
                 Exit::Usage,
                 codes::TOKENS_FILE,
@@ -98,6 +106,70 @@ impl TokenFileArgs {
                 "write auth.mode = \"tokens\" and auth.tokens_file, or name the file with --file",
             )),
         }
+    }
+
+    fn files_of_folder(&self) -> Result<Vec<PathBuf>, Failure> {
+        let folder = match &self.dir {
+            Some(dir) => Some(ClusterFolder::open(dir)?),
+            None => ClusterFolder::from_environment()?,
+        };
+        let Some(folder) = folder else {
+            let hint = "give --file, --config or --dir, or set SYNCLINE_DIR";
+            return Err(Failure::new(
+                Exit::Usage,
+                codes::TOKENS_FILE,
+                "no file of tokens is named",
+                hint,
+            ));
+        };
+        let mut files = Vec::new();
+        for node in folder.list.nodes.keys() {
+            let file = folder.path.join(node_file(node, TOKENS));
+            // A file that began empty here would revoke all other tokens at its node.
+            file.metadata().map_err(|error| unusable(&file, error))?;
+            files.push(file);
+        }
+        Ok(files)
+    }
+}
+
+fn listed(paths: &[PathBuf]) -> String {
+    paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Adds the token to all files, or to none.
+fn add_to_all(paths: &[PathBuf], entry: &Entry) -> Result<(), Failure> {
+    for (done, path) in paths.iter().enumerate() {
+        let Err(error) = TokenFile::at(path).add(entry) else { continue };
+        for earlier in &paths[..done] {
+            let _ = TokenFile::at(earlier).remove(&entry.name);
+        }
+        return Err(error.into());
+    }
+    Ok(())
+}
+
+/// Only some files may have the token, so that repeating the command completes one that failed.
+fn revoke(name: &str, place: &TokenFileArgs) -> Outcome {
+    let paths = place.paths()?;
+    let mut unknown = Vec::new();
+    for path in &paths {
+        match TokenFile::at(path).remove(name) {
+            Err(error) if error.code() == codes::TOKEN_UNKNOWN => unknown.push(error),
+            removed => removed?,
+        }
+    }
+    if unknown.len() == paths.len() {
+        return Err(unknown.remove(0).into());
+    }
+    note(format_args!("{name} is no longer in {}", listed(&paths)));
+    note_copies(&paths);
+    Ok(Exit::Yes)
+}
+
+fn note_copies(paths: &[PathBuf]) {
+    if paths.len() > 1 {
+        note("  hint: a node that runs from a copy of its folder needs the new file");
     }
 }
 
@@ -111,12 +183,7 @@ pub fn run(arguments: &TokenArgs) -> Outcome {
             create(Entry { name: name.clone(), grants, hash: [0; 32], expires: *expires }, place)
         }
         TokenAction::List { place, json } => list(place, *json),
-        TokenAction::Revoke { name, place } => {
-            let path = place.path()?;
-            TokenFile::at(&path).remove(name)?;
-            note(format_args!("{name} is no longer in {}", path.display()));
-            Ok(Exit::Yes)
-        }
+        TokenAction::Revoke { name, place } => revoke(name, place),
     }
 }
 
@@ -143,10 +210,10 @@ fn bad_name(name: &str) -> Failure {
 }
 
 fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
-    let path = place.path()?;
+    let paths = place.paths()?;
     let token = random()?;
     let entry = Entry { hash: hash_of(&token), ..entry };
-    TokenFile::at(&path).add(&entry)?;
+    add_to_all(&paths, &entry)?;
     // The token is already valid, so failing to print it is an error.
     print_line(&token)?;
     let until = entry.expires.map(|at| format!(", until {}", short(at))).unwrap_or_default();
@@ -154,13 +221,14 @@ fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
         "{} may {}{until}; its hash is in {}. The token above is not shown again.",
         entry.name,
         entry.grants,
-        path.display()
+        listed(&paths)
     ));
+    note_copies(&paths);
     Ok(Exit::Yes)
 }
 
 /// 256 random bits, with a prefix that secret scanners can recognize.
-fn random() -> Result<String, Failure> {
+pub(super) fn random() -> Result<String, Failure> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|e| {
         Failure::new(Exit::No, codes::RANDOM, &format!("the system gives no random bytes: {e}"), "")
@@ -169,7 +237,7 @@ fn random() -> Result<String, Failure> {
 }
 
 fn list(place: &TokenFileArgs, json: bool) -> Outcome {
-    let entries = TokenFile::at(&place.path()?).list()?;
+    let entries = TokenFile::at(&place.paths()?[0]).list()?;
     let now = SystemClock.now();
     if json {
         for entry in &entries {

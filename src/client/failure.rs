@@ -109,7 +109,7 @@ fn transport_hint(why: &str) -> &'static str {
             "the node's certificate is for other names than the one in this URL: use one of those"
         }
         () if says(&["invalid peer certificate"]) => {
-            "if the certificate is of a CA of your own, name that: SSL_CERT_FILE=ca.pem"
+            "if the certificate is of a CA of your own, name that: SSL_CERT_FILE=ca.pem. SYNCLINE_DIR names the folder of `syncline init`, for its nodes"
         }
         () if says(&[NOT_HTTP]) => TRY_HTTPS,
         () if says(&["InvalidContentType", "corrupt message"]) => {

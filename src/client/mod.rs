@@ -24,6 +24,7 @@ mod sql;
 mod transaction;
 
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +34,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
+use crate::api::is_admin_only;
 use crate::net::http_client::{self, HttpClient, HttpResponse, Lost, Timeout};
 use crate::net::{Peers, discreet};
 
@@ -103,23 +105,45 @@ pub struct Client {
     http: HttpClient,
     timeout: Duration,
     token: Option<String>,
+    /// The node's admin address, if `endpoint` is known to be its client address.
+    admin: Option<String>,
 }
 
 impl Client {
     /// A client of `endpoint` that waits at most `timeout` for a response.
     pub fn new(endpoint: Endpoint, timeout: Duration) -> Result<Client> {
-        Client::idling(endpoint, timeout, http_client::POOL_IDLE)
+        Client::trusting(endpoint, timeout, None)
     }
 
-    fn idling(endpoint: Endpoint, timeout: Duration, idle: Duration) -> Result<Client> {
-        let peers = Peers::default();
+    /// The same, but it trusts only the authorities in the file `ca`, if there is one.
+    pub(crate) fn trusting(
+        endpoint: Endpoint,
+        timeout: Duration,
+        ca: Option<PathBuf>,
+    ) -> Result<Client> {
+        Client::idling(endpoint, timeout, ca, http_client::POOL_IDLE)
+    }
+
+    fn idling(
+        endpoint: Endpoint,
+        timeout: Duration,
+        ca: Option<PathBuf>,
+        idle: Duration,
+    ) -> Result<Client> {
+        let peers = Peers::new(None, ca);
         if endpoint.base.starts_with("https:")
             && let Err(why) = peers.tls()
         {
             return Err(Failure::Unreachable { url: endpoint.base, why, perhaps_done: false });
         }
         let http = HttpClient::with_timeouts(peers, None, idle);
-        Ok(Client { endpoint, http, timeout, token: None })
+        Ok(Client { endpoint, http, timeout, token: None, admin: None })
+    }
+
+    /// Sends the requests that only `admin_listen` serves to this address.
+    pub(crate) fn with_admin(mut self, admin: Option<String>) -> Client {
+        self.admin = admin;
+        self
     }
 
     /// Sends `token` with each request.
@@ -193,9 +217,19 @@ impl Client {
     }
 
     async fn fetch(&self, method: &Method, url: &str, body: String) -> Result<(StatusCode, Bytes)> {
+        let admin_url = self.admin_url(method, url);
+        let url = admin_url.as_deref().unwrap_or(url);
         let lost = |lost| Failure::unreachable(method, url, lost);
         let response = self.start(method, url, body, self.timeout).await.map_err(lost)?;
         Ok((response.status, response.bytes().await.map_err(lost)?))
+    }
+
+    /// Where a request goes instead of `url`, if the client address does not serve it.
+    fn admin_url(&self, method: &Method, url: &str) -> Option<String> {
+        let admin = self.admin.as_ref()?;
+        let rest = url.strip_prefix(&self.endpoint.base)?;
+        let path = rest.split('?').next()?;
+        is_admin_only(method, path).then(|| format!("{admin}{rest}"))
     }
 
     async fn start(
@@ -359,7 +393,7 @@ mod tests {
                     });
                 }
             });
-            let client = Client::idling(endpoint, Duration::from_secs(5), idle).unwrap();
+            let client = Client::idling(endpoint, Duration::from_secs(5), None, idle).unwrap();
             client.health().await.unwrap();
             std::thread::sleep(Duration::from_millis(60));
             client.health().await.unwrap();

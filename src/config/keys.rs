@@ -94,6 +94,7 @@ declare_keys! {
     fn node(read) -> Node {
         [.name NODE_NAME] key("node.name", Text, None, "The node's name in status, receipts and leases. Default: the host name."),
         [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
+        [RELATIVE_TO] key("node.relative_to", Choice(&["working-directory", "file"]), Some("working-directory"), "Where the relative paths in this file start: keys whose value is a path, `KEY_file`, and a folder in `backup.to`. With `file`, its folder can be moved, and commands that run in that folder find a `syncline.toml` without `-c`."),
         [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
         [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a free port and logs it."),
         [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow`, `push_to` and `cluster.members` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader` or in a cluster."),

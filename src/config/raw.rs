@@ -129,6 +129,9 @@ impl RawConfig {
         let mut written = RawConfig::default();
         if let Some((name, text)) = &sources.file {
             written.add_file(name, text, problems);
+            if written.text(keys::RELATIVE_TO) == Some("file") {
+                written.anchor_paths(Path::new(name));
+            }
         }
         for (name, value) in &sources.environment {
             if let Some(rest) = name.strip_prefix("SYNCLINE__") {
@@ -235,6 +238,20 @@ impl RawConfig {
         }
     }
 
+    /// Makes the relative paths so far start from the folder of the configuration `file`.
+    fn anchor_paths(&mut self, file: &Path) {
+        // Symbolic links stay unresolved: Kubernetes updates a mounted Secret by replacing one.
+        let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+        let folder = file.parent().unwrap_or(&file);
+        for (key, setting) in &mut self.settings {
+            if let Raw::Text(path) = &mut setting.raw
+                && is_path(key, path)
+            {
+                *path = folder.join(&path).display().to_string();
+            }
+        }
+    }
+
     fn add_table(
         &mut self,
         table: &DeTable<'_>,
@@ -313,6 +330,12 @@ impl RawConfig {
             }
         }
     }
+}
+
+fn is_path(key: &str, value: &str) -> bool {
+    let is_backup_folder = key.ends_with("backup.to") && !value.contains("://");
+    let takes_path = keys::find(key).is_some_and(|key| key.kind == keys::Kind::Path);
+    !value.is_empty() && (takes_path || is_backup_folder || keys::find_secret_file(key).is_some())
 }
 
 fn join(prefix: &str, key: &str) -> String {

@@ -244,6 +244,8 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
 pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
     let mut read =
         SettingReader { written: &written, problems, database: "", data_dir: Path::new("") };
+    // The first step has applied it, so it is only validated.
+    read.get::<String>(keys::RELATIVE_TO);
     let mut node = keys::node(&mut read);
     let cluster = written.has_cluster().then(|| keys::cluster(&mut read));
     if let Some(url) = cluster.as_ref().and_then(|cluster| cluster.members.get(&node.name)) {

@@ -123,7 +123,7 @@ FILE` prints the resolved values, with their origins and secrets hidden.
   `SYNCLINE__DATABASES__MAIN__HEAL__CHECK_EVERY` is `databases.main.heal.check_every`. Flags of the
   command line override both.
 - A secret can also be given as `KEY_file`, the path of a file that holds it. That file is [read again](../security.md#renewing-secrets) when it changes.
-- Relative paths are relative to the working directory; `backing` is relative to `node.data_dir`.
+- Relative paths are relative to the working directory, or with `node.relative_to = "file"` to the file; `backing` is relative to `node.data_dir`.
 - An address that other machines can reach is refused without authentication and TLS, unless
   `auth.mode = "none"` and `tls.mode = "external"` are set explicitly.
 

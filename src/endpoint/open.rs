@@ -5,7 +5,7 @@ use std::path::Path;
 use rusqlite::Connection;
 
 use super::Endpoint;
-use super::http::{HttpEndpoint, Login};
+use super::http::{Credentials, HttpEndpoint};
 use super::sqlite::{Access, SqliteEndpoint};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -26,12 +26,19 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         #[cfg(not(feature = "mysql"))]
         "mysql" | "mariadb" => Err(left_out("mysql")),
         // The token comes from the environment, never from an argument.
-        "http" | "https" => {
-            Ok(Box::new(HttpEndpoint::open(address, access, &Login::from_environment()?)?))
-        }
+        "http" | "https" => remote(address, access),
         other if address.contains("://") => Err(unknown(other)),
         _ => file(address, access),
     }
+}
+
+fn remote(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
+    let credentials = Credentials::for_urls(&[address])?;
+    let url = match credentials.ca() {
+        Some(ca) => format!("{address}?ca={}", ca.display()),
+        None => address.to_owned(),
+    };
+    Ok(Box::new(HttpEndpoint::open(&url, access, &credentials.login)?))
 }
 
 fn file(path: &str, access: Access) -> Result<Box<dyn Endpoint>> {

@@ -17,6 +17,7 @@
 pub(crate) mod aws;
 #[cfg(any(feature = "kafka", feature = "nats"))]
 mod client_certificate;
+pub(crate) mod cluster_folder;
 pub mod http;
 pub(crate) mod http_client;
 #[cfg(feature = "mysql")]

@@ -7,6 +7,7 @@ mod cluster;
 mod coordination;
 mod engine;
 mod http;
+mod init;
 mod leader;
 mod monitoring;
 #[cfg(feature = "postgres")]

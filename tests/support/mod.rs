@@ -11,6 +11,7 @@ pub mod files;
 pub mod group;
 pub mod hosted;
 pub mod http;
+pub mod init;
 mod isolation;
 pub mod liar;
 pub mod links;

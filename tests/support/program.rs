@@ -14,7 +14,7 @@ pub fn previous_version() -> Option<OsString> {
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(PROGRAM);
     command.args(arguments);
-    for name in ["URL", "TOKEN", "BACKING", "A", "B"] {
+    for name in ["URL", "TOKEN", "DIR", "BACKING", "A", "B"] {
         command.env_remove(format!("SYNCLINE_{name}"));
     }
     command

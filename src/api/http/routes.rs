@@ -318,6 +318,12 @@ pub(crate) fn find<'a>(
     takes
 }
 
+/// Whether `admin_listen` serves this request, and `listen` does not.
+pub(crate) fn is_admin_only(method: &hyper::Method, path: &str) -> bool {
+    let is_served = |listener| find(listener, method, path, false).route().is_some();
+    is_served(Listener::Operators) && !is_served(Listener::Clients)
+}
+
 /// The segments of a path, empty ones left out (some clients join with two slashes).
 fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|segment| !segment.is_empty())

@@ -12,10 +12,8 @@ use crate::cli::arguments::LogFormat;
 use crate::cli::comparison::duration;
 use crate::cli::exit::Failure;
 use crate::client::Endpoint;
-use crate::endpoint::http::Login;
-use crate::net::Peers;
+use crate::endpoint::http::Credentials;
 use crate::quantity;
-use crate::reloading::SecretFile;
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -144,10 +142,9 @@ impl RestoreArgs {
 /// `urls` are separated by commas.
 pub(super) fn remote_node(urls: &str) -> Result<RemoteNode, Failure> {
     let parse = |url: &str| Endpoint::parse(url.trim()).map(|endpoint| endpoint.sql());
-    let urls = urls.split(',').map(parse).collect::<Result<_, _>>()?;
-    let token_file = Login::token_file().map(SecretFile::at);
-    let peers = Peers::with_token_file(Login::from_environment()?.token, token_file, None);
-    Ok(RemoteNode::new(urls, peers))
+    let urls: Vec<String> = urls.split(',').map(parse).collect::<Result<_, _>>()?;
+    let credentials = Credentials::for_urls(&urls.iter().map(String::as_str).collect::<Vec<_>>())?;
+    Ok(RemoteNode::new(urls, credentials.into_peers(None)))
 }
 
 /// A time without an offset is refused: guessing its zone would restore the wrong hour.

@@ -16,6 +16,7 @@
 //!
 //! Left out: several calls at a time, sending rows while others are still read, and gateways below a path.
 
+mod credentials;
 mod session;
 
 use std::cell::RefCell;
@@ -32,6 +33,8 @@ use super::{
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use session::{RemoteSession, missing};
+
+pub(crate) use credentials::Credentials;
 
 /// Credentials for a gateway.
 #[derive(Clone, Default)]

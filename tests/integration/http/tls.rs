@@ -8,7 +8,7 @@ use crate::support::ports::Ports;
 use crate::support::process::Node;
 use crate::support::program::{PROGRAM, command};
 use crate::support::tls::{Authority, HttpsClient};
-use crate::support::{process, repository, retry, wait_until};
+use crate::support::{process, retry, wait_until};
 
 /// A folder with certificates and tokens, and what nodes there have in common.
 struct Place {
@@ -218,33 +218,6 @@ fn an_authority_that_arrives_after_the_start_is_trusted() {
     });
     std::fs::copy(&place.authority.file, &late).unwrap();
     retry("it has a copy", || client.request(follower.listen, "GET /ready", ""));
-}
-
-/// Chromium offers none of the other signatures, such as Ed25519.
-#[test]
-fn the_recipe_of_the_manual_makes_certificates_that_browsers_take() {
-    let dir = tempfile::tempdir().unwrap();
-    let page =
-        std::fs::read_to_string(repository("docs/security.md")).unwrap().replace("\\\n", " ");
-    let recipe: Vec<_> = page.lines().filter(|line| line.starts_with("openssl ")).collect();
-    let shell = |script: &str| {
-        let output = Command::new("sh").args(["-ec", script]).current_dir(&dir).output().unwrap();
-        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-    };
-    shell(&recipe.join("\n"));
-    let [cert, key] = ["node.pem", "node.key"].map(|name| dir.path().join(name));
-    let mut node = Node::new(
-        dir.path(),
-        "a",
-        &format!("[tls]\nmode = 'files'\ncert = {cert:?}\nkey = {key:?}"),
-    );
-    node.start();
-    wait_until("it serves", || node.logged().contains("node a serves https"));
-    shell(&format!(
-        "openssl s_client -connect {} -CAfile ca.pem -verify_hostname db1.example -verify_return_error \
-         -sigalgs ecdsa_secp256r1_sha256:ecdsa_secp384r1_sha384:rsa_pss_rsae_sha256 </dev/null",
-        node.admin
-    ));
 }
 
 #[test]

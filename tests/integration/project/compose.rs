@@ -13,8 +13,10 @@ use clap::Parser;
 use saphyr::{LoadableYamlNode, Yaml};
 use syncline::acknowledge::Level;
 use syncline::cli::{Cli, Command as Runs};
-use syncline::config::{Config, Sources};
+use syncline::config::{Auth, Config, Sources};
 use syncline::engine::{BackingPlace, Role, WorkingCopy};
+
+use crate::support::init::{Operator, commands_of};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -304,67 +306,60 @@ fn the_manual_runs_the_image_so_that_its_published_port_is_served() {
 }
 
 #[test]
-fn the_three_containers_of_the_cluster_list_each_other() {
-    let nodes =
-        nodes(&Yaml::load_from_str(file("packaging/cluster/compose.yaml").leak()).unwrap()[0]);
-    let members: BTreeMap<_, _> =
-        nodes.iter().map(|(name, _)| (name.clone(), format!("http://{name}:8080"))).collect();
-    for (name, service) in &nodes {
-        let config = config(name, service);
-        assert_eq!((&config.node.name, &config.cluster.unwrap().members), (name, &members));
-        assert_eq!(config.databases[0].acknowledge, Level::Quorum);
-        assert_eq!(
-            list(service, "volumes"),
-            [format!("{name}:{}", config.node.data_dir.display())]
-        );
-        assert!(
-            root()
-                .join("packaging/cluster")
-                .join(service["build"].as_str().unwrap())
-                .join("Dockerfile")
-                .exists()
-        );
-    }
-    assert_eq!(nodes.len(), 3);
-}
+fn the_containers_of_init_reach_each_other_and_are_published_where_commands_look() {
+    let operator = Operator::new();
+    operator.succeeds(&commands_of("Compose")[0]);
+    operator.succeeds("echo 'name: edited' >> prod/compose.yaml");
+    operator.succeeds("syncline init --add --node d=https://fourth:9090 --out prod");
+    let written = Yaml::load_from_str(operator.read("prod/compose.yaml").leak()).unwrap().remove(0);
+    assert_eq!(written["name"].as_str(), Some("edited"));
+    let listed: toml::Table = operator.read("prod/nodes.toml").parse().unwrap();
+    let owner = operator.succeeds("echo $(id -u):$(id -g)");
 
-#[test]
-fn each_pod_of_the_stateful_set_is_a_member_that_the_others_can_find() {
-    let objects = Yaml::load_from_str(file("packaging/cluster/kubernetes.yaml").leak()).unwrap();
-    let text = |yaml: &Yaml<'static>| yaml.as_str().unwrap().to_owned();
-    let (set, peers, clients) = (&objects[0]["spec"], &objects[1], &objects[2]);
-    assert_eq!(
-        (&set["serviceName"], text(&set["podManagementPolicy"])),
-        (&peers["metadata"]["name"], "Parallel".into())
-    );
-    assert_eq!(peers["spec"]["publishNotReadyAddresses"].as_bool(), Some(true));
-    assert!(
-        [peers, clients]
-            .iter()
-            .all(|service| service["spec"]["selector"] == set["template"]["metadata"]["labels"])
-    );
-    let (container, replicas) =
-        (&set["template"]["spec"]["containers"][0], set["replicas"].as_integer().unwrap());
-    for pod in (0..replicas).map(|i| format!("{}-{i}", text(&objects[0]["metadata"]["name"]))) {
-        let variables = super::kubernetes::environment(container, &pod);
-        let environment = variables.into_iter().chain(image_variables()).collect();
-        let sources = Sources {
-            file: None,
-            environment,
-            flags: Vec::new(),
-            host: pod.clone(),
-            read: &|_| Ok("a token".into()),
+    let mut published = BTreeSet::new();
+    for (name, service) in entries(&written, "services") {
+        let (folder, mount) = list(service, "volumes")[0].split_once(':').unwrap();
+        let outside = |path: &Path| {
+            operator.path("prod").join(folder).join(path.strip_prefix(mount).unwrap())
         };
-        let Config { node, cluster, .. } =
-            Config::load(&sources).unwrap_or_else(|problems| panic!("{problems}"));
-        assert_eq!(cluster.unwrap().members.len() as i64, replicas);
-        assert_eq!(
-            node.advertise,
-            Some(format!("http://{pod}.{}:{}", text(&set["serviceName"]), node.listen.port))
-        );
-        assert_eq!(node.data_dir, PathBuf::from(text(&container["volumeMounts"][0]["mountPath"])));
-        assert!(!node.admin_listen.is_loopback(), "Prometheus reaches it");
-        assert!(node.hosts.contains(&text(&clients["metadata"]["name"])));
+        let ["serve", "-c", path] = list(service, "command")[..] else { panic!("{name}") };
+        let read = |path: &Path| fs::read_to_string(outside(path));
+        let mut variables = image_variables();
+        variables.extend(environment(service));
+        let sources = Sources {
+            file: Some((path.into(), read(Path::new(path)).unwrap())),
+            environment: variables.into_iter().collect(),
+            flags: Vec::new(),
+            host: "0123456789ab".into(),
+            read: &read,
+        };
+        let Config { node, auth, .. } = Config::load(&sources).unwrap_or_else(|it| panic!("{it}"));
+        assert!(matches!(auth, Auth::Tokens(file) if outside(&file).exists()));
+        assert_eq!(outside(&node.data_dir), operator.path(&format!("prod/{name}/data")));
+        assert_eq!(service["user"].as_str(), Some(owner.trim()));
+        let alias = list(&service["networks"]["default"], "aliases")[0];
+        assert_eq!(node.advertise, Some(format!("https://{alias}:{}", node.listen.port)));
+        let check = list(&service["healthcheck"], "test")[1];
+        assert!(asks_for_health(check) && check.contains(&format!(":{} ", node.listen.port)));
+
+        let addresses = [("client", node.listen), ("admin", node.admin_listen)];
+        for ((key, inner), port) in addresses.iter().zip(list(service, "ports")) {
+            let outer = listed["nodes"][name][key].as_str().unwrap();
+            assert_eq!(format!("https://{port}"), format!("{outer}:{}", inner.port));
+            assert!(!inner.is_loopback() && port.starts_with("127.0.0.1:"), "{name}");
+            published.insert(outer);
+        }
+    }
+    assert_eq!(published.len(), 8);
+
+    let shipped = Yaml::load_from_str(file("packaging/cluster/compose.yaml").leak()).unwrap();
+    let shipped = nodes(&shipped[0]);
+    assert_eq!(shipped.len(), 3);
+    for (name, service) in &shipped {
+        assert_eq!(service["extends"]["service"].as_str(), Some(name.as_str()));
+        assert!(written["services"].contains_mapping_key(name));
+        let context = root().join("packaging/cluster").join(service["build"].as_str().unwrap());
+        assert!(context.join("Dockerfile").exists());
     }
 }
 

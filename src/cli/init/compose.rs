@@ -1,0 +1,54 @@
+//! The folder's file for Docker Compose.
+
+use super::plan::NewNode;
+use crate::net::cluster_folder::{CONFIG, ListedNode, NodeList};
+
+pub const FILE: &str = "compose.yaml";
+
+/// The line below which the nodes stand.
+pub const NODES_LINE: &str = "services:";
+
+pub const HEAD: &str = "\
+# `docker compose up -d` starts the nodes. Each runs as the owner of its folder, and keeps its data there.
+
+services:
+";
+
+pub fn default_nodes() -> Vec<(String, String)> {
+    ["a", "b", "c"].map(|name| (name.into(), format!("https://{name}:8080"))).into()
+}
+
+/// The first client port of 8080, 8180, … that no node publishes, and the admin port below it.
+pub fn free_published_ports(list: &NodeList) -> (u32, u32) {
+    let mut port = 8080;
+    while list.nodes.values().any(|node| node.client.ends_with(&format!(":{port}"))) {
+        port += 100;
+    }
+    (port, port - 1)
+}
+
+pub fn service(node: &NewNode, listed: &ListedNode) -> String {
+    let NewNode { name, url, admin_port, .. } = node;
+    let host = &url.host;
+    let port = url.port;
+    let published = listed.client.trim_start_matches("https://");
+    let published_admin = listed.admin.trim_start_matches("https://");
+    // The image's user could not read the private files.
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
+    format!(
+        r#"  "{name}":
+    image: syncline
+    command: [serve, -c, /var/lib/syncline/{CONFIG}]
+    user: "{user}:{group}"
+    environment: {{SYNCLINE__NODE__DATA_DIR: /var/lib/syncline/data}}
+    volumes: ["./{name}:/var/lib/syncline"]
+    networks: {{default: {{aliases: ["{host}"]}}}}
+    ports: ["{published}:{port}", "{published_admin}:{admin_port}"]
+    healthcheck:
+      test: [CMD-SHELL, "syncline health --local http://127.0.0.1:{port} || exit 1"]
+    stop_grace_period: 30s
+    restart: unless-stopped
+"#
+    )
+}

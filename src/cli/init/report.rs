@@ -1,0 +1,130 @@
+//! What `init` prints: the nodes that it wrote, and the next commands.
+
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde_json::json;
+
+use super::arguments::InitArgs;
+use super::compose;
+use crate::change::Timestamp;
+use crate::cli::output::{print, print_line, short};
+use crate::error::Result;
+use crate::net::cluster_folder::{CA_KEY, NODE_CERTIFICATE, NodeList, NodeName};
+use crate::net::http::Target;
+
+pub struct Report {
+    pub list: NodeList,
+    /// The nodes that are new, or have new certificates.
+    pub nodes: Vec<NodeName>,
+    pub expires: SystemTime,
+}
+
+impl Report {
+    pub fn print(&self, arguments: &InitArgs) -> Result<()> {
+        let since_epoch = self.expires.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let expires = short(Timestamp(since_epoch.as_secs() * 1_000_000));
+        let next = self.next_commands(arguments);
+        if arguments.json {
+            for name in &self.nodes {
+                let node = &self.list.nodes[name];
+                let folder = arguments.out.join(name.as_str()).display().to_string();
+                print_line(json!({
+                    "type": "node", "name": name, "folder": folder, "url": node.url,
+                    "client": node.client, "admin": node.admin, "expires": expires,
+                }))?;
+            }
+            return print_line(json!({"type": "next", "commands": next}));
+        }
+
+        let mut text = self.table();
+        text += &format!("\nThe certificates expire at {expires}.\n");
+        if arguments.renew {
+            text += &format!(
+                "A node that runs from a copy of its folder needs its new {NODE_CERTIFICATE}. No node needs a restart.\n"
+            );
+        } else if !arguments.add {
+            let folder = arguments.out.display();
+            text += &format!("Keep {folder} private: its {CA_KEY} signs certificates.\n");
+        }
+        text += "\nNext:\n";
+        for command in next {
+            text += &format!("  {command}\n");
+        }
+        print(&text)
+    }
+
+    fn table(&self) -> String {
+        let mut rows = vec![["NODE", "CLIENTS", "OPERATORS"]];
+        for name in &self.nodes {
+            let node = &self.list.nodes[name];
+            rows.push([name.as_str(), &node.client, &node.admin]);
+        }
+        let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+        let line = |[name, client, admin]: &[&str; 3]| {
+            format!("{name:0$}  {client:1$}  {admin}\n", width(0), width(1))
+        };
+        rows.iter().map(line).collect()
+    }
+
+    fn next_commands(&self, arguments: &InitArgs) -> Vec<String> {
+        let folder = &arguments.out;
+        let first = &self.nodes[0];
+        let mut admin = self.list.nodes[first].admin.clone();
+        let mut commands = Vec::new();
+        if let Some(namespace) = &self.list.kubernetes {
+            let kubectl = format!("kubectl -n {namespace}");
+            commands.push(format!("kubectl apply -k {}", quoted(folder)));
+            if arguments.add {
+                let replicas = self.list.nodes.len();
+                commands
+                    .push(format!("{kubectl} scale statefulset syncline --replicas {replicas}"));
+            } else if !arguments.renew {
+                commands.push(format!("{kubectl} apply -f packaging/cluster/kubernetes.yaml"));
+            }
+            commands.push(format!("{kubectl} port-forward {first} 8079   # in another terminal"));
+            admin = "https://127.0.0.1:8079".into();
+        } else if !arguments.renew {
+            commands.extend(self.start_commands(folder));
+        }
+        let absolute = std::path::absolute(folder).unwrap_or_else(|_| folder.clone());
+        commands.push(format!("export SYNCLINE_DIR={}", quoted(&absolute)));
+        let status = if self.list.nodes.len() == 1 { "status" } else { "cluster status" };
+        commands.push(format!("syncline {status} {}", quoted(Path::new(&admin))));
+        commands
+    }
+
+    fn start_commands(&self, folder: &Path) -> Vec<String> {
+        if self.list.compose {
+            return vec![format!(
+                "docker compose -f {} up -d",
+                quoted(&folder.join(compose::FILE))
+            )];
+        }
+        let mut commands = Vec::new();
+        for name in &self.nodes {
+            let own = quoted(&folder.join(name.as_str()));
+            match Target::read(&self.list.nodes[name].url) {
+                Ok(url) if !url.is_loopback() => {
+                    let host = &url.host;
+                    let remote =
+                        if host.contains(':') { format!("[{host}]") } else { host.clone() };
+                    commands
+                        .push(format!("scp -rp {own} {}", quoted(format!("{remote}:").as_ref())));
+                    commands.push(format!("syncline serve -c {name}   # on {host}"));
+                }
+                _ => commands.push(format!("syncline serve -c {own}   # in a terminal of its own")),
+            }
+        }
+        commands
+    }
+}
+
+/// One word for a shell.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/.:_-".contains(c)) {
+        return text;
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}

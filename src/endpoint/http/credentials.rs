@@ -1,0 +1,60 @@
+//! The token that a command sends to nodes, and the authority that it trusts.
+//!
+//! The operator's token in `SYNCLINE_DIR` is only ever paired with that folder's authority. So a server gets it only
+//! after it has shown a certificate from the folder, whatever else the system trusts.
+
+use std::path::PathBuf;
+
+use super::Login;
+use crate::error::Result;
+use crate::net::Peers;
+use crate::net::cluster_folder::{ADMIN_TOKEN, CA_CERTIFICATE, ClusterFolder};
+use crate::reloading::SecretFile;
+
+pub(crate) struct Credentials {
+    pub login: Login,
+    token_file: Option<SecretFile>,
+    /// The folder of `syncline init`, if all the addresses are its nodes'.
+    folder: Option<ClusterFolder>,
+}
+
+impl Credentials {
+    /// For a command that sends one token to all of `urls`. A token in the environment outranks the folder's.
+    pub fn for_urls(urls: &[&str]) -> Result<Credentials> {
+        let mut login = Login::from_environment()?;
+        let mut token_file = Login::token_file().map(SecretFile::at);
+        let folder = folder_of(urls)?;
+        if let Some(folder) = &folder
+            && login.token.is_none()
+        {
+            token_file = Some(SecretFile::at(folder.path.join(ADMIN_TOKEN)));
+            login.token = Some(folder.read(ADMIN_TOKEN)?.trim().to_owned());
+        }
+        Ok(Credentials { login, token_file, folder })
+    }
+
+    /// The file of the only authority to trust; none for the system's.
+    pub fn ca(&self) -> Option<PathBuf> {
+        self.folder.as_ref().map(|folder| folder.path.join(CA_CERTIFICATE))
+    }
+
+    /// The admin address of the node whose client address is `url`, if the folder lists it.
+    pub fn admin_of(&self, url: &str) -> Option<String> {
+        self.folder.as_ref()?.list.admin_of(url).map(String::from)
+    }
+
+    /// For a command that runs for long: it follows the token's file. `ca` applies to servers outside the folder.
+    pub fn into_peers(self, ca: Option<PathBuf>) -> Peers {
+        let ca = self.ca().or(ca);
+        Peers::with_token_file(self.login.token, self.token_file, ca)
+    }
+}
+
+fn folder_of(urls: &[&str]) -> Result<Option<ClusterFolder>> {
+    // A command without TLS does not depend on the folder, which may not exist yet.
+    if !urls.iter().any(|url| url.starts_with("https://")) {
+        return Ok(None);
+    }
+    let folder = ClusterFolder::from_environment()?;
+    Ok(folder.filter(|folder| urls.iter().all(|url| folder.list.covers(url))))
+}

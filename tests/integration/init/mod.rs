@@ -1,0 +1,5 @@
+//! `syncline init`: the files that it writes, and the nodes and commands that use them.
+
+mod commands;
+mod files;
+mod running;
