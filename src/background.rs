@@ -81,6 +81,19 @@ impl StopSignal {
     }
 }
 
+/// Turns huge pages off for the process if it has many databases. With them the allocator takes about 2 MB for each thread,
+/// and each open database has threads of its own.
+pub(crate) fn expect_databases(count: usize) {
+    const MOST_WITH_HUGE_PAGES: usize = 24;
+    if count > MOST_WITH_HUGE_PAGES {
+        #[cfg(target_os = "linux")]
+        // SAFETY: it sets a flag of this process.
+        unsafe {
+            libc::prctl(libc::PR_SET_THP_DISABLE, 1_usize, 0_usize, 0_usize, 0_usize)
+        };
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

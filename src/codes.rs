@@ -31,6 +31,11 @@ macro_rules! codes {
     };
 }
 
+/// Whether a retry can help after this code. None for a code that is not declared, such as most of SQLite's.
+pub(crate) fn retry_of(name: &str) -> Option<Retry> {
+    ALL.iter().find(|code| code.name == name).map(|code| code.retry)
+}
+
 /// The page `docs/reference/errors.md`.
 pub fn reference() -> String {
     let mut page = String::from(INTRODUCTION);
@@ -234,6 +239,9 @@ codes! {
         "the cluster's manager decides this database's leader and members",
         "use `syncline cluster` or `syncline promote`; to drop one database from a node, restart the node without \
          it";
+    CLUSTER_NOT_UPGRADED, retry: Yes,
+        "a node of the cluster is too old for this, or has not said how new it is",
+        "upgrade and start every node, or remove one that is gone";
     COLUMNS_DIFFER, retry: No,
         "a column is missing on one side, or its two types cannot be compared",
         "change one of the two, or leave the column out with --columns";
@@ -289,9 +297,15 @@ codes! {
     COPY_FAILED, retry: Unknown,
         "this node's copy cannot be opened or replaced",
         "the process stops; a restart is safe";
+    COPY_KEPT, retry: No,
+        "a copy that has moved away is not deleted, because it has held entries",
+        "replay or discard them at that node with `syncline held --database`";
     COPY_REPLACED, retry: Unknown,
         "the database's files were removed or replaced while they were open",
         "promote a follower, or stop the node before you put a backup in place";
+    CREATIONS_FULL, retry: Yes,
+        "the node is creating 64 databases already",
+        "try again when some of them are done";
     CURSOR_EXISTS, retry: No,
         "a cursor with this id is open already",
         "use another id, or close it first";
@@ -301,6 +315,18 @@ codes! {
     CURSOR_UNKNOWN, retry: No,
         "no cursor with this id is open",
         "open another one";
+    DATABASES_FULL, retry: No,
+        "there are as many databases as `limits.databases` allows",
+        "drop some, or raise the limit";
+    DATABASE_ELSEWHERE, retry: No,
+        "this command is about a node's own copy, and this node has none",
+        "ask at the admin address of a node that the hint names";
+    DATABASE_EXISTS, retry: No,
+        "there is a database of this name already",
+        "choose another name, or drop that database first";
+    DATABASE_IN_TRANSACTION, retry: Yes,
+        "a prepared transaction depends on the database, so it is not dropped",
+        "try again; if it lasts, see `syncline end transaction`";
     DATABASE_MISSING, retry: No,
         "the node has several databases, and the command names none",
         "add --database";
@@ -338,6 +364,9 @@ codes! {
         "the history of a copy or a client has parted from its source's",
         "a copy heals itself; a client of the feed undoes what came after the position in the message, or takes a \
          snapshot";
+    DROP_PENDING, retry: Unknown,
+        "the drop is recorded, but nodes that do not answer may still serve the database",
+        "they stop when they reach the cluster; use the name again only if they are down";
     DURATION_INVALID, retry: No,
         "the text is not a duration",
         "write a number and a unit: 500ms, 2s, 5m, 1h or 7d";
@@ -747,6 +776,9 @@ codes! {
     PEER_UNREACHABLE, retry: Yes,
         "another node cannot be reached",
         "check that the node runs at this address; if the leader is gone, `syncline promote` a follower";
+    PLACEMENT_INVALID, retry: No,
+        "a database cannot be placed or led as asked",
+        "the message says why";
     PORT_TAKEN, retry: No,
         "the demo cannot use its ports",
         "choose others: `syncline demo --port 9000` takes 9000 to 9002 and 9010 to 9012";
@@ -874,9 +906,18 @@ codes! {
     SCRATCH_FAILED, retry: Yes,
         "a copy of the database cannot be written to a local folder",
         "check the folder, and that its disk has room";
+    SCRIPT_CHANGED, retry: No,
+        "the database has run another text under this script's name",
+        "restore the text, or give the new one another --name";
     SCRIPT_ENCODING, retry: No,
         "a line of the script is not UTF-8",
         "bytes are written as x'...'";
+    SCRIPT_FOREIGN_KEYS, retry: No,
+        "the script ran with foreign keys off, and was rolled back because rows refer to missing ones",
+        "`PRAGMA foreign_key_check` lists such rows; delete or correct them in the script";
+    SCRIPT_INVALID, retry: No,
+        "the script cannot be read, is empty, or cannot run as one transaction",
+        "correct it where the message says";
     SECRET_FILE, retry: No,
         "a secret's file cannot be used; a running node keeps the previous secret",
         "correct the file: it is read again by itself";

@@ -121,7 +121,7 @@ pub mod ship {
 /// For the simulation in `tests/`.
 #[doc(hidden)]
 pub mod manager {
-    pub use crate::engine::cluster::manager::{duty, report};
+    pub use crate::engine::cluster::manager::{duty, plan, report};
 }
 
 #[cfg(feature = "planted")]

@@ -158,7 +158,7 @@ pub fn exchange_on(stream: &mut TcpStream, request: &[u8]) -> Result<(String, St
     };
     let text = String::from_utf8(answer[..whole].to_vec())?;
     let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-    match head.starts_with("HTTP/1.1 200") {
+    match head.starts_with("HTTP/1.1 200") || head.starts_with("HTTP/1.1 201") {
         true => Ok((head.to_owned(), body.to_owned())),
         false => Err(text.into()),
     }

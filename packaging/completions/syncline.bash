@@ -31,6 +31,9 @@ _syncline() {
             syncline,conflicts)
                 cmd="syncline__subcmd__conflicts"
                 ;;
+            syncline,database)
+                cmd="syncline__subcmd__database"
+                ;;
             syncline,demo)
                 cmd="syncline__subcmd__demo"
                 ;;
@@ -121,6 +124,9 @@ _syncline() {
             syncline__subcmd__cluster,add)
                 cmd="syncline__subcmd__cluster__subcmd__add"
                 ;;
+            syncline__subcmd__cluster,drain)
+                cmd="syncline__subcmd__cluster__subcmd__drain"
+                ;;
             syncline__subcmd__cluster,help)
                 cmd="syncline__subcmd__cluster__subcmd__help"
                 ;;
@@ -138,6 +144,9 @@ _syncline() {
                 ;;
             syncline__subcmd__cluster__subcmd__help,add)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__add"
+                ;;
+            syncline__subcmd__cluster__subcmd__help,drain)
+                cmd="syncline__subcmd__cluster__subcmd__help__subcmd__drain"
                 ;;
             syncline__subcmd__cluster__subcmd__help,help)
                 cmd="syncline__subcmd__cluster__subcmd__help__subcmd__help"
@@ -195,6 +204,48 @@ _syncline() {
                 ;;
             syncline__subcmd__conflicts__subcmd__help,show)
                 cmd="syncline__subcmd__conflicts__subcmd__help__subcmd__show"
+                ;;
+            syncline__subcmd__database,create)
+                cmd="syncline__subcmd__database__subcmd__create"
+                ;;
+            syncline__subcmd__database,drop)
+                cmd="syncline__subcmd__database__subcmd__drop"
+                ;;
+            syncline__subcmd__database,help)
+                cmd="syncline__subcmd__database__subcmd__help"
+                ;;
+            syncline__subcmd__database,list)
+                cmd="syncline__subcmd__database__subcmd__list"
+                ;;
+            syncline__subcmd__database,move)
+                cmd="syncline__subcmd__database__subcmd__move"
+                ;;
+            syncline__subcmd__database,run)
+                cmd="syncline__subcmd__database__subcmd__run"
+                ;;
+            syncline__subcmd__database,undrop)
+                cmd="syncline__subcmd__database__subcmd__undrop"
+                ;;
+            syncline__subcmd__database__subcmd__help,create)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__create"
+                ;;
+            syncline__subcmd__database__subcmd__help,drop)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__drop"
+                ;;
+            syncline__subcmd__database__subcmd__help,help)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__database__subcmd__help,list)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__list"
+                ;;
+            syncline__subcmd__database__subcmd__help,move)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__move"
+                ;;
+            syncline__subcmd__database__subcmd__help,run)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__run"
+                ;;
+            syncline__subcmd__database__subcmd__help,undrop)
+                cmd="syncline__subcmd__database__subcmd__help__subcmd__undrop"
                 ;;
             syncline__subcmd__end,help)
                 cmd="syncline__subcmd__end__subcmd__help"
@@ -258,6 +309,9 @@ _syncline() {
                 ;;
             syncline__subcmd__help,conflicts)
                 cmd="syncline__subcmd__help__subcmd__conflicts"
+                ;;
+            syncline__subcmd__help,database)
+                cmd="syncline__subcmd__help__subcmd__database"
                 ;;
             syncline__subcmd__help,demo)
                 cmd="syncline__subcmd__help__subcmd__demo"
@@ -337,6 +391,9 @@ _syncline() {
             syncline__subcmd__help__subcmd__cluster,add)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__add"
                 ;;
+            syncline__subcmd__help__subcmd__cluster,drain)
+                cmd="syncline__subcmd__help__subcmd__cluster__subcmd__drain"
+                ;;
             syncline__subcmd__help__subcmd__cluster,remove)
                 cmd="syncline__subcmd__help__subcmd__cluster__subcmd__remove"
                 ;;
@@ -363,6 +420,24 @@ _syncline() {
                 ;;
             syncline__subcmd__help__subcmd__conflicts,show)
                 cmd="syncline__subcmd__help__subcmd__conflicts__subcmd__show"
+                ;;
+            syncline__subcmd__help__subcmd__database,create)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__create"
+                ;;
+            syncline__subcmd__help__subcmd__database,drop)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__drop"
+                ;;
+            syncline__subcmd__help__subcmd__database,list)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__list"
+                ;;
+            syncline__subcmd__help__subcmd__database,move)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__move"
+                ;;
+            syncline__subcmd__help__subcmd__database,run)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__run"
+                ;;
+            syncline__subcmd__help__subcmd__database,undrop)
+                cmd="syncline__subcmd__help__subcmd__database__subcmd__undrop"
                 ;;
             syncline__subcmd__help__subcmd__end,lock)
                 cmd="syncline__subcmd__help__subcmd__end__subcmd__lock"
@@ -422,7 +497,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -576,7 +651,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster)
-            opts="-h --help status add remove set reset help"
+            opts="-h --help status add remove set drain reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -603,8 +678,22 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__cluster__subcmd__drain)
+            opts="-h --undo --no-wait --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__cluster__subcmd__help)
-            opts="status add remove set reset help"
+            opts="status add remove set drain reset help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -618,6 +707,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__help__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__cluster__subcmd__help__subcmd__drain)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -742,7 +845,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__cluster__subcmd__set)
-            opts="-h --database --acknowledge --help"
+            opts="-h --database --acknowledge --prefer --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -753,6 +856,10 @@ _syncline() {
                     return 0
                     ;;
                 --acknowledge)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --prefer)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1031,6 +1138,280 @@ _syncline() {
             fi
             case "${prev}" in
                 --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database)
+            opts="-h --help create list move drop undrop run help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__create)
+            opts="-h --json --copies --to --from --from-backup --at --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --copies)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --from)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --from-backup)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --at)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__drop)
+            opts="-h --json --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help)
+            opts="create list move drop undrop run help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__create)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__drop)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__move)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__run)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__help__subcmd__undrop)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__list)
+            opts="-h --prefix --dropped --all --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --prefix)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__move)
+            opts="-h --json --to --copies --anywhere --no-wait --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --to)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --copies)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__run)
+            opts="-h --file --match --all --name --jobs --dry-run --clients --retry-for --timeout --no-foreign-key-check --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --match)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --name)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --jobs)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --clients)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --retry-for)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --timeout)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__database__subcmd__undrop)
+            opts="-h --json --id --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --id)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1508,7 +1889,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
+            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1578,7 +1959,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster)
-            opts="status add remove set reset"
+            opts="status add remove set drain reset"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1592,6 +1973,20 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__cluster__subcmd__add)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__cluster__subcmd__drain)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -1746,6 +2141,104 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__conflicts__subcmd__show)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database)
+            opts="create list move drop undrop run"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__create)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__drop)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__list)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__move)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__run)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__database__subcmd__undrop)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -2502,12 +2995,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__status)
-            opts="-h --watch --json --help"
+            opts="-h --database --watch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;

@@ -210,6 +210,22 @@ groups:
           summary: "{{ $labels.database }} keeps changing its epoch"
           description: "Nodes stall or lose each other for longer than cluster.lease. Find the cause, or raise the lease."
           runbook: docs/runbook.md#a-cluster-needs-attention
+      - alert: SynclinePlacedUnavailable
+        expr: min by (job) (syncline_placed_unavailable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} placed databases have no leader, or could get none"
+          description: "They refuse requests. `syncline cluster status` names them, and the nodes that they wait for."
+          runbook: docs/databases.md#watching-thousands
+      - alert: SynclinePlacedCopiesUnwell
+        expr: syncline_placed_copies_unwell > 0 or syncline_placed_held > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Copies of placed databases on {{ $labels.instance }} need attention"
+          description: "`syncline status` there names them, with each cause and the next step."
+          runbook: docs/databases.md#watching-thousands
       - alert: SynclineBackupBehind
         expr: syncline_backup_age_seconds > 300 or syncline_backup_up == 0
         for: 5m

@@ -24,7 +24,7 @@ use crate::engine::{Database, Role};
 use crate::error::Result;
 use crate::transport::message::{decode, encode};
 
-const LARGEST_REQUEST: usize = 1 << 20;
+pub(super) const LARGEST_REQUEST: usize = 1 << 20;
 const CHUNK_BYTES: u64 = 256 << 10;
 const QUEUED_CHUNKS: usize = 4;
 const NOTE_EVERY: Duration = Duration::from_millis(500);

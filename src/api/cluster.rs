@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `GET /v1/cluster/channel`, as a WebSocket | carries another node's calls |
 //! | `GET /v1/cluster` | voters, leaders, epochs, how far each copy is, and what is wrong |
-//! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set", …}` |
+//! | `POST /v1/cluster` | one change: `{"action": "add" \| "remove" \| "promote" \| "set" \| "prefer" \| "drain", …}` |
 
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ use super::auth::principal::Principal;
 use super::hrana::switch_to_socket;
 use super::http::connection::ServerStage;
 use super::http::handler::{ApiRequest, panicked};
+use super::http::params::query;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::codes;
@@ -52,6 +53,15 @@ enum ClusterChange {
     Set {
         database: String,
         acknowledge: Option<String>,
+    },
+    Prefer {
+        database: Option<String>,
+        nodes: Vec<String>,
+    },
+    Drain {
+        node: String,
+        #[serde(default)]
+        undo: bool,
     },
 }
 
@@ -148,8 +158,9 @@ pub(super) async fn audit_voters(node: Arc<Node>) {
     }
 }
 
-pub(super) async fn status(node: &Node) -> ApiResult {
-    let mut status = cluster_of(node)?.status().await;
+pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
+    let database = query(&call.head.uri, "database");
+    let mut status = cluster_of(node)?.status_with(database.as_deref()).await;
     let mut private = Vec::new();
     for (name, database) in &node.databases {
         let membership = &database.shared().membership;
@@ -169,6 +180,7 @@ pub(super) async fn status(node: &Node) -> ApiResult {
     if !private.is_empty() {
         status.problems.push(ClusterProblem {
             databases: private,
+            more: 0,
             what: format!(
                 "{} has it under the preset readers, so the cluster does not replicate it",
                 status.node
@@ -193,9 +205,13 @@ pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {
                 .set_acknowledge(&database, acknowledge.as_deref().map(str::parse).transpose()?)
                 .await?;
         }
+        Some(ClusterChange::Prefer { database, nodes }) => {
+            cluster.prefer(database.as_deref(), &nodes).await?
+        }
+        Some(ClusterChange::Drain { node, undo }) => cluster.drain(&node, undo).await?,
         None => {
             return Err(Error::invalid(codes::REQUEST_INVALID, "the body names no action")
-                .hint("the actions are add, remove, promote and set"));
+                .hint("the actions are add, remove, promote, set, prefer and drain"));
         }
     }
     Ok(reply::json(StatusCode::OK, &answer))

@@ -29,13 +29,17 @@ use super::http::connection::{Busy, ClientConnection};
 use super::http::handler::{ApiRequest, panicked};
 use super::http::headers::NODE;
 use super::http::reply::{self, ApiResult, Body, Response};
-use super::http::routes::{self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup};
+use super::http::routes::{
+    self, Listener, MatchedRoute, Method, Permission, Route, RouteLookup, ServedBy,
+};
 use super::node::Node;
 use super::request_log::RequestLog;
 use super::{
-    admin, backup, cluster, console, feed, health, hrana, locks, metrics, replicate, wake,
+    admin, backup, cluster, console, databases, feed, health, hrana, locks, metrics, relay,
+    replicate, wake,
 };
 use crate::codes;
+use crate::engine::{Database, Location};
 use crate::error::{Error, Result};
 
 /// Answers one request, even if its handler panics.
@@ -71,14 +75,8 @@ pub(super) async fn answer(
 fn keep_busy(response: Response, busy: Busy) -> Response {
     response.map(|body| match body {
         Body::Full(bytes) => Body::Full(bytes),
-        Body::Stream(chunks) => Body::Stream(
-            chunks
-                .map(move |chunk| {
-                    let _ = &busy;
-                    chunk
-                })
-                .boxed(),
-        ),
+        Body::Stream(chunks) => Body::Stream(chunks.inspect(move |_| _ = &busy).boxed()),
+        Body::Relayed(chunks) => Body::Relayed(chunks.inspect(move |_| _ = &busy).boxed()),
     })
 }
 
@@ -198,21 +196,44 @@ async fn run_audited(
 
 /// The futures of the rare handlers are several times larger than a pipeline's, so they are boxed.
 async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest) -> ApiResult {
+    let mut placed = None;
+    if let Some(name) = matched.database.filter(|name| !node.databases.contains_key(*name))
+        && matched.route.served_by() != ServedBy::Handler
+    {
+        match Box::pin(relay::locate(node, name, matched.route, &call.head.headers)).await? {
+            Some(Location::Elsewhere(copies)) => {
+                return Box::pin(relay::relay(node, name, matched.route, copies, call)).await;
+            }
+            Some(Location::Here(database)) => placed = Some(database),
+            None => {}
+        }
+    }
     match matched.route {
         Route::Pipeline => {
-            let database = node.database(matched.database, &call.principal)?;
+            let database = placed
+                .as_ref()
+                .map_or_else(|| node.database(matched.database, &call.principal), Ok)?;
             database.wait_until_serving().await;
             replicate::ensure_leads(&call.head.headers, database).await?;
             hrana::answer(node, database, call).await
         }
-        _ => Box::pin(dispatch_cold(node, matched, call)).await,
+        _ => Box::pin(dispatch_cold(node, matched, placed.as_ref(), call)).await,
     }
 }
 
-async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest) -> ApiResult {
-    let item = matched.item;
-    let gateway = || node.endpoint(matched.database, &call.principal);
-    let database = || node.database(matched.database, &call.principal);
+/// `placed` is this node's copy, if the path names a placed database.
+async fn dispatch_cold(
+    node: &Arc<Node>,
+    matched: MatchedRoute<'_>,
+    placed: Option<&Database>,
+    call: ApiRequest,
+) -> ApiResult {
+    let (item, name) = (matched.item, matched.database.unwrap_or_default());
+    let gateway = || match placed {
+        Some(database) => Ok(node.placed_endpoint(database)),
+        None => node.endpoint(matched.database, &call.principal),
+    };
+    let database = || placed.map_or_else(|| node.database(matched.database, &call.principal), Ok);
     if matches!(matched.route, Route::Cursor | Route::Stateless | Route::Statements)
         && let Ok(database) = database()
     {
@@ -222,13 +243,15 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Health => health::health(),
         Route::Ready => health::ready(node, &call).await,
         Route::Version => health::version(),
-        Route::Greeting => greet(node, &matched, &call),
+        Route::Greeting => greet(node, &matched, &call).await,
         Route::Pipeline => unreachable!("it is handled before"),
         Route::Cursor => hrana::answer_cursor(node, database()?, call).await,
         Route::Stateless => hrana::answer_stateless(node, database()?, call).await,
-        Route::Statements if !database_exists(node, &matched) => Err(no_route(&call.head)),
+        Route::Statements if matched.database.is_some() && database().is_err() => {
+            Err(no_route(&call.head))
+        }
         Route::Statements => hrana::answer_statements(node, database()?, call).await,
-        Route::Socket => hrana::answer_socket(node, matched.database, call),
+        Route::Socket => hrana::answer_socket(node, matched.database, call).await,
         Route::Position => health::position(database()?).await,
         Route::Receipt => health::receipt(database()?, item).await,
         Route::Changes => feed::changes(node, database()?, &call).await,
@@ -240,9 +263,7 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Wake => wake::wake(node, database()?, &call.principal),
         Route::Readers => wake::register(node, database()?, call).await,
         Route::Replicate => replicate::answer(node, database()?, call).await,
-        Route::Queue => {
-            super::queue::answer(node, matched.database.unwrap_or_default(), call).await
-        }
+        Route::Queue => super::queue::answer(node, name, call).await,
         Route::Replay => admin::replay_here(node, database()?, call).await,
         Route::LockAcquire => locks::acquire(node, database()?, item, call).await,
         Route::LockRelease | Route::LockEnd => locks::release(node, database()?, item, call).await,
@@ -253,11 +274,11 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
         Route::SessionEnd => gateway()?.end(item, &call),
         Route::Metrics => metrics::render(node).await,
-        Route::Status => admin::status(node, &call.principal).await,
+        Route::Status => admin::status(node, &call).await,
         Route::HeldList => admin::held_list(database()?).await,
         Route::HeldShow => admin::held_show(database()?, item).await,
         Route::HeldReplay => admin::held_replay(node, database()?, item, &call).await,
-        Route::HeldDiscard => admin::held_discard(database()?, item).await,
+        Route::HeldDiscard => admin::held_discard(node, database()?, item).await,
         Route::ConflictList => admin::conflicts::list(database()?).await,
         Route::ConflictShow => admin::conflicts::show(database()?, item).await,
         Route::ConflictResolve => admin::conflicts::resolve(node, database()?, item, call).await,
@@ -266,8 +287,14 @@ async fn dispatch_cold(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiReq
         Route::Resolve => admin::resolve(node, database()?, call).await,
         Route::RemoveFollower => admin::remove_follower(node, database()?, item, call).await,
         Route::Channel => cluster::open_channel(node, call),
-        Route::ClusterStatus => cluster::status(node).await,
+        Route::ClusterStatus => cluster::status(node, &call).await,
         Route::ClusterChange => cluster::change(node, call).await,
+        Route::DatabaseList => databases::list(node, &call).await,
+        Route::DatabaseShow => databases::show(node, name, &call.principal).await,
+        Route::DatabaseCreate => databases::create(node, name, call).await,
+        Route::DatabaseDrop => databases::drop_database(node, name, &call.principal).await,
+        Route::DatabaseUndrop => databases::undrop(node, name, call).await,
+        Route::DatabaseMove => databases::move_database(node, name, call).await,
         Route::Console => console::answer(&call.head, item),
         Route::History => node.histories.answer(database()?, &call.head.uri),
         Route::Compare => {
@@ -301,14 +328,11 @@ fn upgrade_dropped() -> Error {
     .hint("let the proxy in between pass on Upgrade and Connection, over HTTP/1.1: docs/proxy.md")
 }
 
-/// Whether the path of one word names a database.
-fn database_exists(node: &Node, matched: &MatchedRoute<'_>) -> bool {
-    matched.database.is_none_or(|name| node.databases.contains_key(name))
-}
-
 /// A client asks whether a version of the protocol is spoken.
-fn greet(node: &Node, matched: &MatchedRoute<'_>, call: &ApiRequest) -> ApiResult {
-    if !database_exists(node, matched) {
+async fn greet(node: &Node, matched: &MatchedRoute<'_>, call: &ApiRequest) -> ApiResult {
+    if let Some(name) = matched.database
+        && !node.serves(name).await?
+    {
         return Err(no_route(&call.head));
     }
     Ok(reply::full(
@@ -345,7 +369,8 @@ fn allow_origin(response: &mut Response, origin: HeaderValue) {
     let exposed = "syncline-receipt, syncline-position, syncline-node, syncline-stale-ms, \
                    syncline-acknowledged, traceresponse";
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, DELETE"));
+    headers
+        .insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, PUT, DELETE"));
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(allowed));
     headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(exposed));
     headers.insert(VARY, HeaderValue::from_static("origin"));

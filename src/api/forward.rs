@@ -54,7 +54,7 @@ const PASSED_ON: [HeaderName; 10] = [
 ];
 
 pub(super) struct Forwarder {
-    client: HttpClient,
+    pub client: HttpClient,
     node: HeaderValue,
     buffers: Buffers,
 }

@@ -11,6 +11,7 @@ use super::http::handler::{ApiRequest, blocking, on_database};
 use super::http::params::query;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
+use super::relay::own_copy;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::{Cluster, Confirmation, Database, ReceiptState, Status, duration};
@@ -45,8 +46,8 @@ pub(super) fn version() -> ApiResult {
     Ok(reply::json(StatusCode::OK, &version))
 }
 
-/// 200 if every database is ready as asked, else 503 with the reasons. Databases on which the caller has no scope are
-/// not named.
+/// 200 if every database of the configuration, or the one in `?database=`, is ready as asked; else 503 with the reasons.
+/// Databases on which the caller has no scope are not named.
 pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
     let (uri, principal) = (&call.head.uri, &call.principal);
     let role = query(uri, "role");
@@ -54,12 +55,19 @@ pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
         return Err(Error::invalid(codes::QUERY_INVALID, "role is writer or reader"));
     }
     let max_stale = query(uri, "max_stale").map(|text| duration(&text)).transpose()?;
+    let mut databases: Vec<Database> = node.databases.values().cloned().collect();
+    if let Some(name) = query(uri, "database") {
+        if !principal.on(&name).has(Scopes::ALL) || !node.serves(&name).await? {
+            return Err(node.unknown(&name, principal));
+        }
+        databases = Vec::from_iter(own_copy(node, &name).await?);
+    }
     if let Some(limit) = max_stale {
         // A leader asks its followers. The outcome shows in its status.
-        join_all(node.databases.values().map(|database| database.ensure_fresh(limit, None))).await;
+        join_all(databases.iter().map(|database| database.ensure_fresh(limit, None))).await;
     }
     let mut reasons: Vec<String> = Vec::new();
-    for status in statuses(node, &Principal::anyone()).await? {
+    for status in statuses_of(databases).await? {
         let found = unready(&status, role.as_deref(), max_stale);
         reasons.extend(found.map(|reason| match principal.on(&status.name).has(Scopes::ALL) {
             true => format!("{}: {reason}", status.name),
@@ -79,7 +87,10 @@ pub(super) async fn statuses(node: &Node, principal: &Principal) -> Result<Vec<S
     let seen = |(name, database): (&String, &Database)| {
         principal.on(name).has(Scopes::ALL).then(|| database.clone())
     };
-    let databases: Vec<_> = node.databases.iter().filter_map(seen).collect();
+    statuses_of(node.databases.iter().filter_map(seen).collect()).await
+}
+
+async fn statuses_of(databases: Vec<Database>) -> Result<Vec<Status>> {
     blocking(move || {
         let mut all: Vec<_> = databases.iter().map(Database::status).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));

@@ -6,9 +6,9 @@
 //! | --- | --- |
 //! | [`server`], [`accept`] | build the node, serve connections, shut down |
 //! | [`dispatch`] | check, authenticate and authorize each request, then call its handler |
-//! | [`hrana`], [`feed`], [`wake`], [`health`], [`admin`], [`metrics`], [`console`] | handle requests |
+//! | [`hrana`], [`feed`], [`wake`], [`health`], [`admin`], [`databases`], [`metrics`], [`console`] | handle requests |
 //! | [`node`] | hold the handlers' shared state, whose types stand beside the handlers |
-//! | [`gateway`], [`forward`] | serve `diff` and `sync`; send requests on to the writer |
+//! | [`gateway`], [`forward`], [`relay`] | serve `diff` and `sync`; send requests on to the writer, or to a node with a copy |
 //! | [`request_log`], [`trace`] | observe requests |
 //! | [`http`] | routes, bodies, headers, responses, connection slots, TLS |
 //! | [`auth`] | tokens, scopes, the audit log |
@@ -39,6 +39,7 @@ mod auth;
 mod backup;
 mod cluster;
 mod console;
+mod databases;
 mod dispatch;
 mod feed;
 mod forward;
@@ -53,6 +54,7 @@ mod node;
 #[cfg(feature = "otlp")]
 mod otlp;
 mod queue;
+mod relay;
 mod replicate;
 mod request_log;
 mod server;

@@ -1,7 +1,7 @@
 //! The state that all handlers share.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::header::HeaderValue;
@@ -22,9 +22,10 @@ use super::http::tls::Tls;
 use super::topics::QueueDatabase;
 use super::uploads::Uploads;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database};
+use crate::engine::{Cluster, Coordinator, Database, PlacedFinder, PlacedHandle};
 use crate::error::{Error, Result};
 use crate::net::Peers;
+use crate::protocol::order::placement::is_key;
 
 pub(super) struct Node {
     pub name: HeaderValue,
@@ -32,7 +33,10 @@ pub(super) struct Node {
     pub advertise: String,
     /// A client that uses another name than the advertised one may have come through a proxy that terminates TLS.
     pub behind_proxy: bool,
+    /// Those of the configuration.
     pub databases: HashMap<String, Database>,
+    /// Those that were created at run time.
+    pub placed: PlacedHandle,
     /// The database that is served at the root path.
     pub default: Option<Database>,
     /// Its databases are being opened: there are none yet.
@@ -52,9 +56,11 @@ pub(super) struct Node {
     /// How the databases did lately.
     pub histories: Histories,
     /// The endpoint that is served, if there is one.
-    pub gateway: Option<Gateway>,
+    pub gateway: Option<Arc<Gateway>>,
     /// The databases as endpoints, by name.
-    pub endpoints: HashMap<String, Gateway>,
+    pub endpoints: HashMap<String, Arc<Gateway>>,
+    /// The same for placed databases, by key, while they have sessions.
+    pub placed_endpoints: Mutex<HashMap<String, Arc<Gateway>>>,
     pub cluster: Option<Cluster>,
     pub queues: QueueDatabase,
     pub hosts_queues: bool,
@@ -66,6 +72,16 @@ pub(super) struct Node {
 }
 
 impl Node {
+    pub fn name(&self) -> &str {
+        self.name.to_str().unwrap_or_default()
+    }
+
+    /// Whether a client can use this name here.
+    pub async fn serves(&self, name: &str) -> Result<bool> {
+        Ok(self.databases.contains_key(name)
+            || (!is_key(name) && self.placed.key_of(name).await?.is_some()))
+    }
+
     /// The database called `name`, or the default one. Errors list only databases that the caller may use.
     pub fn database(&self, name: Option<&str>, principal: &Principal) -> Result<&Database> {
         match name {
@@ -75,7 +91,10 @@ impl Node {
                     codes::DATABASE_UNKNOWN,
                     "no database of this node is the default one",
                 )
-                .hint(format!("name one in the path: {}", self.names(principal)))
+                .hint(match self.names(principal) {
+                    names if names.is_empty() => "name one in the path: /NAME".to_owned(),
+                    names => format!("name one in the path: {names}"),
+                })
             }),
         }
     }
@@ -89,19 +108,38 @@ impl Node {
     }
 
     /// The endpoint for `diff` and `sync`: the database called `name`, or else the gateway's or the default one.
-    pub fn endpoint(&self, name: Option<&str>, principal: &Principal) -> Result<&Gateway> {
+    pub fn endpoint(&self, name: Option<&str>, principal: &Principal) -> Result<Arc<Gateway>> {
         match (&self.gateway, name) {
-            (Some(gateway), None) => return Ok(gateway),
+            (Some(gateway), None) => return Ok(gateway.clone()),
             (Some(_), Some(name)) => return Err(gateway_has_no_names(name)),
             (None, _) => {}
         }
         let name = &self.database(name, principal)?.options().name;
-        self.endpoints.get(name).ok_or_else(|| self.unknown(name, principal))
+        self.endpoints.get(name).cloned().ok_or_else(|| self.unknown(name, principal))
     }
 
-    fn unknown(&self, name: &str, principal: &Principal) -> Error {
+    fn placed_endpoints(&self) -> MutexGuard<'_, HashMap<String, Arc<Gateway>>> {
+        self.placed_endpoints.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn placed_endpoint(&self, database: &Database) -> Arc<Gateway> {
+        let mut endpoints = self.placed_endpoints();
+        let endpoint = endpoints.entry(database.options().key());
+        endpoint.or_insert_with(|| Arc::new(Gateway::of(database))).clone()
+    }
+
+    pub fn unknown(&self, name: &str, principal: &Principal) -> Error {
+        let hint = match self.names(principal) {
+            names if names.is_empty() => {
+                "`syncline database list` shows those that exist".to_owned()
+            }
+            names if self.placed.get().is_some() => {
+                format!("it has {names}, and those that `syncline database list` shows")
+            }
+            names => format!("it has {names}"),
+        };
         Error::invalid(codes::DATABASE_UNKNOWN, format!("this node has no database {name:?}"))
-            .hint(format!("it has {}", self.names(principal)))
+            .hint(hint)
     }
 
     /// The databases on which the caller has any scope.
@@ -121,8 +159,9 @@ impl Node {
     }
 
     /// Everything that `diff` and `sync` reach here.
-    pub fn gateways(&self) -> impl Iterator<Item = &Gateway> {
-        self.gateway.iter().chain(self.endpoints.values())
+    pub fn gateways(&self) -> Vec<Arc<Gateway>> {
+        let placed = self.placed_endpoints();
+        self.gateway.iter().chain(self.endpoints.values()).chain(placed.values()).cloned().collect()
     }
 
     /// Expires idle streams and sessions and samples the history, until the server drains.
@@ -137,9 +176,11 @@ impl Node {
                 now = tick.tick() => {
                     self.streams.expire(now.into_std());
                     self.uploads.expire();
-                    self.gateways().for_each(|gateway| gateway.expire(now.into_std()));
+                    self.gateways().iter().for_each(|gateway| gateway.expire(now.into_std()));
+                    // An endpoint would keep its copy open.
+                    self.placed_endpoints().retain(|_, it| Arc::strong_count(it) > 1 || it.has_sessions());
                 }
-                _ = second.tick() => self.histories.sample(&self.databases),
+                _ = second.tick() => self.histories.sample(&self.databases, || self.placed.open_databases()),
                 _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
             }
         }

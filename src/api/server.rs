@@ -31,7 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database};
+use crate::engine::{Cluster, Coordinator, Database, PlacedFinder, PlacedHandle};
 use crate::error::{Error, Result};
 use crate::net::Peers;
 
@@ -56,6 +56,7 @@ pub struct Server {
     peers: Peers,
     peer_listener: Option<TcpListener>,
     cluster: Option<Cluster>,
+    placed: PlacedHandle,
     audit: Audit,
 }
 
@@ -79,6 +80,7 @@ impl Server {
             peers: Peers::default(),
             peer_listener: None,
             cluster: None,
+            placed: PlacedHandle::default(),
             audit: Audit::default(),
         }
     }
@@ -164,7 +166,14 @@ impl Server {
 
     /// Answers the other nodes of this cluster. At shutdown, the databases that this node leads are handed over first.
     pub fn cluster(mut self, cluster: Option<Cluster>) -> Self {
+        self.placed = cluster.as_ref().map(PlacedHandle::of).unwrap_or_default();
         self.cluster = cluster;
+        self
+    }
+
+    /// Lets a node without a cluster have databases that are created at run time.
+    pub(crate) fn placed(mut self, placed: PlacedHandle) -> Self {
+        self.placed = placed;
         self
     }
 
@@ -201,7 +210,8 @@ impl Server {
             None => None,
         };
         let fit = connections_that_fit(self.databases.len());
-        let as_endpoint = |(name, database): (&String, _)| (name.clone(), Gateway::of(database));
+        let as_endpoint =
+            |(name, database): (&String, _)| (name.clone(), Arc::new(Gateway::of(database)));
         let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins);
         Ok(Node {
             endpoints: self.databases.iter().map(as_endpoint).collect(),
@@ -210,7 +220,12 @@ impl Server {
             advertise: self.advertise.trim_end_matches('/').to_owned(),
             behind_proxy: self.behind_proxy,
             peers: self.peers.clone(),
-            coordinator: Coordinator::start(self.databases.values().cloned()),
+            coordinator: Coordinator::start_with(
+                self.databases.values().cloned(),
+                Some(Box::new(self.placed.clone())),
+            ),
+            placed: self.placed,
+            placed_endpoints: Default::default(),
             databases: self.databases,
             default,
             opening: self.opening,
@@ -220,7 +235,7 @@ impl Server {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
             feeds: FeedPermits::default(),
             forwarder: Forwarder::new(name.clone(), self.peers, self.limits.buffers.clone()),
-            gateway: self.gateway,
+            gateway: self.gateway.map(Arc::new),
             cluster: self.cluster,
             queues: Default::default(),
             hosts_queues: self.hosts_queues,
@@ -266,7 +281,9 @@ impl Server {
         if let Some(cluster) = &node.cluster {
             let _ = tokio::time::timeout(drain, cluster.hand_over_all()).await;
         }
-        futures_util::future::join_all(node.databases.values().map(Database::drain_writes)).await;
+        let mut open = node.placed.open_databases();
+        open.extend(node.databases.values().cloned());
+        futures_util::future::join_all(open.iter().map(Database::drain_writes)).await;
         stage.send_replace(ServerStage::Draining);
         node.connections.notify_all();
         if tokio::time::timeout(drain, answered.recv()).await.is_err() {
@@ -275,8 +292,8 @@ impl Server {
         stage.send_replace(ServerStage::Ended);
         node.connections.notify_all();
         node.streams.clear();
-        node.databases.values().for_each(|database| database.set_draining(false));
-        node.gateways().for_each(Gateway::clear);
+        open.iter().for_each(|database| database.set_draining(false));
+        node.gateways().iter().for_each(|gateway| gateway.clear());
         let _ = tokio::time::timeout(drain, answered.recv()).await;
         node.queues.close().await;
         Ok(())

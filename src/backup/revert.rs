@@ -67,8 +67,8 @@ pub(crate) struct Preview {
     pub bytes: u64,
     /// The schema may depend on hidden rowids, which a commit of format 1 cannot restore.
     pub loses_rowids: bool,
-    plan: RevertPlan,
-    difference: File,
+    pub plan: RevertPlan,
+    pub difference: File,
 }
 
 impl Preview {

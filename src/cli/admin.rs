@@ -25,10 +25,25 @@ pub async fn connect_within(
     timeout: Duration,
 ) -> Result<(Client, String, NodeStatus), Failure> {
     let client = target.node.client(timeout)?;
-    let status = client.status().await?;
+    let mut status = client.status().await?;
+    if let Some(name) = named(&client, target)
+        && status.database(name).is_none()
+    {
+        match client.status_with(name).await {
+            Ok(with_placed) => status = with_placed,
+            // The error below lists the databases that the node has.
+            Err(failure) if failure.code() == codes::DATABASE_UNKNOWN => {}
+            Err(failure) => return Err(failure.into()),
+        }
+    }
     let names: Vec<&str> = status.databases.iter().map(|db| db.name.as_str()).collect();
     let name = choose_database(&client, target, &names)?;
     Ok((client, name, status))
+}
+
+/// The database that `--database` or the URL names.
+pub fn named<'a>(client: &'a Client, target: &'a DatabaseArgs) -> Option<&'a str> {
+    target.database.as_deref().or(client.endpoint().database.as_deref())
 }
 
 pub fn choose_database(
@@ -36,21 +51,29 @@ pub fn choose_database(
     target: &DatabaseArgs,
     names: &[&str],
 ) -> Result<String, Failure> {
-    match (target.database.as_ref().or(client.endpoint().database.as_ref()), names) {
-        (Some(name), _) if names.contains(&name.as_str()) => Ok(name.clone()),
+    match (named(client, target), names) {
+        (Some(name), _) if names.contains(&name) => Ok(name.to_owned()),
         (Some(name), _) => Err(no_such(name, names)),
         (None, [only]) => Ok(only.to_string()),
         (None, _) => Err(which(names)),
     }
 }
 
-fn no_such(name: &str, names: &[&str]) -> Failure {
+pub fn no_such(name: &str, names: &[&str]) -> Failure {
     let message = format!("the node has no database {name:?}");
-    let hint = format!("it has {}", names.join(", "));
+    let hint = match names {
+        [] => "`syncline database list` shows the databases".to_owned(),
+        _ => format!("it has {}; `syncline database list` shows all", names.join(", ")),
+    };
     Failure::new(Exit::Usage, codes::DATABASE_UNKNOWN, &message, &hint)
 }
 
 fn which(names: &[&str]) -> Failure {
+    if names.is_empty() {
+        let message = "the node's configuration has no database";
+        let hint = "add --database with a name from `syncline database list`";
+        return Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint);
+    }
     let hint = format!("add --database with one of: {}", names.join(", "));
     Failure::new(Exit::Usage, codes::DATABASE_MISSING, "the node has several databases", &hint)
 }

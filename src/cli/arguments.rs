@@ -131,6 +131,9 @@ pub enum Format {
 pub struct StatusArgs {
     #[command(flatten)]
     pub node: NodeArgs,
+    /// Shows only this database. It may be one that was created at run time.
+    #[arg(long, value_name = "DB")]
+    pub database: Option<String>,
     /// Shows it again every second.
     #[arg(long)]
     pub watch: bool,

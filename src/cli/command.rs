@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, diff, end, forward, gateway, help, import, init, lock,
-    sync, token,
+    arguments, backup, cluster, conflicts, database, diff, end, forward, gateway, help, import,
+    init, lock, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -47,6 +47,8 @@ pub enum Command {
     Promote(arguments::PromoteArgs),
     /// Shows or changes a cluster's nodes, or a leader's followers.
     Cluster(cluster::ClusterArgs),
+    /// Creates, lists, moves and drops databases, and runs a script on many.
+    Database(database::DatabaseCommand),
     /// Resolves a restore or conflicting histories by choosing which side to keep.
     Resolve(arguments::ResolveArgs),
     /// Turns an existing PostgreSQL database into a backing database.

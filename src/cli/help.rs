@@ -6,7 +6,7 @@ use clap::builder::Styles;
 
 /// Each heading with its commands, in the order in which a new user needs them.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Start", &["demo", "init", "serve", "shell", "import"]),
+    ("Start", &["demo", "init", "serve", "shell", "import", "database"]),
     ("Configure", &["config", "explain", "token", "adopt", "release"]),
     ("Monitor", &["status", "health", "verify"]),
     ("Replicate", &["cluster", "promote", "forward"]),

@@ -13,8 +13,10 @@ mod cluster;
 mod command;
 mod comparison;
 mod configure;
+mod confirm;
 mod conflicts;
 mod container;
+mod database;
 mod demo;
 mod diff;
 mod end;
@@ -41,6 +43,7 @@ mod supervisor;
 mod sync;
 mod sync_file;
 mod token;
+mod wait;
 mod watch;
 
 pub use command::{Cli, Command};
@@ -65,6 +68,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Held(arguments) => held::run(&arguments),
         Command::Promote(arguments) => cluster::promote(&arguments),
         Command::Cluster(arguments) => cluster::run(&arguments),
+        Command::Database(arguments) => database::run(&arguments),
         Command::Resolve(arguments) => admin::resolve(&arguments),
         Command::Adopt(arguments) => adopt::adopt(&arguments),
         Command::Release(arguments) => adopt::release(&arguments),

@@ -25,7 +25,7 @@ use super::{configure, container, log, supervisor};
 use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::codes;
 use crate::config::{Address, Config, Flag, keys};
-use crate::engine::{BackingPlace, Cluster, Database, DatabaseOptions};
+use crate::engine::{BackingPlace, Cluster, Database, DatabaseOptions, PlacedHandle};
 use crate::error::{Error, Kind};
 
 /// How long a node keeps answering after a fatal error, so that clients receive the reason. Also the drain timeout of
@@ -45,10 +45,6 @@ const BACKUP_WAIT: Duration = Duration::from_secs(5);
 /// thousand clients need a minute to reconnect.
 const BACKLOG: u32 = 4096;
 
-/// With huge pages the allocator takes about 2 MB for each thread, and each database has threads of its own.
-#[cfg(target_os = "linux")]
-const MOST_WITH_HUGE_PAGES: usize = 24;
-
 /// Runs a node until a signal or a fatal error stops it.
 pub fn run(arguments: &ServeArgs) -> Outcome {
     log::begin(arguments.log_format);
@@ -62,11 +58,7 @@ fn start(arguments: &ServeArgs) -> Outcome {
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     container::warn_if_unreachable(&config);
-    #[cfg(target_os = "linux")]
-    if config.databases.len() > MOST_WITH_HUGE_PAGES {
-        // SAFETY: it sets a flag of this process.
-        unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1_usize, 0_usize, 0_usize, 0_usize) };
-    }
+    crate::background::expect_databases(config.databases.len());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(node(&config, arguments));
     // A blocked thread (a reader of standard input) must not keep the process.
@@ -107,7 +99,10 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     // Install the handlers before the node becomes visible, so that no signal is missed.
     let mut signals = Signals::listen(security.clone())?;
     let cluster = match config.cluster_options(&advertise) {
-        Some(options) => Some(Cluster::start(options).await.map_err(Failure::at_start)?),
+        Some(options) => {
+            let started = Cluster::start_with(options, config.placed_options(&advertise), false);
+            Some(started.await.map_err(Failure::at_start)?)
+        }
         None => None,
     };
     let mut opened = std::pin::pin!(open(config, cluster.clone(), &advertise, arguments.take_over));
@@ -127,13 +122,22 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
             }
         }
     };
+    let placed = match &cluster {
+        Some(cluster) => {
+            cluster.know_configured(&databases);
+            PlacedHandle::of(cluster)
+        }
+        None => PlacedHandle::alone(config.placed_options(&advertise), &databases)
+            .await
+            .map_err(Failure::at_start)?,
+    };
     if let Some(opening) = opening {
         opening.stop().await;
     }
     let served = (listen, admin, signals);
-    let server = server().peer_listener(peers).cluster(cluster.clone());
+    let server = server().peer_listener(peers).cluster(cluster.clone()).placed(placed.clone());
     let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
-    if let Some(cluster) = &cluster {
+    if let Some(cluster) = placed.cluster() {
         cluster.stop().await;
     }
     let closed = tokio::task::spawn_blocking(move || close(&databases)).await;

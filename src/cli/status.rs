@@ -3,15 +3,18 @@
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
+use super::comparison::number;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{print, print_line, printable};
 use super::runtime::block_on;
 use super::shell::table;
-use super::{followers, watch};
-use crate::client::{Asked, DatabaseStatus, Endpoint, LocalProbe, NodeStatus};
+use super::{admin, followers, watch};
+use crate::client::{
+    self, Asked, Client, DatabaseStatus, Endpoint, LocalProbe, NodeStatus, PlacedCopies,
+};
 use crate::codes;
 use crate::endpoint::http::Login;
 use crate::engine::{BackupStatus, Finding};
@@ -57,14 +60,44 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
 pub fn run(arguments: &StatusArgs) -> Outcome {
     block_on(async {
         let client = arguments.node.client(TIMEOUT)?;
+        let only = arguments.database.as_deref();
         if arguments.watch {
-            return watch::run(&client, arguments.json).await;
+            return watch::run(&client, only, arguments.json).await;
         }
-        let written = client.status_json().await?;
+        let written = fetch(&client, only).await?;
         let status = read(&written)?;
+        if let Some(name) = only
+            && status.databases.is_empty()
+        {
+            return Err(admin::no_such(name, &[]));
+        }
         print(&if arguments.json { lines(&written) } else { render(&status) })?;
         Ok(verdict(&status.databases))
     })
+}
+
+/// The status as the node wrote it. Its databases are those of the configuration, the one in the URL, and the placed ones
+/// that are unwell; or `only` that one.
+pub async fn fetch(client: &Client, only: Option<&str>) -> client::Result<Json> {
+    let mut status = match only.or(client.endpoint().database.as_deref()) {
+        Some(name) => client.status_with(name).await?,
+        None => client.status_json().await?,
+    };
+    let unwell = status["placed"]["unwell"].as_array().cloned().unwrap_or_default();
+    let Some(databases) = status.get_mut("databases").and_then(Json::as_array_mut) else {
+        return Ok(status);
+    };
+    if let Some(name) = only {
+        databases.retain(|database| database["name"] == name);
+        status["placed"] = json!({});
+        return Ok(status);
+    }
+    for database in unwell {
+        if databases.iter().all(|listed| listed["name"] != database["name"]) {
+            databases.push(database);
+        }
+    }
+    Ok(status)
 }
 
 pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
@@ -94,7 +127,18 @@ fn lines(status: &Json) -> String {
         database["node"] = status["node"].clone();
         format!("{database}\n")
     };
-    databases.into_iter().map(line).collect()
+    let mut out: String = databases.into_iter().map(line).collect();
+    let placed = &status["placed"];
+    if placed["copies"].as_u64().is_some_and(|copies| copies > 0) {
+        let unwell = placed["unwell"].as_array().into_iter().flatten();
+        let unwell: Vec<&Json> = unwell.map(|database| &database["name"]).collect();
+        let summary = json!({
+            "type": "placed", "node": status["node"],
+            "copies": placed["copies"], "open": placed["open"], "unwell": unwell, "holding": placed["holding"],
+        });
+        out += &format!("{summary}\n");
+    }
+    out
 }
 
 /// The headings of [`row`].
@@ -106,10 +150,32 @@ pub const HEAD: [&str; 10] = [
 fn render(status: &NodeStatus) -> String {
     let rows: Vec<Vec<String>> = status.databases.iter().map(row).collect();
     let mut out = format!("node {}\n{}", status.node, table::align(&HEAD, &rows));
+    out.push_str(&placed(&status.placed));
     for database in &status.databases {
         out.push_str(&notes(database));
     }
     out + &super::queues::hosted(&status.hosted_queues)
+}
+
+fn placed(PlacedCopies { copies, open, unwell, holding }: &PlacedCopies) -> String {
+    if *copies == 0 {
+        return String::new();
+    }
+    let health = match unwell.len() {
+        0 => "none in use is unwell".to_owned(),
+        shown => format!("the table shows {shown} unwell"),
+    };
+    let copies = number(*copies as u64);
+    let open = number(*open as u64);
+    let mut out = format!("copies of placed databases: {copies}, of which {open} open; {health}\n");
+    for copy in holding {
+        let name = printable(&copy.name);
+        out += &format!(
+            "{name}: {} held; see `syncline held list URL --database {name}`\n",
+            copy.held
+        );
+    }
+    out
 }
 
 /// A database's cells.
@@ -223,7 +289,6 @@ pub fn notes(database: &DatabaseStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     fn node(state: &str) -> Json {
         json!({"node": "a", "databases": [{

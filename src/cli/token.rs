@@ -30,8 +30,8 @@ pub enum TokenAction {
     Create {
         /// The token's name, as shown in the audit log.
         name: String,
-        /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin; * stands for all databases.
-        /// May be given several times.
+        /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin. * stands for all databases, and
+        /// PREFIX* for those whose names begin so. May be given several times.
         #[arg(long = "scope", value_name = "SCOPES", required = true, value_parser = grants)]
         scopes: Vec<Grants>,
         /// When it expires: a time from now, such as 30d, or a date, such as 2027-01-31.
@@ -73,7 +73,8 @@ pub struct TokenFileArgs {
 }
 
 fn grants(text: &str) -> Result<Grants, String> {
-    Grants::parse(text).map_err(|why| format!("{why}; such as main:read,write or *:admin"))
+    Grants::parse(text)
+        .map_err(|why| format!("{why}; such as main:read,write, tenant_*:write or *:admin"))
 }
 
 fn expiry(text: &str) -> Result<Timestamp, String> {

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use super::exit::{Exit, Failure, Outcome};
 use super::followers;
 use super::output::{draw, printable, short, try_print};
-use super::status::{HEAD, notes, read, row, stale};
+use super::status::{HEAD, fetch, notes, read, row, stale};
 use crate::change::{Clock, SystemClock};
 use crate::client::{self, Client, DatabaseStatus, NodeStatus};
 
@@ -30,11 +30,11 @@ const EVERY: Duration = Duration::from_secs(1);
 const DRAWN: usize = 30;
 
 /// Shows a node's status until the user quits.
-pub async fn run(client: &Client, as_json: bool) -> Outcome {
+pub async fn run(client: &Client, only: Option<&str>, as_json: bool) -> Outcome {
     let drawn = std::io::stdout().is_terminal() && !as_json;
     let mut watched = WatchState::default();
     // Fail at once here: an address that never answered is probably wrong.
-    watched.see(client.status_json().await?)?;
+    watched.see(fetch(client, only).await?)?;
     let _screen = if drawn { Some(Screen::open()?) } else { None };
     let mut leave = keys(drawn);
     let (mut interrupt, mut end) =
@@ -47,7 +47,7 @@ pub async fn run(client: &Client, as_json: bool) -> Outcome {
             _ = end.recv() => return Ok(Exit::Yes),
             Some(()) = leave.recv() => return Ok(Exit::Yes),
         }
-        match tokio::time::timeout(EVERY * 5, client.status_json()).await {
+        match tokio::time::timeout(EVERY * 5, fetch(client, only)).await {
             Ok(Ok(status)) => watched.see(status)?,
             Ok(Err(failure)) if is_permanent(&failure) => return Err(failure.into()),
             Ok(Err(failure)) => watched.away(&failure.to_string()),

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use hyper::Method;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::databases::encode;
 use super::{Client, Result, TablePosition};
 use crate::engine::{
     BackupStatus, ClusterStatus, Grade, Lock, PreparedTransaction, QueueStatus, ReplicationStatus,
@@ -25,6 +27,32 @@ pub struct NodeStatus {
     /// The topics that it stores for itself and for other nodes. Version 0.2.0 lists none.
     #[serde(default)]
     pub hosted_queues: Vec<HostedQueue>,
+    /// Its copies of the databases that were created at run time.
+    #[serde(default)]
+    pub placed: PlacedCopies,
+}
+
+/// A node's copies of placed databases.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct PlacedCopies {
+    /// How many it has.
+    pub copies: usize,
+    /// How many of them are open.
+    pub open: usize,
+    /// The first of those that need attention.
+    pub unwell: Vec<DatabaseStatus>,
+    /// The first of the idle ones that have held entries.
+    pub holding: Vec<HoldingCopy>,
+}
+
+/// An idle copy with held entries.
+#[derive(Debug, Clone, Deserialize)]
+pub struct HoldingCopy {
+    /// Its database.
+    pub name: String,
+    /// How many it has.
+    pub held: u64,
 }
 
 /// A topic that a node stores.
@@ -214,6 +242,11 @@ impl Client {
         self.get("/v1/status").await
     }
 
+    /// The status, with the placed database `name` among its databases. The node opens its copy.
+    pub(crate) async fn status_with<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+        self.get(&format!("/v1/status?database={}", encode(name))).await
+    }
+
     /// The held commits of `database`.
     pub async fn held(&self, database: &str) -> Result<Vec<HeldItem>> {
         let list: HeldList = self.get(&database_path(database, "held")).await?;
@@ -256,11 +289,16 @@ impl Client {
         self.get("/v1/cluster").await
     }
 
+    /// The same, with `name` among its databases however many there are.
+    pub(crate) async fn cluster_with(&self, name: &str) -> Result<ClusterStatus> {
+        self.get(&format!("/v1/cluster?database={}", encode(name))).await
+    }
+
     pub(crate) async fn change_cluster(
         &self,
         change: serde_json::Value,
     ) -> Result<serde_json::Value> {
-        self.post("/v1/cluster", change).await
+        self.or_too_old(self.post("/v1/cluster", change).await).await
     }
 
     /// Takes the follower with this member id off the leader's list.

@@ -90,6 +90,17 @@ impl Failure {
         }
     }
 
+    /// Whether the node could serve the same request later, as after a restart or a failover.
+    pub(crate) fn is_transient(&self) -> bool {
+        match self {
+            Failure::Unreachable { .. } => true,
+            Failure::Refused(refusal) => refusal.retry != "no" || refusal.status == 503,
+            // A proxy says so while the node is away.
+            Failure::Strange { status, .. } => matches!(status, 502..=504),
+            Failure::Address { .. } => false,
+        }
+    }
+
     /// The stable error code.
     pub fn code(&self) -> &str {
         match self {

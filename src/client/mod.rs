@@ -17,6 +17,7 @@
 //! Left out: the change feed and snapshots, which applications read with their own HTTP library.
 
 mod admin;
+mod databases;
 mod failure;
 mod local;
 mod locks;
@@ -39,8 +40,10 @@ use crate::net::http_client::{self, HttpClient, HttpResponse, Lost, Timeout};
 use crate::net::{Peers, discreet};
 
 pub use admin::{
-    DatabaseStatus, HeldItem, HostedQueue, NodeStatus, ReaderEntry, TableStatus, VerifyAnswer,
+    DatabaseStatus, HeldItem, HoldingCopy, HostedQueue, NodeStatus, PlacedCopies, ReaderEntry,
+    TableStatus, VerifyAnswer,
 };
+pub use databases::{DatabaseList, NewDatabase};
 pub use failure::{Failure, Refusal};
 pub(crate) use local::LocalProbe;
 pub use sql::{Part, Rows, SqlError, Stream};
@@ -160,6 +163,11 @@ impl Client {
     /// The node's address.
     pub fn endpoint(&self) -> &Endpoint {
         &self.endpoint
+    }
+
+    /// A client of another address, with the same token, trust and pool of connections.
+    pub(crate) fn at(&self, endpoint: Endpoint) -> Client {
+        Client { endpoint, ..self.clone() }
     }
 
     /// A stream of SQL.

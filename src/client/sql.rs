@@ -224,6 +224,30 @@ impl Stream {
     }
 }
 
+impl Client {
+    /// Runs a query that sees every acknowledged write, and no write that a failover can undo. It leaves no session open.
+    pub(crate) async fn read_linearizable(
+        &self,
+        sql: &str,
+        args: &[Value],
+    ) -> Result<std::result::Result<Rows, SqlError>> {
+        let args: Vec<Json> = args.iter().map(to_json).collect();
+        let requests = [
+            json!({"type": "execute", "stmt": {"sql": "SELECT syncline_read('linearizable')"}}),
+            json!({"type": "execute", "stmt": {"sql": sql, "args": args, "want_rows": true}}),
+            json!({"type": "close"}),
+        ];
+        let mut stream = self.stream();
+        match &stream.send(&requests).await?[..] {
+            [PipelineResult::Error { error }, ..] | [_, PipelineResult::Error { error }, ..] => {
+                Ok(Err(error.clone()))
+            }
+            [_, PipelineResult::Ok { response }, ..] => Ok(Ok(rows(&response["result"]))),
+            _ => Err(stream.strange("a pipeline without results")),
+        }
+    }
+}
+
 fn output_failed(message: String) -> SqlError {
     SqlError { code: codes::OUTPUT_FAILED.into(), extended_code: None, message, hint: None }
 }

@@ -24,9 +24,10 @@ pub(super) fn check(config: &Config) -> impl Iterator<Item = Error> {
 }
 
 fn check_section(config: &Config) -> Option<(String, &'static str)> {
-    let Some(ClusterSection { members, join, lease }) = &config.cluster else {
-        let has_lease = config.written.is_explicit(keys::CLUSTER_LEASE);
-        return has_lease.then(|| {
+    let Some(ClusterSection { members, join, lease, .. }) = &config.cluster else {
+        let has_settings = config.written.is_explicit(keys::CLUSTER_LEASE)
+            || config.written.is_explicit(keys::REPLACE_AFTER);
+        return has_settings.then(|| {
             (
                 "[cluster] has neither members nor join".into(),
                 "list the members, or remove the section",

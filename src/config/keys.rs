@@ -3,7 +3,7 @@
 //! Parsing, defaults, the check for unknown keys, `config show` and `docs/reference/config.md` all derive from this
 //! table. In a path, `*` stands for the name of a database.
 
-use super::sections::{ClusterSection, Database, Node};
+use super::sections::{ClusterSection, Database, Node, Template};
 use super::typed::SettingReader;
 use crate::api::HttpLimits;
 use crate::engine;
@@ -102,6 +102,8 @@ declare_keys! {
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
         [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
         [.host_queues] key("node.host_queues", Bool, Some("true"), "Whether other nodes may name this one as their `queue`. They need the scope `replicate` on their database."),
+        [.zone] key("node.zone", Text, None, "Its rack or availability zone. The copies of a placed database, and the voters, are spread over zones."),
+        [.takes_copies] key("node.takes_copies", Bool, Some("true"), "Whether it may get copies of placed databases. It serves them all the same."),
         [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
 
         // `resolved` reads these by name, because the two modes decide which of them apply.
@@ -117,7 +119,7 @@ declare_keys! {
         [NODE_TOKEN] secret("auth.node_token", Text, "The token that this node sends to other nodes. It needs the scope `replicate`."),
 
         // `resolved` copies these to each database.
-        [NODE_BACKUP_TO] key("backup.to", Text, None, "Backs up every database of this node, each under its name below this folder or bucket."),
+        [NODE_BACKUP_TO] key("backup.to", Text, None, "Backs up every database of this node, each under its name below this folder or bucket; a placed one under `NAME.ID`."),
         [] key("backup.every", Duration, None, "The default of each database's `backup.every`."),
         [] key("backup.keep_for", Duration, None, "The default of each database's `backup.keep_for`."),
         [] key("backup.key_file", Path, None, "The default of each database's `backup.key_file`."),
@@ -128,6 +130,7 @@ declare_keys! {
         [.members MEMBERS] key("cluster.members", Members, None, "The first voters of a cluster, three or more: each `node.name` with the address at which the others reach it. The same on every node. Later changes are made with `syncline cluster`."),
         [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added."),
         [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "After so long without a confirmed leader, another is chosen. The same on every node, and at least 100ms."),
+        [.replace_after REPLACE_AFTER] key("cluster.replace_after", Duration, Some("10m"), "After a node has been silent for so long, others take its copies of placed databases, and its vote."),
     } with {}
 
     fn http_limits(read) -> HttpLimits {
@@ -152,6 +155,20 @@ declare_keys! {
         [.commit_bytes] key("limits.commit", Size, Some("4GiB"), "The largest commit."),
         [.queue] key("limits.queue", Count, Some("10000"), "How many writes may wait; one more is refused with `WRITER_BUSY`."),
     } with { buffers: http.buffers.clone() }
+
+    fn template(read) -> Template {
+        [.limit] key("limits.databases", Count, Some("10000"), "How many databases may be created at run time, in the whole cluster."),
+        [.copies] key("template.copies", Count, Some("3"), "How many nodes have a database that is created at run time. A node without a cluster has the only copy."),
+        [.acknowledge] key("template.acknowledge", Acknowledge, Some("quorum"), "Its acknowledge level. With one copy it is at most `disk`."),
+        [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "As for a database of the configuration."),
+        [.foreign_keys] key("template.foreign_keys", Bool, Some("true"), "As for a database of the configuration."),
+        [.read_connections] key("template.read_connections", Count, Some("4"), "As for a database of the configuration."),
+        [.close_after] key("template.close_after", Duration, Some("1m"), "After so long without a request, its copies close. The next request opens them."),
+        [.keep_open] key("template.keep_open", Count, Some("200"), "If clients have asked a node for more databases than this within `close_after`, those asked for longest ago close sooner."),
+        [.keep_dropped] key("template.keep_dropped", Duration, Some("24h"), "How long a dropped database can be brought back."),
+        [.keep_for] key("template.log.keep_for", Duration, Some("24h"), "How long commits stay in its log."),
+        [.keep_size] key("template.log.keep_size", Size, Some("1GiB"), "How large its log may grow."),
+    } with { backup: read.node_backup() }
 
     fn database(read) -> Database {
         [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`."),

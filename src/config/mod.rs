@@ -29,7 +29,7 @@ use crate::error::Error;
 
 pub use raw::{Flag, Origin, Raw, RawConfig, Setting, Sources};
 pub use resolved::Config;
-pub use sections::{Address, Auth, ClusterSection, Database, Limits, Node, Tls};
+pub use sections::{Address, Auth, ClusterSection, Database, Limits, Node, Template, Tls};
 pub use server::server_place;
 pub use show::reference;
 

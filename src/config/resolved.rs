@@ -1,14 +1,15 @@
 //! The second step: applies defaults and parses the raw values.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use super::raw::{Origin, Raw, RawConfig};
-use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Tls};
+use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Template, Tls};
 use super::typed::SettingReader;
 use super::{keys, units};
 use crate::api::Jwt;
 use crate::backup::Place;
-use crate::engine::{ClusterOptions, DatabaseOptions, Replication, Role, Ship};
+use crate::engine::{ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship};
 use crate::error::Error;
 use crate::net::Peers;
 use crate::net::http::Target;
@@ -30,6 +31,8 @@ pub struct Config {
     pub limits: Limits,
     /// `[databases.*]`, in the order in which they were written.
     pub databases: Vec<Database>,
+    /// `[template]`
+    pub template: Template,
     /// The raw settings, including defaults.
     pub written: RawConfig,
 }
@@ -37,7 +40,7 @@ pub struct Config {
 impl Config {
     /// The options of this node's part in its cluster. `advertise` is known only once the node listens.
     pub fn cluster_options(&self, advertise: &str) -> Option<ClusterOptions> {
-        let ClusterSection { members, join, lease } = self.cluster.clone()?;
+        let ClusterSection { members, join, lease, .. } = self.cluster.clone()?;
         let own = || Target::read(advertise).map_or(advertise.into(), |target| target.origin());
         let (node, data_dir) = (self.node.name.clone(), self.node.data_dir.clone());
         Some(ClusterOptions {
@@ -49,6 +52,39 @@ impl Config {
             lease,
             peers: self.peers.clone(),
         })
+    }
+
+    /// The options of the databases that are created at run time.
+    pub(crate) fn placed_options(&self, advertise: &str) -> PlacedOptions {
+        let template = &self.template;
+        let options = DatabaseOptions {
+            node: self.node.name.clone(),
+            advertise: advertise.into(),
+            acknowledge: template.acknowledge,
+            transactions: template.transactions,
+            foreign_keys: template.foreign_keys,
+            readers: template.read_connections,
+            log_keep_for: template.keep_for,
+            log_keep_size: template.keep_size,
+            backup: template.backup.clone(),
+            peers: self.peers.clone(),
+            limits: self.limits.engine.clone(),
+            ..DatabaseOptions::leader(&self.node.data_dir)
+        };
+        PlacedOptions {
+            template: options,
+            copies: template.copies,
+            close_after: template.close_after,
+            keep_open: template.keep_open,
+            keep_dropped: template.keep_dropped,
+            replace_after: self
+                .cluster
+                .as_ref()
+                .map_or(Duration::MAX, |cluster| cluster.replace_after),
+            limit: template.limit,
+            zone: self.node.zone.clone(),
+            takes_copies: self.node.takes_copies,
+        }
     }
 }
 
@@ -143,7 +179,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         if let Some(default) = key.default.filter(|_| {
             key.path != keys::MERGE_DEFAULT
                 && !key.path.starts_with("databases.*.backup.")
-                && (key.path != keys::CLUSTER_LEASE || written.has_cluster())
+                && (!key.path.starts_with("cluster.") || written.has_cluster())
         }) {
             written.set_default(path, default.into());
         }
@@ -270,7 +306,9 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
         }
         databases.push(keys::database(&mut read));
     }
-    Config { node, tls, auth, peers, cluster, limits, databases, written }
+    read.database = "*";
+    let template = keys::template(&mut read);
+    Config { node, tls, auth, peers, cluster, limits, databases, template, written }
 }
 
 fn tls(read: &mut SettingReader<'_>) -> Tls {

@@ -36,6 +36,10 @@ pub struct Node {
     pub audit_log: Option<PathBuf>,
     /// Whether it stores queues.
     pub host_queues: bool,
+    /// Its rack or availability zone; empty if it has none.
+    pub zone: String,
+    /// Whether it may get copies of placed databases.
+    pub takes_copies: bool,
 }
 
 /// The `[cluster]` section.
@@ -47,6 +51,37 @@ pub struct ClusterSection {
     pub join: Option<String>,
     /// After so long without a confirmed leader, another is chosen.
     pub lease: Duration,
+    /// After so long, a silent node's placed copies go to others.
+    pub replace_after: Duration,
+}
+
+/// The `[template]` section: the settings of databases that are created at run time.
+#[derive(Debug, Clone)]
+pub struct Template {
+    /// How many there may be.
+    pub limit: usize,
+    /// How many nodes have each.
+    pub copies: usize,
+    /// When a write is acknowledged.
+    pub acknowledge: Level,
+    /// How interactive write transactions share the writer.
+    pub transactions: engine::TransactionMode,
+    /// Whether a new session enforces foreign keys.
+    pub foreign_keys: bool,
+    /// Read connections.
+    pub read_connections: usize,
+    /// After so long without a request, its copies close.
+    pub close_after: Duration,
+    /// Beyond so many in use at a node, they close sooner.
+    pub keep_open: usize,
+    /// How long a dropped one can be brought back.
+    pub keep_dropped: Duration,
+    /// How long the log is kept.
+    pub keep_for: Duration,
+    /// How large it may grow.
+    pub keep_size: u64,
+    /// `[backup]`, if it names a place.
+    pub backup: Option<engine::BackupOptions>,
 }
 
 /// Where TLS is terminated.

@@ -67,6 +67,25 @@ impl SettingReader<'_> {
         })
     }
 
+    /// `[backup]` by itself, with the defaults of a database's backup.
+    pub fn node_backup(&mut self) -> Option<BackupOptions> {
+        let to = self.written.text(keys::NODE_BACKUP_TO)?.to_owned();
+        // A configured database has reported the same problems.
+        let known_problems = self.problems.len();
+        self.problems.extend(Place::parse(&to).err());
+        let mut duration = |of_database: &'static str| {
+            let own = of_database.trim_start_matches("databases.*.");
+            self.get(if self.written.get(own).is_some() { own } else { of_database })
+        };
+        let (every, keep_for) = (duration(keys::BACKUP_EVERY), duration(keys::BACKUP_KEEP_FOR));
+        let key_file =
+            self.written.is_explicit("backup.key_file").then(|| self.file("backup.key_file"));
+        if known_problems > 0 {
+            self.problems.truncate(known_problems);
+        }
+        Some(BackupOptions { to, every, keep_for, key_file, restore_if_empty: false })
+    }
+
     pub fn missing(&mut self, key: &str, hint: &str) {
         let missing = Error::invalid(codes::CONFIG_MISSING, format!("{key} is missing"));
         self.problems.push(missing.hint(hint));

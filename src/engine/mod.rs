@@ -49,6 +49,7 @@
 //! | --- | --- | --- | --- |
 //! | the supervisor, and a candidacy for each database | a cluster's node, once | holds elections | `cluster/node.rs`, `cluster/supervisor.rs` |
 //! | the voter, and a heartbeat to each node | a cluster's node, once | keeps the manager | `cluster/node.rs`, `cluster/manager/presence.rs` |
+//! | the tender, the mover, and the adoption of copies | a cluster's node, once | opens, closes and moves placed copies | `cluster/placed/mod.rs` |
 //! | a watch for each sleeping follower | a cluster's node | wakes it | `cluster/sleep.rs` |
 //! | recovery | a server, once | finishes prepared transactions | `coordination/spanning/recover.rs` |
 //!
@@ -78,14 +79,19 @@ pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
 pub use backup::status::BackupStatus;
-pub(crate) use cluster::ClusterCommand;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
-    ClusterStatus,
+    ClusterStatus, DatabaseEntry, PlacedSummary,
+};
+pub(crate) use cluster::{
+    ClusterCommand, CreateRequest, FillSource, ListQuery, LocalCopies, Placed, PlacedHandle,
+    PlacedOptions,
 };
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};
-pub(crate) use coordination::spanning::{Phase, PhaseRequest, Requester, ensure_awaits};
+pub(crate) use coordination::spanning::{
+    Location, Phase, PhaseRequest, PlacedFinder, RemoteCopy, Requester, ensure_awaits,
+};
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};

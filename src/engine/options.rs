@@ -10,10 +10,14 @@ use crate::change::{Clock, SystemClock};
 use crate::net::Peers;
 use crate::protocol::acknowledge::Level;
 use crate::protocol::merge::Rules;
+use crate::protocol::order::placement::{PlacedId, key_of};
 use crate::queue::{Broker, Topic, TopicKind};
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::ResultQuota;
+
+/// In the data directory: the folders of the databases that were created at run time.
+pub(crate) const PLACED_FOLDER: &str = "databases";
 
 /// A node's role for a database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -251,6 +255,8 @@ pub struct BackupOptions {
 pub struct DatabaseOptions {
     /// Its name.
     pub name: String,
+    /// The id of a database that was created at run time. Its files then have a folder of their own.
+    pub placed_id: Option<u64>,
     /// The node's name.
     pub node: String,
     /// The node's data directory: marks, held things of a fenced writer, readers' disk copies.
@@ -320,6 +326,7 @@ impl DatabaseOptions {
         let data_dir = backing.parent().map(PathBuf::from).unwrap_or_default();
         DatabaseOptions {
             name: "main".into(),
+            placed_id: None,
             node: "a".into(),
             data_dir,
             advertise: String::new(),
@@ -381,9 +388,27 @@ impl DatabaseOptions {
         }
     }
 
-    /// The file `DATA_DIR/NAME.suffix`.
+    /// What other nodes and the manager call it: its name, or `NAME@ID` if it was created at run time.
+    pub(crate) fn key(&self) -> String {
+        self.placed_id.map_or_else(|| self.name.clone(), |id| key_of(&self.name, PlacedId(id)))
+    }
+
+    /// Where its files are.
+    pub(crate) fn folder(&self) -> PathBuf {
+        match self.placed_id {
+            Some(_) => self.data_dir.join(PLACED_FOLDER).join(self.key()),
+            None => self.data_dir.clone(),
+        }
+    }
+
+    /// The file `NAME.suffix` in its folder.
     pub(crate) fn data_file(&self, suffix: &str) -> PathBuf {
-        self.data_dir.join(format!("{}.{suffix}", self.name))
+        self.folder().join(format!("{}.{suffix}", self.name))
+    }
+
+    /// The label `database` of its metrics. Thousands of placed databases share one, which is no name.
+    pub(crate) fn metrics_label(&self) -> &str {
+        if self.placed_id.is_some() { "*" } else { &self.name }
     }
 
     /// A reader of the SQLite file `backing` with its copy in memory, with every default.

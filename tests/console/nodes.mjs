@@ -88,6 +88,12 @@ class Node {
     return (await json(`${this.admin}/v1/status`)).databases[0];
   }
 
+  /** Creates a database at run time. */
+  async create(name, body = {}) {
+    const answer = await fetch(`${this.admin}/v1/databases/${name}`, { method: "PUT", headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
+    if (!answer.ok) throw new Error(`${name}: ${answer.status} ${await answer.text()}`);
+  }
+
   post(path, body) {
     return json(`${this.admin}/v1/databases/main/${path}`, body);
   }
@@ -104,6 +110,13 @@ export async function startCluster(program, folder) {
     await node.start();
   }
   return nodes;
+}
+
+/** A node in no cluster. */
+export async function startSingle(program, folder) {
+  const node = await new Node(program, folder, "single", "").prepare();
+  await node.start();
+  return node;
 }
 
 /** Two of many writers, whose stream is on the node `queue`. */

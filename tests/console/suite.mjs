@@ -4,11 +4,11 @@
 //
 // Prints "ok" or "FAIL" for each test, and leaves pictures in FOLDER.
 
-import { mkdirSync } from "node:fs";
+import { mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { Chromium } from "./chromium.mjs";
 import { contrast, names, overflow } from "./looks.mjs";
-import { Pair, startCluster, startWriters, door, traffic, until } from "./nodes.mjs";
+import { Pair, startCluster, startSingle, startWriters, door, traffic, until } from "./nodes.mjs";
 
 const [program, chromium, folder] = process.argv.slice(2);
 const NARROW = { width: 360, height: 740 };
@@ -286,6 +286,79 @@ async function confirm(page, button) {
   await page.click("#ask-yes");
 }
 
+const listed = (page) => page.get(`[...document.querySelectorAll("#list tr")].map((row) => row.cells[0].innerText)`);
+
+async function ofDatabases(browser, { folder }) {
+  const node = await startSingle(program, folder);
+  const at = { browser, url: node.admin };
+  try {
+    for (let n = 10; n < 40; n++) await node.create(`tenant_${n}`);
+    await test("databases are listed by pages, searched and opened", at, async (page) => {
+      await page.until(shows("#list", "tenant_10"));
+      check((await listed(page)).length === 12, "one page is shown");
+      await wellMade(page);
+      await picture(page, "databases", WIDE, false);
+      await page.click("#list-next");
+      await page.until(shows("#list", "tenant_21"));
+      check(!(await listed(page)).includes("tenant_20"), "the first page is gone");
+      await page.fill("#list-search", "tenant_39");
+      await page.until(`document.querySelector("#list").rows.length === 1`);
+      await page.click("#list a");
+      await page.until(`document.title.startsWith("tenant_39 at single")`);
+    });
+    await test("a database is created, dropped after a question, and brought back", { ...at, size: NARROW, dark: true, silent: false }, async (page) => {
+      await page.fill("#create-name", "acme");
+      await page.click("#create");
+      await page.until(shows("#list-result", "Created acme"));
+      await page.fill("#create-name", "acme");
+      await page.click("#create");
+      await page.until(`document.querySelector("#list-result").dataset.level === "bad"`);
+      await page.click(`[aria-label="Drop acme"]`);
+      await page.click("#ask-no");
+      check((await fetch(`${node.admin}/v1/databases/acme`)).ok, "Cancel drops nothing");
+      await confirm(page, `[aria-label="Drop acme"]`);
+      await page.until(shows("#list-result", "brought back until"));
+      await page.until(`!${shows("#list", "acme")}`);
+      await page.click("#list-dropped");
+      await page.until(shows("#list", "Undrop"));
+      await wellMade(page);
+      await picture(page, "databases-dropped", NARROW, true);
+      await page.click(`[aria-label="Undrop acme"]`);
+      await page.until(shows("#list-result", "acme is back"));
+      check((await fetch(`${node.admin}/v1/databases/acme`)).ok, "it exists again");
+    });
+  } finally {
+    await node.stop("SIGKILL");
+  }
+}
+
+async function ofPlacedDatabases(browser, { folder }) {
+  const [a, b, c] = await startCluster(program, mkdtempSync(join(folder, "placed-")));
+  try {
+    await until("the cluster creates a database", () => a.create("tenant_10", { to: ["a", "b"] }).then(() => true));
+    for (let n = 11; n < 25; n++) await a.create(`tenant_${n}`, { to: ["a", "b"] });
+    await a.create("zebra", { to: ["c"] });
+    await test("a database without a copy here names its nodes", { browser, url: a.admin, silent: false }, async (page) => {
+      await page.open(`${a.admin}/#zebra`);
+      await page.until(`/zebra.*\\bc\\b/.test(document.querySelector("#elsewhere").innerText)`);
+      check(!(await page.get(`document.querySelector("#sql").checkVisibility()`)), "no other database stands in for it");
+      await wellMade(page);
+      await picture(page, "databases-elsewhere", WIDE, false);
+      await page.click(`#list a[href="#tenant_10"]`);
+      await page.until(`document.title.startsWith("tenant_10 at a")`);
+      await page.until(shows("#cluster-copies", "tenant_10"));
+    });
+    await c.stop("SIGKILL");
+    await test("a database with a problem comes first, whatever its name", { browser, url: a.admin }, async (page) => {
+      await page.until(shows("#list tr", "zebra"));
+      await wellMade(page);
+      await picture(page, "databases-problem", WIDE, false);
+    });
+  } finally {
+    await Promise.all([a, b, c].map((node) => node.stop("SIGKILL")));
+  }
+}
+
 async function ofLocks(browser, { writer }) {
   await fetch(`${writer.url}/v1/locks/nightly%2Freport`, { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ owner: EVIL, ttl: "10m" }) });
   await test("a lock is shown, and can be ended", { browser, url: writer.admin }, async (page) => {
@@ -336,6 +409,8 @@ try {
   await ofAToken(browser, pair);
   await ofSilence(browser, pair);
   await ofACluster(browser, pair);
+  await ofDatabases(browser, pair);
+  await ofPlacedDatabases(browser, pair);
   await ofLocks(browser, pair);
   await ofWriters(browser, pair);
 } catch (error) {

@@ -43,12 +43,16 @@ impl Pending {
 
 /// Sends a statement without waiting for its answer. Each header is a whole line.
 pub fn send(node: SocketAddr, sql: &str, headers: &[&str]) -> Pending {
+    send_to(node, "", sql, headers)
+}
+
+fn send_to(node: SocketAddr, path: &str, sql: &str, headers: &[&str]) -> Pending {
     let requests = json!([{"type": "execute", "stmt": {"sql": sql}}, {"type": "close"}]);
     let body = json!({"requests": requests}).to_string();
     let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
     // HTTP/1.0, so that a long answer is not chunked.
     let request = format!(
-        "POST /v2/pipeline HTTP/1.0\r\nhost: {node}\r\n{headers}\
+        "POST {path}/v2/pipeline HTTP/1.0\r\nhost: {node}\r\n{headers}\
          content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
         body.len()
     );
@@ -61,4 +65,14 @@ pub fn send(node: SocketAddr, sql: &str, headers: &[&str]) -> Pending {
 
 pub fn run(node: SocketAddr, sql: &str, headers: &[&str]) -> Result<Answer, String> {
     send(node, sql, headers).answer()
+}
+
+/// The same for a database that is not the default one.
+pub fn run_on(
+    node: SocketAddr,
+    database: &str,
+    sql: &str,
+    headers: &[&str],
+) -> Result<Answer, String> {
+    send_to(node, &format!("/{database}"), sql, headers).answer()
 }

@@ -14,8 +14,12 @@ use super::{repository, retry};
 pub fn commands_of(heading: &str) -> Vec<String> {
     let page = fs::read_to_string(repository("docs/init.md")).unwrap();
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
-    let section = section.split("\n## ").next().unwrap();
-    let blocks = section.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    commands_in(section.split("\n## ").next().unwrap())
+}
+
+/// The lines of the shell blocks in `text`.
+pub fn commands_in(text: &str) -> Vec<String> {
+    let blocks = text.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     blocks.flat_map(str::lines).map(String::from).collect()
 }
 

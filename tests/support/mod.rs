@@ -34,6 +34,7 @@ pub mod relay;
 mod shim;
 pub mod sickness;
 pub mod socket;
+pub mod tenants;
 pub mod terminal;
 pub mod thin_line;
 mod tier;

@@ -5,6 +5,7 @@ mod etcd;
 mod hiqlite;
 mod idle;
 pub mod pauses;
+mod tenants;
 mod throughput;
 pub mod trio;
 
@@ -24,6 +25,9 @@ pub struct Args {
     /// Idle databases on each node.
     #[arg(long, default_value_t = 1_000)]
     databases: usize,
+    /// Databases that are created at run time on six nodes.
+    #[arg(long, default_value_t = 5_000)]
+    tenants: usize,
     /// The program of `bench/hiqlite`.
     #[arg(long, default_value = "target/release/examples/hiqlite-member")]
     hiqlite: PathBuf,
@@ -36,6 +40,8 @@ enum Part {
     Idle,
     Locks,
     Spanning,
+    Tenants,
+    Scaling,
 }
 
 /// The `cluster` command.
@@ -47,6 +53,8 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Pauses => pauses::run(settings, args.changes),
         Part::Locks => coordination::locks(settings),
         Part::Spanning => coordination::spanning(settings),
+        Part::Tenants => tenants::thousands(settings, args.tenants),
+        Part::Scaling => tenants::scaling(settings),
         Part::Idle => idle::run(settings, args.databases),
     })
 }

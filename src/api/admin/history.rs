@@ -13,7 +13,7 @@
 //! Longer times, and keeping them: `GET /metrics` is for that. A node that restarts begins anew.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Mutex;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hyper::{StatusCode, Uri};
@@ -140,26 +140,44 @@ impl Ring {
     }
 }
 
-/// The samples of a node's databases, by name.
-pub(crate) struct Histories(HashMap<String, Mutex<Ring>>);
+/// The samples of a node's databases, by key. A placed one has some from the first request for them until it closes.
+pub(crate) struct Histories(Mutex<HashMap<String, Ring>>);
+
+fn kept_of_each(databases: usize) -> usize {
+    (KEPT_OF_ALL / databases.max(1)).clamp(1, KEPT)
+}
 
 impl Histories {
     pub fn of(databases: &HashMap<String, Database>) -> Histories {
-        Histories(databases.keys().map(|name| (name.clone(), Mutex::default())).collect())
+        Histories(Mutex::new(
+            databases.keys().map(|name| (name.clone(), Ring::default())).collect(),
+        ))
     }
 
-    fn kept(&self) -> usize {
-        (KEPT_OF_ALL / self.0.len().max(1)).clamp(1, KEPT)
+    fn rings(&self) -> MutexGuard<'_, HashMap<String, Ring>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn sample(&self, databases: &HashMap<String, Database>) {
-        for (name, ring) in &self.0 {
-            if let Some(database) = databases.get(name) {
-                ring.lock()
-                    .unwrap_or_else(|e| e.into_inner())
-                    .take(self.kept(), database.metrics_snapshot());
-            }
+    pub fn sample(
+        &self,
+        configured: &HashMap<String, Database>,
+        open_placed: impl Fn() -> Vec<Database>,
+    ) {
+        let mut rings = self.rings();
+        let mut placed = HashMap::new();
+        if rings.len() > configured.len() {
+            placed.extend(
+                open_placed().into_iter().map(|database| (database.options().key(), database)),
+            );
         }
+        let kept = kept_of_each(rings.len());
+        rings.retain(|key, ring| {
+            let Some(database) = configured.get(key).or_else(|| placed.get(key)) else {
+                return false;
+            };
+            ring.take(kept, database.metrics_snapshot());
+            true
+        });
     }
 
     /// `GET /v1/databases/{db}/history?after=AT`: the samples taken after that millisecond.
@@ -170,13 +188,13 @@ impl Histories {
                     .hint("give milliseconds since 1970, such as the `at` of the last sample")
             })
         })?;
-        let ring = self.0.get(&database.options().name);
-        let rows = ring.map(|ring| ring.lock().unwrap_or_else(|e| e.into_inner()).after(after));
+        let mut rings = self.rings();
+        let rows = rings.entry(database.options().key()).or_default().after(after);
         let history = json!({
             "every_ms": EVERY.as_millis() as u64,
-            "kept": self.kept(),
+            "kept": kept_of_each(rings.len()),
             "columns": COLUMNS,
-            "rows": rows.unwrap_or_default(),
+            "rows": rows,
         });
         Ok(reply::json(StatusCode::OK, &history))
     }

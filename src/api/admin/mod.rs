@@ -15,6 +15,7 @@
 mod compare;
 pub(super) mod conflicts;
 pub(super) mod history;
+pub(super) mod placed;
 mod query;
 
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
@@ -29,8 +30,10 @@ use super::forward::{ensure_not_forwarded, writer};
 use super::health::{statuses, table_json};
 use super::http::body::read;
 use super::http::handler::{ApiRequest, on_database};
+use super::http::params::query as query_value;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
+use super::relay::own_copy;
 use crate::change::{Position, Timestamp};
 use crate::codes;
 use crate::engine::{Database, Held, Keep, Role, Status, VerifyMode};
@@ -42,10 +45,22 @@ pub(super) use query::query;
 
 /// Bytes of a held commit that one node sends to another.
 const MAX_COMMIT_BYTES: usize = 64 << 20;
+/// Placed databases in each list of a status.
+const MAX_NAMED: usize = 20;
 
-/// `GET /v1/status`, for the databases on which the caller has any scope.
-pub(super) async fn status(node: &Node, principal: &Principal) -> ApiResult {
-    let databases = statuses(node, principal).await?;
+/// `GET /v1/status`, for the databases on which the caller has any scope. `?database=` adds a placed one.
+pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
+    let principal = &call.principal;
+    let mut databases = statuses(node, principal).await?;
+    if let Some(name) = query_value(&call.head.uri, "database")
+        && !node.databases.contains_key(&*name)
+        && principal.on(&name).has(Scopes::ALL)
+        && node.serves(&name).await?
+        && let Some(database) = own_copy(node, &name).await?
+    {
+        databases.push(on_database(&database, |database| Ok(database.status())).await?);
+    }
+    let placed = placed::health(node, principal).await?;
     // A store of queues that does not open must not hide the databases' status. Its users report the error.
     let hosted_queues = super::queue::hosted(node, &databases, principal).await.unwrap_or_default();
     let default = node.default.as_ref().map(|database| database.options().name.as_str());
@@ -53,12 +68,19 @@ pub(super) async fn status(node: &Node, principal: &Principal) -> ApiResult {
     Ok(reply::json(
         StatusCode::OK,
         &json!({
-            "node": node.name.to_str().unwrap_or_default(),
+            "node": node.name(),
             "version": env!("CARGO_PKG_VERSION"),
             "advertise": node.advertise,
             "default": default,
             "cluster": node.cluster.is_some(),
             "hosted_queues": hosted_queues,
+            "placed": {
+                "copies": placed.copies,
+                "open": placed.open,
+                "unwell": placed.unwell.iter().take(MAX_NAMED).map(database_json).collect::<Vec<_>>(),
+                "holding": placed.holding.iter().take(MAX_NAMED).map(|(name, held)| json!({"name": name, "held": held})).collect::<Vec<_>>(),
+                "held": placed.held,
+            },
             "databases": databases.iter().map(database_json).collect::<Vec<_>>(),
         }),
     ))
@@ -139,16 +161,23 @@ pub(super) async fn held_replay(
     item: &str,
     call: &ApiRequest,
 ) -> ApiResult {
-    position_response(
-        replay(node, database, id(item)?, (&call.principal, &call.head.headers)).await?,
-    )
+    let position = replay(node, database, id(item)?, (&call.principal, &call.head.headers)).await?;
+    note_fewer_held(node, database);
+    position_response(position)
 }
 
 /// `DELETE …/held/ID`, `POST …/held/ID/discard`.
-pub(super) async fn held_discard(database: &Database, item: &str) -> ApiResult {
+pub(super) async fn held_discard(node: &Node, database: &Database, item: &str) -> ApiResult {
     let id = id(item)?;
     on_database(database, move |db| db.held_discard(id)).await?;
+    note_fewer_held(node, database);
     Ok(reply::json(StatusCode::OK, &json!({"discarded": id})))
+}
+
+fn note_fewer_held(node: &Node, database: &Database) {
+    if let Some(placed) = node.placed.get() {
+        placed.held_has_changed(&database.options().key());
+    }
 }
 
 /// `POST …/transactions/ID/end`.
@@ -313,7 +342,7 @@ pub(super) async fn remove_follower(
 pub(super) async fn promote(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
     let PromoteBody { accept_loss } = read_options(node, call).await?;
     if let Some(cluster) =
-        node.cluster.as_ref().filter(|_| database.shared().membership.is_managed())
+        node.placed.cluster().filter(|_| database.shared().membership.is_managed())
     {
         return position_response(
             cluster.promote(&database.options().name, None, accept_loss).await?,

@@ -4,9 +4,9 @@
 //! ddl ──▶ write ──▶ read          admin ──▶ everything          replicate
 //! ```
 //!
-//! An arrow reads "includes". Scopes are given for a database by its name, or for all with `*`, in one
-//! spelling everywhere (the file of tokens, a signed token's claim, the command line):
-//! `main:read,write;orders:read`.
+//! An arrow reads "includes". Scopes are given for a database by its name, for all names that begin with a prefix, or
+//! for all with `*`. The spelling is the same everywhere (the file of tokens, a signed token's claim, the command line):
+//! `main:read,write;tenant_*:read`. A database gets the scopes of every part that matches it.
 //!
 //! | scope | is for |
 //! | --- | --- |
@@ -91,6 +91,7 @@ impl fmt::Display for Scopes {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Grants {
     everywhere: Scopes,
+    /// Each is a name, or a prefix followed by `*`.
     databases: Vec<(String, Scopes)>,
 }
 
@@ -98,7 +99,7 @@ impl Grants {
     /// Everything, everywhere.
     pub const ALL: Grants = Grants { everywhere: Scopes::ALL, databases: Vec::new() };
 
-    /// Parses `main:read,write;orders:read` or `*:admin`. An error never quotes the input, which may be a misplaced
+    /// Parses `main:read,write;tenant_*:read` or `*:admin`. An error never quotes the input, which may be a misplaced
     /// token.
     pub fn parse(text: &str) -> Result<Grants, &'static str> {
         let mut grants = Grants::default();
@@ -118,8 +119,13 @@ impl Grants {
             self.everywhere = self.everywhere.or(scopes);
             return Ok(());
         }
-        check_name(database)
-            .map_err(|_| "what stands before the `:` is no database's name, nor `*`")?;
+        // A prefix is valid if a name can begin with it.
+        let example = match database.strip_suffix('*') {
+            Some(prefix) => format!("{prefix}x"),
+            None => database.to_owned(),
+        };
+        check_name(&example)
+            .map_err(|_| "what stands before the `:` is no database's name, `PREFIX*` or `*`")?;
         match self.databases.iter_mut().find(|(name, _)| name == database) {
             Some((_, before)) => *before = before.or(scopes),
             None => self.databases.push((database.to_owned(), scopes)),
@@ -141,10 +147,18 @@ impl Grants {
         self.everywhere
     }
 
-    /// The scopes on `database`.
+    /// The scopes on `database`. Nodes address a placed database as `NAME@ID`, which counts as `NAME`.
     pub fn on(&self, database: &str) -> Scopes {
-        let listed = self.databases.iter().find(|(name, _)| name == database);
-        self.everywhere.or(listed.map(|(_, scopes)| *scopes).unwrap_or_default())
+        let name = database.split_once('@').map_or(database, |(name, _id)| name);
+        let matching = self.databases.iter().filter(|(pattern, _)| covers(pattern, name));
+        matching.fold(self.everywhere, |all, (_, scopes)| all.or(*scopes))
+    }
+}
+
+fn covers(pattern: &str, name: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
     }
 }
 
@@ -175,6 +189,40 @@ mod tests {
         assert_eq!(grants.everywhere(), Scopes::default());
         assert!(!Grants::parse("*:replicate").unwrap().on("main").has(Scopes::READ));
         assert!(Grants::parse("*:admin").unwrap().on("main").has(Scopes::READ));
+    }
+
+    #[test]
+    fn a_prefix_covers_the_names_that_begin_with_it() {
+        let grants = Grants::parse("tenant_*:read;tenant_eu*:write;tenant_eu1:replicate").unwrap();
+        for (name, scopes) in [
+            ("tenant_", "read"),
+            ("tenant_us1", "read"),
+            ("tenant_eu2", "write"),
+            ("tenant_eu1", "write,replicate"),
+            ("tenant", ""),
+            ("Tenant_1", ""),
+            ("my_tenant_1", ""),
+            ("", ""),
+        ] {
+            assert_eq!(grants.on(name).to_string(), scopes, "{name}");
+        }
+        assert_eq!(grants.everywhere(), Scopes::default());
+        assert_eq!(Grants::parse("v1*:read").unwrap().to_string(), "v1*:read");
+        for wrong in
+            ["**:read", "*a:read", "a*b:read", "a**:read", "a *:read", ".*:read", "a@*:read"]
+        {
+            assert!(Grants::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn an_id_after_the_name_changes_nothing() {
+        let grants = Grants::parse("main:write;tenant_*:read").unwrap();
+        assert_eq!(grants.on("main@00ff"), grants.on("main"));
+        assert_eq!(grants.on("tenant_1@00ff"), grants.on("tenant_1"));
+        for other in ["other@main", "@main", "other@tenant_1", "mainly@00ff"] {
+            assert_eq!(grants.on(other), Scopes::default(), "{other}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ import { Refusal, ask, of, token } from "./api.js";
 import { Chart, LONGEST, Strip, spanOf } from "./chart.js";
 import { showCluster } from "./cluster.js";
 import { showCopies } from "./copies.js";
+import { DatabasesPanel } from "./databases.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
 import { showLocks } from "./locks.js";
@@ -20,12 +21,15 @@ const OLD = 4000;
 const COMPARE_EVERY = 4000;
 const EVENTS = 20;
 
-const seen = { status: null, at: 0, ahead: 0, histories: new Map(), comparisons: new Map(), comparing: false, silent: null };
+const seen = { status: null, at: 0, ahead: 0, histories: new Map(), comparisons: new Map(), comparing: false, silent: null, refusal: null };
 let chosen = decodeURIComponent(location.hash.slice(1));
+/** Ends the pause between two looks. */
+let lookNow = () => {};
 
 const names = () => seen.status?.databases.map((database) => database.name) ?? [];
+/** Undefined if this node has no copy of the chosen database. */
 const database = () => {
-  const wanted = names().includes(chosen) ? chosen : (seen.status.default ?? names()[0]);
+  const wanted = chosen || (seen.status.default ?? names()[0]);
   return seen.status.databases.find(({ name }) => name === wanted);
 };
 /** The node's time when it last answered. Its clock and this machine's may differ, and while it is silent the page never knows
@@ -37,15 +41,34 @@ const knownLag = ({ at, stale_ms }) => (stale_ms < at / 2 ? stale_ms : null);
 // What is asked.
 
 async function look() {
-  seen.status = await ask("/v1/status");
+  seen.status = await lookAtStatus(chosen);
   seen.at = Date.now();
-  seen.cluster = seen.status.cluster ? await ask("/v1/cluster").catch(() => null) : null;
-  const current = seen.status.databases.length ? database() : null;
+  const current = database();
+  const named = current ? `?database=${encodeURIComponent(current.name)}` : "";
+  seen.cluster = seen.status.cluster ? await ask(`/v1/cluster${named}`).catch(() => null) : null;
+  await databases.look(seen.status, seen.cluster);
   if (!current) return;
   await history(current.name);
   await lookAtHeld(current);
   await lookAtConflicts(current);
   if (current.role === "reader") compare(current.name);
+}
+
+/** A database that was created at run time is in the status only if it is named. A refusal says which nodes have it. */
+async function lookAtStatus(name) {
+  if (!name) return ask("/v1/status");
+  try {
+    const status = await ask(`/v1/status?database=${encodeURIComponent(name)}`);
+    const isListed = status.databases.some((one) => one.name === name);
+    seen.refusal = isListed ? null : { name, text: `This node shows no database ${name}.` };
+    return status;
+  } catch (error) {
+    if (!(error instanceof Refusal) || error.status === 401) throw error;
+    seen.refusal = { name, text: `${sentence(error.message)}. ${sentence(error.hint.replaceAll("`", ""))}` };
+    // The name may come back as another database.
+    seen.histories.delete(name);
+    return ask("/v1/status");
+  }
 }
 
 /** What is held may be another scope's: the rest of the page is shown all the same. */
@@ -146,14 +169,14 @@ function showEvents(samples) {
 }
 
 function showTabs() {
-  show(by("databases"), names().length > 1);
+  show(by("databases"), names().length > (database() ? 1 : 0));
   list(by("databases"), names(), (name) => name, (name) => {
     const link = el("a", "tab", name);
     link.href = `#${encodeURIComponent(name)}`;
     return link;
   }, (link, name) => {
     const one = seen.status.databases.find((db) => db.name === name);
-    mark(link, "aria-current", name === database().name ? "page" : "false");
+    mark(link, "aria-current", name === database()?.name ? "page" : "false");
     mark(link, "data-level", verdict(one, now(), seen.comparisons.get(name)).level);
   });
 }
@@ -163,16 +186,20 @@ function showAll() {
   if (!status) return;
   say(by("node"), status.node);
   mark(by("node"), "title", `${status.advertise} · Syncline ${status.version}`);
-  showCluster(seen.cluster);
-  mark(by("main"), "data-voter", String(!status.databases.length));
-  if (!status.databases.length) return seen.cluster ? show(by("main"), true) : sayOrHide(by("away"), "This node has no database.");
+  showCluster(seen.cluster, database()?.name);
+  show(by("main"), true);
+  showTabs();
+  mark(by("main"), "data-copy", String(Boolean(database())));
+  if (!database()) {
+    document.title = `Syncline at ${status.node}`;
+    return sayOrHide(by("elsewhere"), chosen && (seen.refusal?.name === chosen ? seen.refusal.text : `Opening ${chosen}…`));
+  }
+  show(by("elsewhere"), false);
   const current = { ...database(), managed: seen.cluster?.databases.find(({ name }) => name === database().name) };
   const samples = seen.histories.get(current.name) ?? [];
   const moves = samples.slice(-3).some((sample) => sample.applied > 0);
   const comparison = current.role === "reader" ? seen.comparisons.get(current.name) : undefined;
   document.title = `${current.name} at ${status.node}: ${verdict(current, now(), comparison).title}`;
-  show(by("main"), true);
-  showTabs();
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
   showQueue(current);
@@ -240,6 +267,7 @@ function turnTheme() {
 }
 
 const held = new HeldPanel(report);
+const databases = new DatabasesPanel(report);
 
 async function turn() {
   if (document.hidden || by("login").open) return;
@@ -262,7 +290,10 @@ async function forever() {
     const began = Date.now();
     await turn().catch((error) => console.error(error));
     showFreshness();
-    await new Promise((next) => setTimeout(next, Math.max(200, EVERY - (Date.now() - began))));
+    await new Promise((next) => {
+      lookNow = next;
+      setTimeout(next, Math.max(200, EVERY - (Date.now() - began)));
+    });
   }
 }
 
@@ -280,6 +311,13 @@ by("login-form").addEventListener("submit", (event) => {
 addEventListener("hashchange", () => {
   chosen = decodeURIComponent(location.hash.slice(1));
   showAll();
+  scrollTo(0, 0);
+  lookNow();
+});
+// The link must not change the address, whose fragment names the database.
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  by("verdict").focus();
 });
 addEventListener("resize", showAll);
 setInterval(showFreshness, EVERY);

@@ -8,7 +8,7 @@ import { REASONS, count, number, place, time } from "./words.js";
 const FIRST = 12;
 
 /** Asks in a dialog; true for yes. */
-function sure({ title, text, lines, yes, danger }) {
+export function sure({ title, text, lines, yes, danger }) {
   const dialog = by("ask");
   say(by("ask-title"), title);
   say(by("ask-text"), text);

@@ -7,7 +7,7 @@
 //!           ├─ dom.js                elements whose text is never parsed as markup
 //!           ├─ words.js followers.js states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
-//!           └─ panels: backup.js cluster.js copies.js tables.js held.js query.js queue.js writers.js locks.js
+//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js query.js queue.js writers.js locks.js
 //! ```
 //!
 //! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
@@ -52,6 +52,7 @@ const FILES: &[File] = &[
     ("chart.js", SCRIPT, include_bytes!("chart.js")),
     ("cluster.js", SCRIPT, include_bytes!("cluster.js")),
     ("copies.js", SCRIPT, include_bytes!("copies.js")),
+    ("databases.js", SCRIPT, include_bytes!("databases.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
     ("followers.js", SCRIPT, include_bytes!("followers.js")),
     ("held.js", SCRIPT, include_bytes!("held.js")),

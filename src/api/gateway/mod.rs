@@ -87,6 +87,10 @@ impl Gateway {
         self.sessions.expire(now, (self.generation)());
     }
 
+    pub(super) fn has_sessions(&self) -> bool {
+        !self.sessions.is_empty()
+    }
+
     pub(super) fn clear(&self) {
         self.sessions.clear();
     }

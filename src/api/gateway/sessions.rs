@@ -184,6 +184,10 @@ impl Sessions {
         });
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.by_name().is_empty()
+    }
+
     /// Ends all sessions. A call that cannot be interrupted runs until its next output.
     pub fn clear(&self) {
         self.by_name().clear();

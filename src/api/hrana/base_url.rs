@@ -13,9 +13,17 @@ use crate::api::node::Node;
 use crate::engine::Database;
 
 pub(super) fn base_url(node: &Node, database: &Database, head: &Parts) -> Option<String> {
+    let base = match head.headers.contains_key(headers::RELAYED) {
+        true => head.headers.get(headers::RELAYED_BASE)?.to_str().ok()?,
+        false => own_base(node, &head.headers)?,
+    };
     // The slash makes clients that join paths by the rules of URLs keep the database's name.
-    should_redirect(&node.advertise, node.behind_proxy, &head.headers)
-        .then(|| format!("{}/{}/", node.advertise, database.options().name))
+    Some(format!("{base}/{}/", database.options().name))
+}
+
+/// This node's address, if the client must be told it.
+pub(in crate::api) fn own_base<'a>(node: &'a Node, request: &HeaderMap) -> Option<&'a str> {
+    should_redirect(&node.advertise, node.behind_proxy, request).then_some(&node.advertise)
 }
 
 fn should_redirect(advertise: &str, behind_proxy: bool, request: &HeaderMap) -> bool {

@@ -41,6 +41,7 @@ mod statements;
 mod stream;
 mod streamed_batch;
 
+pub(super) use base_url::own_base;
 pub(super) use cursor::answer as answer_cursor;
 pub(super) use pipeline::answer;
 pub(super) use program::BASE64;

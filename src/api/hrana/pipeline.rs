@@ -151,7 +151,7 @@ impl PipelineStream {
         closes: bool,
     ) -> Result<PipelineStream> {
         if let Some(baton) = baton {
-            let taken = node.streams.take(&baton.0, &database.options().name, principal)?;
+            let taken = node.streams.take(&baton.0, &database.options().key(), principal)?;
             return Ok(PipelineStream::StreamGuard(taken));
         }
         if !closes {

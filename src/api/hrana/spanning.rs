@@ -24,12 +24,14 @@ use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
+use crate::api::relay::own_copy;
 use crate::codes;
 use crate::engine::{
     Database, Fence, Outcome, Phase, PhaseRequest, Requester, Rights, Session, Step, StepOutcome,
     TransactionPart, ensure_awaits,
 };
 use crate::error::{Error, Result};
+use crate::net::Peers;
 
 #[derive(Deserialize)]
 struct TransactionBody<'a> {
@@ -86,7 +88,7 @@ impl Requester for Principal {
         Ok(session)
     }
 
-    fn bearer<'a>(&'a self, _: &'a Database) -> Option<&'a str> {
+    fn bearer<'a>(&'a self, _: &'a Peers) -> Option<&'a str> {
         self.token()
     }
 }
@@ -104,7 +106,10 @@ pub(in crate::api) async fn answer(node: &Node, call: ApiRequest) -> ApiResult {
     let body = read(&node.limits, &head.headers, body, node.limits.body).await?;
     let TransactionBody { databases } = from_json(&body.bytes)?;
     for name in databases.keys() {
-        ensure_may_write(&principal, name).and_then(|()| node.database(Some(name), &principal))?;
+        ensure_may_write(&principal, name)?;
+        if !node.serves(name).await? {
+            return Err(node.unknown(name, &principal));
+        }
     }
     let mut parts =
         databases.keys().map(|name| part(&databases, name)).collect::<Result<Vec<_>>>()?;
@@ -229,10 +234,19 @@ async fn authorize_phase(
         && !has_on_all(Scopes::WRITE)
         && has_on_all(Scopes::REPLICATE)
     {
-        let participant = node.database(Some(&id.database), principal)?;
         // The question records a decision, so a consumer of the feed must not choose what it is about.
-        if !principal.is_node_of(database) || !principal.is_node_of(participant) {
-            ensure_awaits(participant, id, here).await?;
+        let is_node = match node.databases.get(&id.database) {
+            Some(participant) => principal.is_node_of(participant),
+            None => principal.everywhere().has(Scopes::REPLICATE),
+        };
+        if !is_node || !principal.is_node_of(database) {
+            let participant = own_copy(node, &id.database).await?;
+            ensure_awaits(
+                &participant.ok_or_else(|| node.unknown(&id.database, principal))?,
+                id,
+                here,
+            )
+            .await?;
         }
         return Ok(database.session());
     }

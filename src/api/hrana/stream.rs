@@ -30,6 +30,7 @@ use crate::api::http::headers;
 use crate::codes;
 use crate::engine::{Database, Rights, Session};
 use crate::error::{Error, Kind, Result};
+use crate::protocol::order::placement::name_in;
 
 /// Where a stream's session lives.
 #[expect(clippy::large_enum_variant, reason = "nearly all streams are here, and stay off the heap")]
@@ -50,6 +51,7 @@ pub(super) struct Remote {
 
 /// A client's stream.
 pub(in crate::api) struct SqlStream {
+    /// Its key, so that a stream does not outlive its database into another of that name.
     database: String,
     principal: Principal,
     pub(super) place: StreamLocation,
@@ -62,14 +64,14 @@ impl SqlStream {
         if self.principal != *principal {
             return Err(expired());
         }
-        let rights = principal.rights(&self.database)?;
+        let rights = principal.rights(name_in(&self.database))?;
         self.set_caller(principal, rights);
         Ok(())
     }
 
     fn set_caller(&mut self, principal: &Principal, rights: Rights) {
         if let StreamLocation::Local(session) = &mut self.place {
-            let (principal, database) = (principal.clone(), self.database.clone());
+            let (principal, database) = (principal.clone(), name_in(&self.database).to_owned());
             session.set_caller(rights, Arc::new(SqlCaller { principal, database }));
         }
         self.principal = principal.clone();
@@ -140,7 +142,7 @@ impl Streams {
         let name = &database.options().name;
         let rights = principal.rights(name)?;
         let mut stream = SqlStream {
-            database: name.clone(),
+            database: database.options().key(),
             principal: principal.clone(),
             place: StreamLocation::Local(database.session()),
             texts: self.texts(),
@@ -212,14 +214,14 @@ impl Streams {
         let _ = tokio::time::timeout(RESPONSE_WAIT, over).await;
     }
 
-    /// Takes the stream that `baton` names for `principal`'s use of `database`.
+    /// Takes the stream that `baton` names for `principal`'s use of the database with the key `database`.
     pub(super) fn take(
         self: &Arc<Self>,
         baton: &str,
         database: &str,
         principal: &Principal,
     ) -> Result<StreamGuard> {
-        let rights = principal.rights(database)?;
+        let rights = principal.rights(name_in(database))?;
         let key = parse(baton).ok_or_else(expired)?;
         let mut table = self.table();
         let slot = table.slots.get_mut(&key).ok_or_else(expired)?;

@@ -40,6 +40,10 @@ pub(crate) const NODE: HeaderName = HeaderName::from_static("syncline-node");
 pub(crate) const STALE_MS: HeaderName = HeaderName::from_static("syncline-stale-ms");
 /// The node that forwarded a request: it goes no further.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("syncline-forwarded");
+/// The node without a copy that relayed a request: it is not relayed again.
+pub(crate) const RELAYED: HeaderName = HeaderName::from_static("syncline-relayed");
+/// With a relayed request: the address at which its client must go on with a stream, if it must be told one.
+pub(crate) const RELAYED_BASE: HeaderName = HeaderName::from_static("syncline-relayed-base");
 
 pub(crate) fn options(headers: &HeaderMap) -> Result<RequestOptions> {
     let mut options = RequestOptions::default();

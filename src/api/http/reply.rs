@@ -1,6 +1,6 @@
 //! Responses, and the one place where an error becomes an HTTP status.
 
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -18,21 +18,24 @@ pub(crate) enum Body {
     Full(Option<Bytes>),
     /// Each chunk is flushed as it comes.
     Stream(BoxStream<'static, Bytes>),
+    /// Another node's response. If that breaks off, so does the client's connection.
+    Relayed(BoxStream<'static, io::Result<Bytes>>),
 }
 
 impl hyper::body::Body for Body {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = io::Error;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match self.get_mut() {
             Body::Full(bytes) => Poll::Ready(bytes.take().map(|b| Ok(Frame::data(b)))),
             Body::Stream(stream) => {
                 stream.as_mut().poll_next(context).map(|chunk| chunk.map(|b| Ok(Frame::data(b))))
             }
+            Body::Relayed(stream) => stream.as_mut().poll_next(context).map_ok(Frame::data),
         }
     }
 
@@ -43,7 +46,7 @@ impl hyper::body::Body for Body {
     fn size_hint(&self) -> SizeHint {
         match self {
             Body::Full(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |b| b.len() as u64)),
-            Body::Stream(_) => SizeHint::default(),
+            Body::Stream(_) | Body::Relayed(_) => SizeHint::default(),
         }
     }
 }
@@ -134,8 +137,11 @@ pub(crate) fn status(error: &Error) -> StatusCode {
         codes::BODY_TOO_LARGE => StatusCode::PAYLOAD_TOO_LARGE,
         codes::IDEMPOTENCY_KEY_REUSED => StatusCode::UNPROCESSABLE_ENTITY,
         codes::CONTENT_TYPE_REFUSED => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-        codes::HOST_REFUSED | codes::NOT_WRITER => StatusCode::MISDIRECTED_REQUEST,
+        codes::HOST_REFUSED | codes::NOT_WRITER | codes::DATABASE_ELSEWHERE => {
+            StatusCode::MISDIRECTED_REQUEST
+        }
         codes::AUTH_RATE
+        | codes::CREATIONS_FULL
         | codes::STREAMS_FULL
         | codes::SESSIONS_FULL
         | codes::SESSION_BUSY

@@ -14,7 +14,7 @@
 
 use crate::api::auth::grants::Scopes;
 use crate::api::names::RESERVED;
-use Method::{Delete, Get, Post, Upgrade};
+use Method::{Delete, Get, Post, Put, Upgrade};
 
 /// Which listener a request came in on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,7 @@ pub(crate) enum Method {
     /// `GET`, and `HEAD`.
     Get,
     Post,
+    Put,
     Delete,
     /// `GET`, to go on as a WebSocket.
     Upgrade,
@@ -43,6 +44,7 @@ impl Method {
             hyper::Method::GET if upgrade => Some(Method::Upgrade),
             hyper::Method::GET | hyper::Method::HEAD => Some(Method::Get),
             hyper::Method::POST => Some(Method::Post),
+            hyper::Method::PUT => Some(Method::Put),
             hyper::Method::DELETE => Some(Method::Delete),
             _ => None,
         }
@@ -52,6 +54,7 @@ impl Method {
         match self {
             Method::Get | Method::Upgrade => "GET",
             Method::Post => "POST",
+            Method::Put => "PUT",
             Method::Delete => "DELETE",
         }
     }
@@ -107,6 +110,12 @@ pub(crate) enum Route {
     Channel,
     ClusterStatus,
     ClusterChange,
+    DatabaseList,
+    DatabaseShow,
+    DatabaseCreate,
+    DatabaseDrop,
+    DatabaseUndrop,
+    DatabaseMove,
     Console,
     History,
     Compare,
@@ -129,9 +138,42 @@ impl Route {
             Route::Resolve => Some("resolve"),
             Route::RemoveFollower => Some("remove_follower"),
             Route::ClusterChange => Some("cluster_change"),
+            Route::DatabaseCreate => Some("database_create"),
+            Route::DatabaseDrop => Some("database_drop"),
+            Route::DatabaseUndrop => Some("database_undrop"),
+            Route::DatabaseMove => Some("database_move"),
             _ => None,
         }
     }
+
+    /// Which copy answers if the path names a placed database.
+    pub fn served_by(self) -> ServedBy {
+        use Route::*;
+        match self {
+            Pipeline | Cursor | Stateless | Statements | Position | Receipt | Changes
+            | Snapshot | Export | Backup | RestoreUpload | Restore | Wake | Readers | Replicate
+            | Replay | LockAcquire | LockRelease | TransactionPhase | SessionBegin
+            | SessionCall | SessionEnd => ServedBy::AnyCopy,
+            LockEnd | TransactionEnd | HeldList | HeldShow | HeldReplay | HeldDiscard
+            | ConflictList | ConflictShow | ConflictResolve | Verify | Promote | Resolve
+            | RemoveFollower | History | Compare | Query => ServedBy::OwnCopy,
+            Health | Ready | Version | Greeting | Socket | Queue | Transaction | Metrics
+            | Status | Channel | ClusterStatus | ClusterChange | Console | DatabaseList
+            | DatabaseShow | DatabaseCreate | DatabaseDrop | DatabaseUndrop | DatabaseMove => {
+                ServedBy::Handler
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServedBy {
+    /// A node without a copy relays the request.
+    AnyCopy,
+    /// The request is about this node's copy.
+    OwnCopy,
+    /// It needs no copy, or its handler finds one.
+    Handler,
 }
 
 /// What the caller needs.
@@ -220,6 +262,12 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Upgrade, "/v1/cluster/channel",                    Route::Channel,      Permission::Everywhere(Scopes::REPLICATE)),
     row(OPERATORS, Get,     "/v1/cluster",                            Route::ClusterStatus, WATCH),
     row(OPERATORS, Post,    "/v1/cluster",                            Route::ClusterChange, Permission::Everywhere(Scopes::ADMIN)),
+    row(OPERATORS, Get,     "/v1/databases",                          Route::DatabaseList, Permission::Token),
+    row(OPERATORS, Get,     "/v1/databases/{db}",                     Route::DatabaseShow, SEE),
+    row(OPERATORS, Put,     "/v1/databases/{db}",                     Route::DatabaseCreate, ADMIN),
+    row(OPERATORS, Delete,  "/v1/databases/{db}",                     Route::DatabaseDrop, ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/undrop",              Route::DatabaseUndrop, ADMIN),
+    row(OPERATORS, Post,    "/v1/databases/{db}/move",                Route::DatabaseMove, ADMIN),
     row(OPERATORS, Get,     "/metrics",                               Route::Metrics,      WATCH),
     row(OPERATORS, Get,     "/v1/status",                             Route::Status,       Permission::Token),
     row(OPERATORS, Get,     "/v1/databases/{db}/held",                Route::HeldList,     ADMIN),

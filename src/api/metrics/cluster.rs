@@ -4,7 +4,8 @@ use std::fmt::Write;
 
 use super::followers::head;
 use super::table::escaped;
-use crate::engine::{ClusterDatabase, ClusterStatus};
+use crate::api::admin::placed::PlacedHealth;
+use crate::engine::{ClusterDatabase, ClusterStatus, PlacedSummary};
 
 pub(super) fn render(text: &mut String, status: &ClusterStatus) {
     head(text, "syncline_cluster_manager_up");
@@ -20,7 +21,7 @@ pub(super) fn render(text: &mut String, status: &ClusterStatus) {
     }
     let mut of_database = |name, value: fn(&ClusterDatabase) -> u64| {
         head(text, name);
-        for database in &status.databases {
+        for database in status.databases.iter().filter(|database| !database.placed) {
             let _ = writeln!(
                 text,
                 "{name}{{database=\"{}\"}} {}",
@@ -31,4 +32,21 @@ pub(super) fn render(text: &mut String, status: &ClusterStatus) {
     };
     of_database("syncline_cluster_leader_up", |it| it.leader.is_some().into());
     of_database("syncline_cluster_epoch", |it| it.epoch);
+}
+
+/// Placed databases have no series of their own, since there may be thousands.
+pub(super) fn render_placed(text: &mut String, all: &PlacedSummary, own: &PlacedHealth) {
+    for (name, value) in [
+        ("syncline_placed_databases", all.databases),
+        ("syncline_placed_moving", all.moving),
+        ("syncline_placed_unavailable", all.unavailable),
+        ("syncline_placed_dropped", all.dropped),
+        ("syncline_placed_copies", own.copies),
+        ("syncline_placed_copies_open", own.open),
+        ("syncline_placed_copies_unwell", own.unwell.len()),
+        ("syncline_placed_held", own.held),
+    ] {
+        head(text, name);
+        let _ = writeln!(text, "{name} {value}");
+    }
 }

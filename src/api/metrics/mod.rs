@@ -36,6 +36,7 @@ use hyper::StatusCode;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
+use super::auth::principal::Principal;
 use super::http::handler::blocking;
 use super::http::reply::{self, ApiResult};
 use super::http::tls::Tls;
@@ -134,7 +135,14 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     let statuses: Vec<_> = seen.iter().map(|(status, _)| status).collect();
     queues::render(&mut text, &statuses);
     backups::render(&mut text, &statuses);
-    node.cluster.iter().for_each(|it| cluster::render(&mut text, &it.known_status()));
+    if let Some(cluster) = node.placed.cluster().cloned() {
+        let status = blocking(move || Ok(cluster.known_status())).await?;
+        if node.cluster.is_some() {
+            cluster::render(&mut text, &status);
+        }
+        let own = super::admin::placed::health(node, &Principal::anyone()).await?;
+        cluster::render_placed(&mut text, &status.placed, &own);
+    }
     let trust = node.peers.clone();
     let ca_expires = blocking(move || Ok(trust.ca_expires())).await?;
     certificates::render(&mut text, node.tls.as_ref().and_then(Tls::expires), ca_expires);

@@ -75,6 +75,14 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_cluster_voter_up", Gauge, &["voter"], "In a cluster: 1 if the voter has answered this node within the last lease, else 0"),
     metric("syncline_cluster_leader_up", Gauge, DB, "In a cluster: 1 while enough members confirm the database's leader, else 0"),
     metric("syncline_cluster_epoch", Gauge, DB, "In a cluster: the last complete epoch. It changes with every leader, member and level"),
+    metric("syncline_placed_databases", Gauge, &[], "Databases that were created at run time, in the whole cluster"),
+    metric("syncline_placed_moving", Gauge, &[], "Those of them whose members are not where they should be"),
+    metric("syncline_placed_unavailable", Gauge, &[], "Those of them that have no leader, or could get none"),
+    metric("syncline_placed_dropped", Gauge, &[], "Dropped databases that can still be brought back"),
+    metric("syncline_placed_copies", Gauge, &[], "This node's copies of placed databases"),
+    metric("syncline_placed_copies_open", Gauge, &[], "Those of them that are open"),
+    metric("syncline_placed_copies_unwell", Gauge, &[], "Those in use that have a finding in `syncline status`, or held entries"),
+    metric("syncline_placed_held", Gauge, &[], "Held entries in this node's copies of placed databases"),
     metric("syncline_commit_seconds", Histogram, DB, "Time from the beginning of a group of writes until it is durable"),
     metric("syncline_group_size", Histogram, DB, "Programs that shared one sync"),
     metric("syncline_sync_seconds", Histogram, DB, "Time that the commit of a group took, which is mostly its sync"),
@@ -112,7 +120,7 @@ pub(super) const METRICS: &[Metric] = &[
 
 /// The values that labels take, and how many there may be.
 const LABELS: &[(&str, &str)] = &[
-    ("database", "the configured databases"),
+    ("database", "the configured databases, and `*` for all placed ones together"),
     ("role", "`writer` (also a leader), `reader` (also a follower)"),
     ("follower", "names of listed followers, 32 at most"),
     ("voter", "names of the cluster's voters"),

@@ -148,7 +148,7 @@ pub(super) fn remote_node(urls: &str) -> Result<RemoteNode, Failure> {
 }
 
 /// A time without an offset is refused: guessing its zone would restore the wrong hour.
-fn time(text: &str) -> Result<Timestamp, String> {
+pub fn time(text: &str) -> Result<Timestamp, String> {
     if let Some(ago) = quantity::duration(text) {
         let ago = u64::try_from(ago.as_micros()).unwrap_or(u64::MAX);
         return Ok(Timestamp(SystemClock.now().0.saturating_sub(ago)));

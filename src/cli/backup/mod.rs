@@ -8,7 +8,7 @@ mod restore;
 mod store;
 
 use arguments::BackupAction;
-pub use arguments::{BackupArgs, ExportArgs, RestoreArgs};
+pub use arguments::{BackupArgs, ExportArgs, RestoreArgs, time};
 
 use super::exit::Outcome;
 

@@ -1,6 +1,5 @@
 //! `restore`: builds a moment of a backup, and writes it to a file or commits its difference to a running database.
 
-use std::io::IsTerminal;
 use std::path::Path;
 
 use serde_json::json;
@@ -12,6 +11,7 @@ use crate::backup::restore::{Moment, ensure_free, folder_of};
 use crate::backup::revert::Preview;
 use crate::backup::{Catalog, Scratch};
 use crate::change::Version;
+use crate::cli::confirm;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable};
 use crate::codes;
@@ -164,12 +164,5 @@ fn print_preview(preview: &Preview, url: &str, json: bool) -> Result<()> {
 }
 
 fn is_confirmed() -> Result<bool, Failure> {
-    if !std::io::stdin().is_terminal() {
-        let message = "nothing was restored, because there is no terminal at which to ask";
-        return Err(Failure::new(Exit::Decision, codes::RESTORE_REFUSED, message, "add --yes"));
-    }
-    note("Commit it? Type yes:");
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    Ok(answer.trim().eq_ignore_ascii_case("yes"))
+    confirm::ask("Commit it?", codes::RESTORE_REFUSED, "nothing was restored")
 }

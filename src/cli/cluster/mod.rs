@@ -1,6 +1,8 @@
 //! `cluster`: shows and changes a cluster, or the list of followers of a leader that is in none.
 
 mod by_hand;
+mod drain;
+mod set;
 pub mod view;
 
 use std::path::{Path, PathBuf};
@@ -9,16 +11,15 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::admin::{self, choose_database};
+use super::admin::{self, choose_database, named};
 use super::arguments::{DatabaseArgs, NodeArgs, PromoteArgs};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
-use crate::client::Client;
+use crate::client::{self, Client};
 use crate::codes;
 use crate::engine::Cluster;
 use crate::engine::ClusterStatus;
-use crate::protocol::acknowledge::Level;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,14 +58,10 @@ pub enum ClusterAction {
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Changes a database's acknowledge level while it runs, behind a new epoch.
-    Set {
-        #[command(flatten)]
-        target: DatabaseArgs,
-        /// `disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them.
-        #[arg(long, value_name = "LEVEL")]
-        acknowledge: String,
-    },
+    /// Changes a database's acknowledge level, or where leaders should be, while the cluster runs.
+    Set(set::SetArgs),
+    /// Moves the copies of all placed databases off a node, and places no more there.
+    Drain(drain::DrainArgs),
     /// Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew.
     Reset {
         /// The node's configuration.
@@ -86,14 +83,26 @@ pub fn run(arguments: &ClusterArgs) -> Outcome {
         ClusterAction::Remove { target, name, accept_loss } => {
             block_on(remove(target, name, *accept_loss))
         }
-        ClusterAction::Set { target, acknowledge } => block_on(set(target, acknowledge)),
+        ClusterAction::Set(arguments) => block_on(set::run(arguments)),
+        ClusterAction::Drain(arguments) => block_on(drain::run(arguments)),
         ClusterAction::Reset { config } => reset(config.as_deref()),
     }
 }
 
+/// The cluster, with the database that the command names.
+async fn fetch(client: &Client, target: &DatabaseArgs) -> client::Result<ClusterStatus> {
+    match named(client, target) {
+        Some(name) => client.cluster_with(name).await,
+        None => client.cluster().await,
+    }
+}
+
 /// None for a node that is in no cluster.
-async fn cluster_at(client: &Client) -> Result<Option<ClusterStatus>, Failure> {
-    match client.cluster().await {
+async fn cluster_at(
+    client: &Client,
+    target: &DatabaseArgs,
+) -> Result<Option<ClusterStatus>, Failure> {
+    match fetch(client, target).await {
         Ok(cluster) => Ok(Some(cluster)),
         // An older node lacks the route, and a token for one database may not use it.
         Err(refused) if client.status().await?.cluster => Err(refused.into()),
@@ -106,19 +115,20 @@ fn database_in(
     client: &Client,
     target: &DatabaseArgs,
 ) -> Result<String, Failure> {
-    choose_database(
-        client,
-        target,
-        &cluster.databases.iter().map(|database| database.name.as_str()).collect::<Vec<_>>(),
-    )
+    // A placed database is chosen only by its name.
+    let named = named(client, target);
+    let candidates = cluster.databases.iter().filter(|it| !it.placed || named == Some(&it.name));
+    let names: Vec<&str> = candidates.map(|database| database.name.as_str()).collect();
+    choose_database(client, target, &names)
 }
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let client = target.node.client(TIMEOUT)?;
-    let Some(mut cluster) = cluster_at(&client).await? else {
+    let Some(mut cluster) = cluster_at(&client, target).await? else {
         return by_hand::show(target, as_json).await;
     };
-    if target.database.is_some() || client.endpoint().database.is_some() {
+    let is_named = named(&client, target).is_some();
+    if is_named {
         let name = database_in(&cluster, &client, target)?;
         cluster.databases.retain(|database| database.name == name);
         cluster
@@ -129,6 +139,8 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
         let mut line = json!(cluster);
         line["type"] = "cluster".into();
         print_line(line)?;
+    } else if is_named {
+        print(&view::render_one(&cluster))?;
     } else {
         print(&view::render(&cluster))?;
     }
@@ -152,7 +164,7 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
     let is_behind_queue = databases
         .iter()
         .any(|it| by_hand::has_writer(it, name) || by_hand::has_destination(it, name));
-    if is_behind_queue || cluster_at(&client).await?.is_none() {
+    if is_behind_queue || cluster_at(&client, target).await?.is_none() {
         return by_hand::remove(target, name, accept_loss).await;
     }
     if target.database.is_some() {
@@ -170,29 +182,6 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
         "{name} is no voter any more, and each database begins an epoch without it"
     ))?;
     note("  hint: stop it when `syncline cluster status` at another node no longer lists it");
-    Ok(Exit::Yes)
-}
-
-async fn set(target: &DatabaseArgs, level: &str) -> Outcome {
-    let level =
-        Some(level).filter(|level| *level != "configured").map(str::parse::<Level>).transpose()?;
-    let client = target.node.client(TIMEOUT)?;
-    let database = database_in(&client.cluster().await?, &client, target)?;
-    client.change_cluster(json!({"action": "set", "database": database, "acknowledge": level.map(|level| level.to_string())})).await?;
-    match level {
-        Some(level) => print_line(format_args!(
-            "{database} acknowledges at {level}; a write survives {}",
-            level.survives()
-        ))?,
-        None => print_line(format_args!(
-            "{database} returns to the level in its leader's configuration"
-        ))?,
-    }
-    if level.is_some_and(|level| level <= Level::Disk) {
-        note(
-            "  hint: at this level there is no automatic failover, because only the leader has every write",
-        );
-    }
     Ok(Exit::Yes)
 }
 
@@ -216,7 +205,7 @@ fn reset(config: Option<&Path>) -> Outcome {
 pub fn promote(arguments: &PromoteArgs) -> Outcome {
     block_on(async {
         let client = arguments.target.node.client(admin::TIMEOUT)?;
-        let managed = client.cluster().await.ok().and_then(|cluster| {
+        let managed = fetch(&client, &arguments.target).await.ok().and_then(|cluster| {
             Some((database_in(&cluster, &client, &arguments.target).ok()?, cluster.node))
         });
         let Some((database, asked)) = managed else { return admin::promote(arguments).await };

@@ -316,14 +316,7 @@ impl ImportBackoff {
 
     /// Waits after a transient failure.
     async fn pass(&mut self, failure: client::Failure) -> Result<(), Failure> {
-        let passes = match &failure {
-            client::Failure::Unreachable { .. } => true,
-            client::Failure::Refused(refusal) => refusal.retry != "no" || refusal.status == 503,
-            // A proxy says so while the node is away.
-            client::Failure::Strange { status, .. } => matches!(status, 502..=504),
-            _ => false,
-        };
-        match passes {
+        match failure.is_transient() {
             true => self.wait_or(|| failure.into()).await,
             false => Err(failure.into()),
         }

@@ -65,7 +65,7 @@ pub(crate) struct Candidacy {
 impl Candidacy {
     /// The caller holds the role lock. Blocks on storage and on other nodes.
     pub fn run(mut self, database: &Database, manager: &Manager) -> Result<()> {
-        let name = &database.options().name;
+        let name = &database.options().key();
 
         // Step 1. Asking records nothing, so a refusal up to step 2 leaves the current leader alone.
         let mut ballots = self.canvass(database);
@@ -243,7 +243,7 @@ impl Attempt<'_> {
         // Later candidates count only this epoch's members, so w followers must have its history first.
         self.wait_for_opening()?;
         // This fails if the record has changed since step 2: a newer candidate may be sealing the former members.
-        let name = &self.database.options().name;
+        let name = &self.database.options().key();
         let completed = grant::completed(&self.proposed);
         run_blocking(self.manager.swap(name, self.revision, &completed))?;
         Ok(())
@@ -257,7 +257,7 @@ impl Attempt<'_> {
         let Attempt { database, manager, granted, .. } = self;
         let opening = Confirmed { version: database.position().version, beat: 0 };
         let needed = granted.needed;
-        let name = &database.options().name;
+        let name = &database.options().key();
         let lease = manager.channels.lease;
         let is_confirmed = |state: &MemberState| {
             let led = state.leadership.epoch()?;
@@ -279,7 +279,7 @@ impl Attempt<'_> {
     /// The followers that can still confirm the opening commit, by their last reports to the manager.
     fn able_follower_urls(&self) -> Vec<String> {
         let situation = ElectionInput {
-            database: &self.database.options().name,
+            database: &self.database.options().key(),
             record: &EpochRecord::default(),
             nodes: &self.manager.presence.nodes(),
         };

@@ -1,45 +1,192 @@
-//! One database of a node in a cluster.
+//! One open database of a node in a cluster, and the set of them.
 
-use std::sync::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use tokio::sync::{Notify, mpsc};
 
 use super::candidacy::Candidacy;
+use super::election::ByManager;
 use super::manager::Manager;
 use super::manager::duty::{ElectionInput, EpochPolicy};
+use super::manager::presence::Presence;
 use super::manager::report::{Activity, CopyReport};
 use crate::change::member::{rank, term_of};
+use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::{step_down, try_lock_role};
-use crate::engine::options::{OnTimeout, Role};
+use crate::engine::options::{DatabaseOptions, OnTimeout, Role};
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
+use crate::engine::state::task::closing;
 use crate::error::{Error, Result};
 use crate::protocol::order::grant::Mandate;
 
+/// Why a placed copy is open.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Demand {
+    pub is_wanted: bool,
+    pub is_opening: bool,
+}
+
 pub(super) struct Hosted {
-    pub database: Database,
-    pub policy: EpochPolicy,
+    pub(super) database: Database,
+    pub(super) policy: EpochPolicy,
+    key: String,
     is_candidate: AtomicBool,
     /// Why this node's last candidacy failed, while the reason to stand lasts.
-    pub obstacle: Mutex<Option<Error>>,
+    pub(super) obstacle: Mutex<Option<Error>>,
+    demand: Mutex<Demand>,
+    /// Locked while a report is published, so that none follows the closing.
+    is_closed: Mutex<bool>,
+    /// When this copy was last seen as a member of an epoch with a confirmed leader, and in step with it.
+    in_step_at: Mutex<Option<Instant>>,
+}
+
+/// The open databases of a node.
+pub(super) struct HostedSet {
+    manager: Arc<Manager>,
+    by_key: Mutex<BTreeMap<String, Arc<Hosted>>>,
+    /// Databases that no manager leads, by name.
+    unmanaged: Mutex<BTreeMap<String, Database>>,
+    /// To the supervisor.
+    opened: mpsc::UnboundedSender<Arc<Hosted>>,
+    /// Makes the supervisor take a turn now.
+    pub has_news: Arc<Notify>,
+}
+
+impl HostedSet {
+    pub fn new(manager: Arc<Manager>, opened: mpsc::UnboundedSender<Arc<Hosted>>) -> HostedSet {
+        HostedSet {
+            manager,
+            by_key: Mutex::default(),
+            unmanaged: Mutex::default(),
+            opened,
+            has_news: Arc::default(),
+        }
+    }
+
+    /// Blocks on storage.
+    pub fn open(&self, mut options: DatabaseOptions, demand: Demand) -> Result<Arc<Hosted>> {
+        options.role = Role::Reader;
+        options.node.clone_from(&self.manager.contact.name);
+        options.replication.own_disk = true;
+        let database =
+            Database::open_among(options, Some(self.manager.channels.clone()), &ByManager)?;
+        let hosted = Arc::new(Hosted::new(database, &self.manager, demand));
+        lock(&self.by_key).insert(hosted.key.clone(), hosted.clone());
+        if self.opened.send(hosted.clone()).is_err() {
+            self.close(&hosted);
+            return Err(closing());
+        }
+        hosted.publish(&self.manager.presence);
+        self.has_news.notify_one();
+        Ok(hosted)
+    }
+
+    /// Blocks on storage.
+    pub fn close(&self, hosted: &Hosted) {
+        *lock(&hosted.is_closed) = true;
+        lock(&hosted.in_step_at).take();
+        lock(&self.by_key).remove(&hosted.key);
+        hosted.database.close();
+    }
+
+    pub fn get(&self, key: &str) -> Option<Arc<Hosted>> {
+        lock(&self.by_key).get(key).cloned()
+    }
+
+    pub fn all(&self) -> Vec<Arc<Hosted>> {
+        lock(&self.by_key).values().cloned().collect()
+    }
+
+    pub fn placed(&self) -> Vec<Arc<Hosted>> {
+        lock(&self.by_key).values().filter(|hosted| hosted.is_placed()).cloned().collect()
+    }
+
+    pub fn know_unmanaged(&self, database: &Database) {
+        lock(&self.unmanaged).insert(database.options().name.clone(), database.clone());
+    }
+
+    /// The database of this name in this node's configuration.
+    pub fn configured(&self, name: &str) -> Option<Database> {
+        let managed = self.get(name).map(|hosted| hosted.database.clone());
+        managed.or_else(|| lock(&self.unmanaged).get(name).cloned())
+    }
 }
 
 impl Hosted {
-    pub fn new(database: Database, manager: &Manager) -> Hosted {
+    fn new(database: Database, manager: &Manager, demand: Demand) -> Hosted {
         let options = database.options();
         let may_degrade = options.replication.on_timeout == OnTimeout::Degrade;
         let policy =
             EpochPolicy { level: options.acknowledge, may_degrade, lease: manager.channels.lease };
         Hosted {
+            key: options.key(),
             database,
             policy,
             is_candidate: AtomicBool::new(false),
             obstacle: Mutex::default(),
+            demand: Mutex::new(demand),
+            is_closed: Mutex::default(),
+            in_step_at: Mutex::default(),
         }
     }
 
-    pub fn name(&self) -> &str {
-        &self.database.options().name
+    /// Its name, or `NAME@ID` if it is placed.
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    pub fn is_placed(&self) -> bool {
+        self.database.options().placed_id.is_some()
+    }
+
+    pub fn is_closed(&self) -> bool {
+        *lock(&self.is_closed)
+    }
+
+    pub(super) fn set_demand(&self, demand: Demand) {
+        *lock(&self.demand) = demand;
+    }
+
+    pub fn note_in_step(&self, at: Instant) {
+        *lock(&self.in_step_at) = Some(at);
+    }
+
+    /// Whether there is recent evidence that this copy belongs to a database that has a leader.
+    pub fn is_serving(&self) -> bool {
+        lock(&self.in_step_at).is_some_and(|at| at.elapsed() < self.policy.lease)
+    }
+
+    /// Whether closing it would leave a spanning transaction undecided, or commits without their backup.
+    pub fn has_unfinished_duties(&self) -> bool {
+        let database = &self.database;
+        let is_backed_up = database.options().backup.is_none()
+            || database.role() != Role::Writer
+            || database.backup_status().is_some_and(|backup| backup.behind == Some(0));
+        !is_backed_up || lock(&database.shared().coordination.prepared_since).is_some()
+    }
+
+    /// Why it can do nothing more until it is opened again.
+    pub fn failure(&self) -> Option<Error> {
+        let (_, why) = self.database.shared().stop.borrow().clone()?;
+        Some(
+            Error::storage(codes::STORAGE_FAILED, why)
+                .hint("check that disk; the copy is opened again by itself"),
+        )
+    }
+
+    /// Puts the current report into the heartbeats, and returns it.
+    pub fn publish(&self, presence: &Presence) -> CopyReport {
+        let is_closed = lock(&self.is_closed);
+        let report = self.report();
+        if !*is_closed {
+            presence.report(&self.key, Some(report));
+        }
+        report
     }
 
     pub fn report(&self) -> CopyReport {
@@ -71,7 +218,11 @@ impl Hosted {
             () => Activity::Behind,
         };
         let has_data = position.version.0 > 0 || position.digest.0 != 0;
+        let Demand { is_wanted, is_opening } = *lock(&self.demand);
         CopyReport {
+            is_wanted,
+            is_opening,
+            closed_at: None,
             id: state.file.id,
             term: term_of(position.epoch),
             promised: promised.term + u64::from(is_rival),
@@ -82,13 +233,17 @@ impl Hosted {
         }
     }
 
-    pub fn candidacy(
+    pub(super) fn candidacy(
         &self,
         situation: ElectionInput<'_>,
         revision: u64,
         mandate: Mandate,
     ) -> Candidacy {
-        let urls = situation.connected().map(|node| node.contact.url.clone()).collect();
+        let urls = situation
+            .connected()
+            .filter(|node| situation.record.needs_copy_at(&node.contact.name))
+            .map(|node| node.contact.url.clone())
+            .collect();
         Candidacy {
             revision,
             record: situation.record.clone(),
@@ -100,7 +255,7 @@ impl Hosted {
     }
 
     /// Blocks on storage and on other nodes.
-    pub fn stand(&self, manager: &Manager, candidacy: Candidacy) -> Result<()> {
+    pub(super) fn stand(&self, manager: &Manager, candidacy: Candidacy) -> Result<()> {
         let (_role, shared) = (try_lock_role(&self.database)?, self.database.shared());
         // A node that is cut off misses most members, and must not take their writes for lost.
         let mut result = shared.ensure_not_failed().and_then(|()| manager.ensure_majority());
@@ -124,7 +279,7 @@ impl Hosted {
             .as_ref()
             .filter(|error| known.as_ref().map(Error::message) != Some(error.message()))
         {
-            tracing::warn!(database = self.name(), %error, "cannot begin an epoch");
+            tracing::warn!(database = self.key(), %error, "cannot begin an epoch");
         }
         *known = error;
     }

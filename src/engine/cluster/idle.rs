@@ -31,9 +31,12 @@ struct LastSeen {
 pub(super) fn watch(hosted: impl Fn() -> Vec<Arc<Hosted>>, stop: &StopSignal) {
     let mut seen = BTreeMap::<String, LastSeen>::new();
     while stop.sleep(LOOK_EVERY) {
-        let (all, mut has_freed) = (hosted(), false);
+        let (all, known) = (hosted(), seen.len());
+        seen.retain(|key, _| all.binary_search_by(|one| one.key().cmp(key)).is_ok());
+        // A placed copy has closed.
+        let mut has_freed = seen.len() < known;
         for one in all.iter().take_while(|_| all.len() > ALWAYS_AWAKE && !stop.is_set()) {
-            has_freed |= seen.entry(one.name().into()).or_default().look(&one.database, stop);
+            has_freed |= seen.entry(one.key().into()).or_default().look(&one.database, stop);
         }
         if has_freed {
             return_free_memory();
@@ -70,7 +73,7 @@ fn has_duties(database: &Database) -> bool {
 }
 
 /// A copy that differs is woken and stays awake, so that its own checks deal with it.
-fn recount(database: &Database, stop: &StopSignal) {
+pub(super) fn recount(database: &Database, stop: &StopSignal) {
     let shared = database.shared();
     let difference = match shared.serving.recount(stop) {
         Ok(report) if report.equal => {

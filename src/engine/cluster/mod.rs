@@ -8,23 +8,34 @@
 //! | `candidacy`, `election` | the steps of becoming the leader; whose acks count in a granted epoch |
 //! | `idle`, `sleep` | which databases sleep, where a node has many; a database without threads and open files |
 //! | `manager`, `raft` | each database's epoch, members and leader; the consensus group that keeps them |
-//! | `operations` | what operators and other nodes ask for |
+//! | `placed` | databases that are created at run time: their copies, and how they move |
+//! | `change_log` | which keys of the register or of the reports have changed |
+//! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
 //!
 //! Commits travel as they do between nodes that were joined by hand, through `engine::leader`.
 
 mod candidacy;
+mod change_log;
 mod election;
 mod hosted;
 mod idle;
 pub(crate) mod manager;
 mod node;
 mod operations;
+mod placed;
 mod raft;
+mod requests;
 mod sleep;
 mod status;
 mod supervisor;
 
 pub use node::{Cluster, ClusterOptions};
-pub(crate) use operations::ClusterCommand;
-pub use status::{ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus};
+pub use placed::DatabaseEntry;
+pub(crate) use placed::{
+    CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, PlacedOptions,
+};
+pub(crate) use requests::{ClusterCommand, FillSource};
+pub use status::{
+    ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus, PlacedSummary,
+};

@@ -5,20 +5,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::election::ByManager;
-use super::hosted::Hosted;
+use super::hosted::{Demand, Hosted, HostedSet};
 use super::idle;
+use super::manager::report::NodeTraits;
 use super::manager::{Manager, Seeds};
+use super::placed::{Placed, PlacedOptions};
 use super::raft::RaftFile;
 use super::supervisor::supervise;
 use crate::background::{Background, StopGuard};
 use crate::change::member::{Contact, MemberId};
 use crate::codes;
 use crate::engine::database::Database;
-use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, io_failed, random};
 use crate::engine::state::lock;
 use crate::engine::state::membership::STALL_LEASES;
@@ -27,7 +28,10 @@ use crate::error::{Error, Result};
 use crate::net::Peers;
 use crate::store::disk::{Disk, NativeDisk};
 use crate::store::disk_watch::DiskWatch;
+use crate::store::vfs::MemoryDisk;
 use crate::transport::channel::Channels;
+
+pub(super) const MANAGER_FILE: &str = "manager.raft";
 
 /// A node that shuts down waits this many leases for its next hand-over.
 const HAND_OVER_LEASES: u32 = 2;
@@ -61,10 +65,8 @@ pub struct Cluster(pub(super) Arc<ClusterInner>);
 
 pub(super) struct ClusterInner {
     pub manager: Arc<Manager>,
-    pub hosted: Arc<Mutex<BTreeMap<String, Arc<Hosted>>>>,
-    /// Makes the supervisor take a turn now.
-    pub has_news: Arc<Notify>,
-    opened: mpsc::UnboundedSender<Arc<Hosted>>,
+    pub hosted: Arc<HostedSet>,
+    pub placed: Arc<Placed>,
     tasks: Mutex<Option<(JoinSet<()>, StopGuard)>>,
     _directory_lock: Box<dyn Send + Sync>,
 }
@@ -72,6 +74,21 @@ pub(super) struct ClusterInner {
 impl Cluster {
     /// Starts this node's voter on the current runtime. It finds the others in the background.
     pub async fn start(options: ClusterOptions) -> Result<Cluster> {
+        let template = DatabaseOptions {
+            node: options.node.clone(),
+            advertise: options.url.clone(),
+            peers: options.peers.clone(),
+            ..DatabaseOptions::leader(&options.data_dir)
+        };
+        Cluster::start_with(options, PlacedOptions::around(template), false).await
+    }
+
+    /// With `is_alone`, the voter's state is in memory.
+    pub(crate) async fn start_with(
+        options: ClusterOptions,
+        placed: PlacedOptions,
+        is_alone: bool,
+    ) -> Result<Cluster> {
         let ClusterOptions { node: name, url, data_dir, members, join, lease, peers } = options;
         let open = move || -> Result<_> {
             NativeDisk
@@ -79,11 +96,12 @@ impl Cluster {
                 .map_err(io_failed("the data directory cannot be made"))?;
             let locked = lock_voter(&data_dir)?;
             let disk = DiskWatch::of(&data_dir, lease * STALL_LEASES);
-            let (file, id) = RaftFile::open(
-                Arc::new(NativeDisk),
-                &data_dir.join("manager.raft"),
-                MemberId(random()?),
-            )?;
+            let (storage, folder): (Arc<dyn Disk>, &Path) = match is_alone {
+                true => (Arc::new(MemoryDisk::new()), Path::new("/")),
+                false => (Arc::new(NativeDisk), &data_dir),
+            };
+            let (file, id) =
+                RaftFile::open(storage, &folder.join(MANAGER_FILE), MemberId(random()?))?;
             file.use_reserve(disk.clone());
             Ok((locked, disk, file, id))
         };
@@ -93,39 +111,48 @@ impl Cluster {
             Manager::start(Contact { id, name, url }, file, Channels::new(peers, lease), random()?)
                 .await?,
         );
-        let ((opened, to_supervise), has_news) =
-            (mpsc::unbounded_channel(), Arc::new(Notify::new()));
-        let (mut tasks, voter) = (JoinSet::new(), manager.clone());
+        manager.presence.announce_traits(NodeTraits {
+            zone: placed.zone.clone(),
+            advertise: placed.template.advertise.clone(),
+            takes_copies: placed.takes_copies,
+            is_disk_low: disk.is_low(),
+        });
+
+        let (opened, to_supervise) = mpsc::unbounded_channel();
+        let hosted = Arc::new(HostedSet::new(manager.clone(), opened));
+        let (voter, set) = (manager.clone(), hosted.clone());
+        let load = move || Placed::load(voter, set, placed, is_alone);
+        let placed = Arc::new(spawn_blocking(load).await.map_err(|_| closing())??);
+
+        let mut tasks = JoinSet::new();
+        let voter = manager.clone();
         tasks.spawn(async move { voter.keep_membership(&Seeds { members, join }, &disk).await });
-        tasks.spawn(supervise(manager.clone(), to_supervise, has_news.clone()));
-        let hosted = Arc::new(Mutex::new(BTreeMap::new()));
+        tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
+        tasks.spawn(manager.presence.clone().nudge_others());
+        placed.start(&mut tasks);
         let watched = hosted.clone();
-        let watch = move |stop| idle::watch(|| lock(&watched).values().cloned().collect(), &stop);
+        let watch = move |stop| idle::watch(|| watched.all(), &stop);
         let idle = Background::spawn("syncline-idle", watch).map_err(no_thread)?.detach();
         let tasks = Mutex::new(Some((tasks, idle)));
-        Ok(Cluster(Arc::new(ClusterInner {
-            manager,
-            hosted,
-            has_news,
-            opened,
-            tasks,
-            _directory_lock,
-        })))
+        Ok(Cluster(Arc::new(ClusterInner { manager, hosted, placed, tasks, _directory_lock })))
     }
 
     /// Opens a database as a member. Its role comes from the manager, not from `options`. Blocks on storage.
     ///
     /// Open all databases before the server starts: a node that answers without one is taken off its members.
-    pub fn open(&self, mut options: DatabaseOptions) -> Result<Database> {
-        let manager = &self.0.manager;
-        (options.role, options.node) = (Role::Reader, manager.contact.name.clone());
-        options.replication.own_disk = true;
-        let database = Database::open_among(options, Some(manager.channels.clone()), &ByManager)?;
-        let hosted = Arc::new(Hosted::new(database.clone(), manager));
-        manager.presence.report(hosted.name(), hosted.report());
-        lock(&self.0.hosted).insert(hosted.name().into(), hosted.clone());
-        self.0.opened.send(hosted).map_err(|_| closing())?;
-        Ok(database)
+    pub fn open(&self, options: DatabaseOptions) -> Result<Database> {
+        Ok(self.0.hosted.open(options, Demand::default())?.database.clone())
+    }
+
+    pub(crate) fn placed(&self) -> &Arc<Placed> {
+        &self.0.placed
+    }
+
+    /// Lets a placed database start as a copy of one of these.
+    pub(crate) fn know_configured(&self, databases: &[Database]) {
+        for database in databases.iter().filter(|it| !it.shared().membership.is_managed()) {
+            self.0.hosted.know_unmanaged(database);
+        }
     }
 
     /// Makes the stopped node in `data_dir` forget its cluster, and keeps its databases. Returns the new name of the
@@ -134,7 +161,7 @@ impl Cluster {
     /// At its next start the node joins the listed members. If all of them were reset, they form a cluster anew.
     pub fn reset(data_dir: &Path) -> Result<Option<PathBuf>> {
         let _locked = lock_voter(data_dir)?;
-        let file = data_dir.join("manager.raft");
+        let file = data_dir.join(MANAGER_FILE);
         if !file.exists() {
             return Ok(None);
         }
@@ -168,7 +195,7 @@ impl Cluster {
     }
 
     pub(super) fn hosted(&self, database: &str) -> Result<Arc<Hosted>> {
-        lock(&self.0.hosted).get(database).cloned().ok_or_else(|| {
+        self.0.hosted.get(database).ok_or_else(|| {
             Error::invalid(
                 codes::DATABASE_UNKNOWN,
                 format!(
@@ -194,11 +221,12 @@ impl Cluster {
                     .as_ref()
                     .is_some_and(|granted| granted.leader.id == state.file.id)
             };
-            let led = lock(&self.0.hosted).values().filter(is_led_here).count();
-            let is_being_taken = |name: &String| {
-                manager.record(name).is_ok_and(|(_, record)| record.trying.is_some())
+            let all = self.0.hosted.all();
+            let led = all.iter().filter(is_led_here).count();
+            let is_being_taken = |hosted: &Arc<Hosted>| {
+                manager.record(hosted.key()).is_ok_and(|(_, record)| record.trying.is_some())
             };
-            if led < left || lock(&self.0.hosted).keys().any(is_being_taken) {
+            if led < left || all.iter().any(is_being_taken) {
                 (left, progressed) = (led, Instant::now());
             }
             let has_successor = manager
@@ -222,10 +250,11 @@ impl Cluster {
         (5, self.0.manager.failure().await.to_string())
     }
 
-    /// Stops the voter. Closing the databases is the caller's.
+    /// Stops the voter. Closing the databases that the caller has opened is the caller's.
     pub async fn stop(&self) {
         let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return };
         tasks.shutdown().await;
+        self.0.placed.clone().close_all().await;
         self.0.manager.stop().await;
     }
 }

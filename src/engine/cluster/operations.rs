@@ -1,15 +1,18 @@
 //! What operators and other nodes ask of a node in a cluster.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
+use super::manager::directory::ClusterSettings;
 use super::manager::duty::ElectionInput;
-use super::manager::{MANAGER, call_json, changes_voters, from_json, to_json};
+use super::manager::report::Neighbour;
+use super::manager::{MANAGER, call_json, check_reachable, from_json, to_json, unknown_node};
 use super::node::Cluster;
+use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::change::Position;
 use crate::codes;
 use crate::engine::options::Role;
@@ -18,58 +21,16 @@ use crate::engine::state::task::closing;
 use crate::error::{Error, Kind, Result};
 use crate::net::http::Target;
 use crate::protocol::acknowledge::Level;
-use crate::protocol::acknowledge::confirmations::needed_of;
 use crate::protocol::order::grant::{EpochRecord, Grant, Mandate};
+use crate::protocol::order::placement::{Placement, is_key, name_in};
 use crate::transport::message::{Carrier, refused};
 use crate::wire_error::WireError;
-
-/// The node's address on a channel. No database can have this name.
-const NODE: &str = "/node";
 
 /// A candidate may have to load a whole copy.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How many leases an operator's command waits for its next effect.
 const EFFECT_LEASES: u32 = 10;
-
-#[derive(Serialize, Deserialize)]
-enum NodeRequest {
-    Inspect,
-    Promote { database: String, accept_loss: bool },
-}
-
-/// A call on a channel that does what an operator's command does.
-pub(crate) enum ClusterCommand {
-    ChangeVoters,
-    Promote { database: String },
-}
-
-impl ClusterCommand {
-    pub fn of(recipient: &str, request: &[u8]) -> Option<ClusterCommand> {
-        match recipient {
-            MANAGER if changes_voters(request) => Some(ClusterCommand::ChangeVoters),
-            NODE => match from_json(request).ok()? {
-                NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
-                NodeRequest::Inspect => None,
-            },
-            _ => None,
-        }
-    }
-}
-
-/// What changes too often for a beat.
-#[derive(Serialize, Deserialize)]
-pub(super) struct CopyDetail {
-    pub version: u64,
-    pub obstacle: Option<WireError>,
-}
-
-pub(super) type CopyDetails = BTreeMap<String, CopyDetail>;
-
-fn unknown_node(name: &str) -> Error {
-    Error::invalid(codes::MEMBER_UNKNOWN, format!("the cluster has no voter {name:?}"))
-        .hint("`syncline cluster status` lists them")
-}
 
 /// The operator gets the code and kind that `node` would have given directly.
 fn promotion_failed(node: &str, mut error: WireError) -> Error {
@@ -83,20 +44,6 @@ fn promotion_failed(node: &str, mut error: WireError) -> Error {
     error.into_error()
 }
 
-fn check_reachable(database: &str, level: Level, followers: usize) -> Result<()> {
-    let needed = needed_of(level, followers);
-    if needed <= followers {
-        return Ok(());
-    }
-    let message = format!(
-        "at {level}, {database} needs {} members, and would have {}",
-        needed + 1,
-        followers + 1
-    );
-    Err(Error::invalid(codes::TOO_FEW_MEMBERS, message)
-        .hint("add a node first, or lower the level with `syncline cluster set`"))
-}
-
 impl Cluster {
     /// Answers one call on a channel.
     pub(crate) async fn answer(&self, recipient: &str, request: &[u8]) -> Result<Bytes> {
@@ -104,6 +51,11 @@ impl Cluster {
             MANAGER => Box::pin(self.0.manager.answer(request)).await,
             NODE => match from_json(request)? {
                 NodeRequest::Inspect => Ok(to_json(&self.details())),
+                NodeRequest::PreparedParts => Ok(to_json(&self.0.placed.prepared_parts().await)),
+                NodeRequest::Fill { key, source } => {
+                    let filled = Box::pin(self.0.placed.fill(&key, source)).await;
+                    Ok(to_json(&filled.as_ref().map_err(WireError::from)))
+                }
                 NodeRequest::Promote { database, accept_loss } => {
                     let promoted = Box::pin(self.promote_here(&database, accept_loss)).await;
                     Ok(to_json(
@@ -112,18 +64,37 @@ impl Cluster {
                 }
             },
             database => {
-                self.hosted(database)?.database.answer_peer(request, Carrier::Channel).await
+                let hosted = match self.0.hosted.get(database) {
+                    Some(hosted) => hosted,
+                    None if is_key(database) => {
+                        Box::pin(self.0.placed.open_for_peer(database)).await?
+                    }
+                    None => self.hosted(database)?,
+                };
+                hosted.database.answer_peer(request, Carrier::Channel).await
             }
         }
     }
 
     pub(super) fn details(&self) -> CopyDetails {
-        let all = lock(&self.0.hosted);
-        let details = all.iter().map(|(name, hosted)| {
+        let mut details = CopyDetails::new();
+        for hosted in self.0.hosted.all() {
             let obstacle = lock(&hosted.obstacle).as_ref().map(WireError::from);
-            (name.clone(), CopyDetail { version: hosted.database.position().version.0, obstacle })
-        });
-        details.collect()
+            let version = hosted.database.position().version.0;
+            details.insert(hosted.key().into(), CopyDetail { version, obstacle, trouble: None });
+        }
+        for (key, trouble) in self.0.placed.obstacles() {
+            details.entry(key).or_default().trouble = Some(trouble);
+        }
+        details
+    }
+
+    /// What the register calls the database of this name.
+    async fn key_of(&self, database: &str) -> Result<String> {
+        if self.0.hosted.get(database).is_some() {
+            return Ok(database.into());
+        }
+        Ok(self.0.placed.key_of(database).await?.unwrap_or_else(|| database.into()))
     }
 
     pub(super) async fn details_at(&self, url: &str) -> Result<CopyDetails> {
@@ -141,11 +112,17 @@ impl Cluster {
     ) -> Result<Position> {
         let manager = &self.0.manager;
         let name = node.unwrap_or(&manager.contact.name);
-        let voter = manager
-            .voters()
-            .into_iter()
-            .find(|voter| voter.name == name)
-            .ok_or_else(|| unknown_node(name))?;
+        let nodes = manager.nodes();
+        let voter =
+            nodes.iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
+        let database = &self.key_of(database).await?;
+        self.ensure_not_taken_back(database, name)?;
+        if is_key(database) {
+            self.0
+                .placed
+                .change_placement(database, |placement| put_first(placement, name))
+                .await?;
+        }
         if name == manager.contact.name {
             return self.promote_here(database, accept_loss).await;
         }
@@ -163,7 +140,37 @@ impl Cluster {
         }
     }
 
+    /// Refuses a promotion that a preferred member would undo at once.
+    fn ensure_not_taken_back(&self, database: &str, candidate: &str) -> Result<()> {
+        let (_, mut record) = self.0.manager.record(database)?;
+        let Some(last) = &mut record.complete else { return Ok(()) };
+        let Some(member) = last.members.iter().find(|member| member.name == candidate) else {
+            return Ok(());
+        };
+        last.leader = member.clone();
+        // The placement follows the promotion, and does not undo it.
+        record.placement = None;
+        let nodes = self.0.manager.presence.nodes();
+        let Some(better) =
+            ElectionInput { database, record: &record, nodes: &nodes }.better_leader()
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "{} is preferred, and would take {} back",
+            better.contact.name,
+            name_in(database)
+        );
+        Err(Error::invalid(codes::PLACEMENT_INVALID, message)
+            .hint("change that with `syncline cluster set --prefer`"))
+    }
+
     async fn promote_here(&self, database: &str, accept_loss: bool) -> Result<Position> {
+        // Holding it keeps a placed copy open.
+        let mut _open = None;
+        if is_key(database) {
+            _open = Some(self.0.placed.open_here(database).await?);
+        }
         let (hosted, began) = (self.hosted(database)?, Instant::now());
         let mandate = if accept_loss { Mandate::AcceptLoss } else { Mandate::Planned };
         loop {
@@ -177,8 +184,11 @@ impl Cluster {
             if hosted.database.role() == Role::Writer && is_recorded && situation.is_confirmed() {
                 return Ok(hosted.database.position());
             }
-            if let Some(silent) =
-                nodes.iter().find(|node| !node.answers && record.complete.is_none() && !accept_loss)
+            let may_have_data =
+                |node: &&Neighbour| !node.answers && record.needs_copy_at(&node.contact.name);
+            if let Some(silent) = nodes.iter().find(may_have_data)
+                && record.complete.is_none()
+                && !accept_loss
             {
                 let message = format!(
                     "{database} has had no epoch yet, and {}, which is down, may have its data",
@@ -191,7 +201,7 @@ impl Cluster {
             let stood = spawn_blocking(move || candidate.stand(&manager, candidacy))
                 .await
                 .map_err(|_| closing())?;
-            self.0.has_news.notify_one();
+            self.0.hosted.has_news.notify_one();
             match stood {
                 // Another change is under way, or this node's copy of the register lags.
                 Err(error)
@@ -205,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the running node `name` at `url` a voter. It becomes a member of each of its databases when it has caught up.
+    /// Adds the running node `name` at `url`, as a voter unless there are five. It becomes a member of each of its databases when it has caught up.
     pub async fn add(&self, name: &str, url: &str) -> Result<()> {
         let target = Target::read(url).map_err(|why| {
             Error::invalid(
@@ -217,26 +227,39 @@ impl Cluster {
         self.0.manager.add(name, &target.origin()).await
     }
 
-    /// Takes a voter out of the cluster. Each of its databases then begins an epoch without it.
+    /// Takes a node out of the cluster. Each of its databases then begins an epoch without it.
     pub async fn remove(&self, name: &str) -> Result<()> {
-        let (manager, voters) = (&self.0.manager, self.0.manager.voters());
-        voters.iter().find(|voter| voter.name == name).ok_or_else(|| unknown_node(name))?;
-        let stays = |other: &str| other != name && voters.iter().any(|voter| voter.name == other);
-        let answering = manager
-            .presence
-            .nodes()
-            .iter()
-            .filter(|node| node.answers && stays(&node.contact.name))
-            .count();
-        if 2 * answering < voters.len() {
+        let manager = &self.0.manager;
+        let nodes = manager.presence.nodes();
+        let all = manager.nodes();
+        all.iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
+        let stays = |other: &str| other != name && all.iter().any(|node| node.name == other);
+        let voters: Vec<_> =
+            nodes.iter().filter(|node| node.is_voter && stays(&node.contact.name)).collect();
+        if 2 * voters.iter().filter(|node| node.answers).count() <= voters.len() {
             return Err(Error::invalid(
                 codes::TOO_FEW_MEMBERS,
                 format!("without {name}, too few voters would answer to form a majority"),
             )
             .hint("start or remove the silent voters first"));
         }
+        // A removed node no longer learns the register, so it could not hand its copies over.
+        let placed =
+            manager.directory().live().filter(|(_, it)| it.record.needs_copy_at(name)).count();
+        if placed > 0 && nodes.iter().any(|node| node.contact.name == name && node.answers) {
+            return Err(Error::invalid(
+                codes::TOO_FEW_MEMBERS,
+                format!("{name} has copies of {placed} placed databases"),
+            )
+            .hint(format!("move them away first: `syncline cluster drain URL {name}`")));
+        }
         for (database, record) in self.records() {
-            let Some(last) = record.complete else { continue };
+            let Some(last) = &record.complete else { continue };
+            let database = name_in(&database);
+            let is_member = last.members.iter().any(|member| member.name == name);
+            if record.placement.is_some() && !is_member {
+                continue;
+            }
             match last.members.iter().filter(|member| stays(&member.name)).count() {
                 0 => {
                     return Err(Error::invalid(
@@ -245,19 +268,83 @@ impl Cluster {
                     )
                     .hint("add a node with this database first"));
                 }
+                // It stays a member until another node has its copy.
+                _ if record.placement.is_some() => {}
                 members => check_reachable(
-                    &database,
-                    record.acknowledge.unwrap_or(last.acknowledge).parse()?,
+                    database,
+                    record.acknowledge.as_ref().unwrap_or(&last.acknowledge).parse()?,
                     members - 1,
                 )?,
             }
         }
-        manager.remove(name).await
+        manager.remove(name).await?;
+        // A later node of this name starts afresh.
+        if manager.directory().settings().drained.contains(name) {
+            manager.change_settings(|settings| _ = settings.drained.remove(name)).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the placed copies of a node to others, and its vote to a learner. With `undo`, it takes copies again.
+    pub async fn drain(&self, name: &str, undo: bool) -> Result<()> {
+        let manager = &self.0.manager;
+        let nodes = manager.presence.nodes();
+        manager.nodes().iter().find(|node| node.name == name).ok_or_else(|| unknown_node(name))?;
+        let drained = manager.directory().settings().drained;
+        let takes_copies = |node: &&Neighbour| {
+            let is_drained = node.contact.name == name || drained.contains(&node.contact.name);
+            node.belongs() && !is_drained && node.traits.as_ref().is_none_or(|it| it.takes_copies)
+        };
+        let left = nodes.iter().filter(takes_copies).count();
+        let too_many = manager
+            .directory()
+            .live()
+            .map(|(_, it)| it.placement())
+            .find(|it| it.copies > left)
+            .cloned();
+        if let Some(Placement { name: database, copies, .. }) = too_many.filter(|_| !undo) {
+            let message =
+                format!("{database} has {copies} copies, and {left} other nodes could take one");
+            return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message).hint("add a node first"));
+        }
+        let change = |settings: &mut ClusterSettings| match undo {
+            true => drop(settings.drained.remove(name)),
+            false => drop(settings.drained.insert(name.into())),
+        };
+        manager.change_settings(change).await.map(drop)
+    }
+
+    /// Says which nodes should lead `database`, the best first. Without a database, it is for all that have no such list.
+    pub async fn prefer(&self, database: Option<&str>, nodes: &[String]) -> Result<()> {
+        let manager = &self.0.manager;
+        let known = manager.nodes();
+        if let Some(unknown) =
+            nodes.iter().find(|name| known.iter().all(|node| node.name != **name))
+        {
+            return Err(unknown_node(unknown));
+        }
+        let Some(database) = database else {
+            return manager
+                .change_settings(|settings| settings.prefer = nodes.to_vec())
+                .await
+                .map(drop);
+        };
+        manager.ensure_upgraded().await?;
+        let key = self.key_of(database).await?;
+        if manager.revision(&key) == 0 {
+            self.hosted(&key)?;
+        }
+        let change = |record: &mut EpochRecord| {
+            record.prefer = nodes.to_vec();
+            Ok(())
+        };
+        self.0.placed.change_record(&key, change).await.map(drop)
     }
 
     /// Changes a database's acknowledge level behind a new epoch. With none, the leader's configuration counts again.
     pub async fn set_acknowledge(&self, database: &str, level: Option<Level>) -> Result<()> {
         let manager = &self.0.manager;
+        let database = &self.key_of(database).await?;
         let (revision, record) = manager.record(database)?;
         match (&record.complete, level) {
             (None, _) => drop(self.hosted(database)?),
@@ -291,16 +378,13 @@ impl Cluster {
     }
 
     /// The records of the databases that a node has, or that a silent member may have.
-    pub(super) fn records(&self) -> BTreeMap<String, EpochRecord> {
+    pub(super) fn records(&self) -> BTreeMap<String, Arc<EpochRecord>> {
         let (manager, nodes) = (&self.0.manager, self.0.manager.presence.nodes());
-        let mut names: Vec<_> = manager.register.borrow().keys().cloned().collect();
-        names.extend(
-            nodes
-                .iter()
-                .flat_map(|node| node.copies.keys())
-                .filter(|name| manager.revision(name) == 0)
-                .cloned(),
-        );
+        let is_configured = |name: &&String| !is_key(name) && !name.starts_with('/');
+        let mut names: Vec<_> =
+            manager.register.borrow().keys().filter(is_configured).cloned().collect();
+        let reported = nodes.iter().flat_map(|node| node.copies.keys()).filter(is_configured);
+        names.extend(reported.filter(|name| manager.revision(name) == 0).cloned());
         let if_hosted = |name: String| {
             let (_, record) = manager.record(&name).ok()?;
             let is_member = |node: &str| {
@@ -313,8 +397,23 @@ impl Cluster {
             let is_hosted = nodes.iter().any(|node| {
                 node.copies.contains_key(&name) || (!node.answers && is_member(&node.contact.name))
             });
-            is_hosted.then_some((name, record))
+            is_hosted.then(|| (name, Arc::new(record)))
         };
-        names.into_iter().filter_map(if_hosted).collect()
+        let mut records: BTreeMap<_, _> = names.into_iter().filter_map(if_hosted).collect();
+        records.extend(
+            manager.directory().live().map(|(key, placed)| (key.clone(), placed.record.clone())),
+        );
+        records
     }
+}
+
+/// Makes `node` the one that should lead.
+fn put_first(placement: &mut Placement, node: &str) -> Result<()> {
+    let Some(place) = placement.nodes.iter().position(|name| name == node) else {
+        let message = format!("{} is not placed on {node}", placement.name);
+        return Err(Error::invalid(codes::PLACEMENT_INVALID, message)
+            .hint("`syncline database move` puts a copy there"));
+    };
+    placement.nodes[..=place].rotate_right(1);
+    Ok(())
 }

@@ -1,18 +1,23 @@
 //! The cluster as one node sees it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::manager::directory::PlacedRecord;
 use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
-use super::operations::CopyDetails;
+use super::requests::CopyDetails;
 use crate::change::member::{Contact, EPOCHS_PER_TERM};
+use crate::error::Kind;
 use crate::net::http_client::websocket::is_token_refused;
 use crate::protocol::acknowledge::Level;
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::{Existence, name_in};
 
 /// What `GET /v1/cluster` answers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -24,12 +29,32 @@ pub struct ClusterStatus {
     pub manager: Option<String>,
     /// By name.
     pub nodes: Vec<ClusterNode>,
-    /// By name.
+    /// By name: those of the configuration, and at most 100 placed ones, for which those with problems are chosen first.
     pub databases: Vec<ClusterDatabase>,
+    /// All databases that were created at run time.
+    pub placed: PlacedSummary,
+    /// The nodes that should lead the databases that prefer none themselves.
+    pub prefer: Vec<String>,
     /// The databases of the node that was asked which the cluster does not manage.
     pub unmanaged: Vec<String>,
     /// Empty if all is well.
     pub problems: Vec<ClusterProblem>,
+}
+
+/// How many databases that were created at run time there are.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PlacedSummary {
+    /// Those that are not dropped.
+    pub databases: usize,
+    /// Of those, the ones that are in use.
+    pub open: usize,
+    /// The ones whose members are not where they should be.
+    pub moving: usize,
+    /// The ones that have no leader, or could get none.
+    pub unavailable: usize,
+    /// The dropped ones that can be brought back.
+    pub dropped: usize,
 }
 
 /// A node of a cluster.
@@ -40,8 +65,16 @@ pub struct ClusterNode {
     pub name: String,
     /// Where the other nodes reach it.
     pub url: String,
-    /// False before it has joined, and after it was removed.
+    /// False for a learner, before it has joined, and after it was removed.
     pub voter: bool,
+    /// It belongs to the cluster without a vote.
+    pub learner: bool,
+    /// Its `node.zone`.
+    pub zone: String,
+    /// It is to have no placed copies.
+    pub drained: bool,
+    /// How many placed databases count on it, or are about to.
+    pub placed: usize,
     /// Whether it has answered within the last lease.
     pub answers: bool,
     /// How many databases it has.
@@ -56,9 +89,13 @@ pub struct ClusterNode {
 pub struct ClusterDatabase {
     /// Its name.
     pub name: String,
+    /// Whether it was created at run time.
+    pub placed: bool,
+    /// Whether it is idle. Its next request opens it.
+    pub closed: bool,
     /// 0 before the first one.
     pub epoch: u64,
-    /// None while too few members confirm one.
+    /// None while too few members confirm one. For a closed database, the one that it would get.
     pub leader: Option<String>,
     /// The node that is trying a later epoch.
     pub candidate: Option<String>,
@@ -78,7 +115,8 @@ pub struct ClusterDatabase {
 pub struct ClusterMember {
     /// The node's name.
     pub node: String,
-    /// `leader`, `candidate`, `follower`, `behind`, `joining`, `disputed`, `full`, `stalled` or `down`.
+    /// `leader`, `candidate`, `follower`, `behind`, `joining`, `disputed`, `full`, `stalled` or `down`. For a placed
+    /// database also `closed`, `leaving` or `failed`.
     pub state: String,
     /// How far it is; none while it is down.
     pub version: Option<u64>,
@@ -90,17 +128,27 @@ pub struct ClusterMember {
 pub struct ClusterProblem {
     /// The databases that it concerns; empty for the cluster as a whole.
     pub databases: Vec<String>,
+    /// How many it concerns beyond the 100 that are named.
+    pub more: usize,
     /// What is wrong.
     pub what: String,
     /// What to do.
     pub hint: String,
 }
 
+/// Placed databases in a status, and databases in a problem.
+const MAX_NAMED: usize = 100;
+
 type DetailsByNode = BTreeMap<String, CopyDetails>;
 
 impl Cluster {
     /// Asks the other nodes how far they are. It waits a lease at most.
     pub async fn status(&self) -> ClusterStatus {
+        self.status_with(None).await
+    }
+
+    /// The same, and `database` is among the databases, however many there are.
+    pub(crate) async fn status_with(&self, database: Option<&str>) -> ClusterStatus {
         let (manager, nodes) = (&self.0.manager, self.0.manager.presence.nodes());
         let others: Vec<_> = nodes[1..]
             .iter()
@@ -113,15 +161,20 @@ impl Cluster {
         let mut details: DetailsByNode =
             join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
         details.insert(manager.contact.name.clone(), self.details());
-        self.status_from(&nodes, &details)
+        self.status_from(&nodes, &details, database)
     }
 
     /// The same from the beats alone, without versions.
     pub(crate) fn known_status(&self) -> ClusterStatus {
-        self.status_from(&self.0.manager.presence.nodes(), &DetailsByNode::new())
+        self.status_from(&self.0.manager.presence.nodes(), &DetailsByNode::new(), None)
     }
 
-    fn status_from(&self, nodes: &[Neighbour], details: &DetailsByNode) -> ClusterStatus {
+    fn status_from(
+        &self,
+        nodes: &[Neighbour],
+        details: &DetailsByNode,
+        asked: Option<&str>,
+    ) -> ClusterStatus {
         let manager = &self.0.manager;
         let answers =
             |name: &String| nodes.iter().any(|node| node.contact.name == *name && node.answers);
@@ -134,34 +187,100 @@ impl Cluster {
             ..ClusterStatus::default()
         };
         self.note_node_problems(nodes, &mut status);
-        for (name, record) in self.records() {
-            let database =
-                database(ElectionInput { database: &name, record: &record, nodes }, details);
-            if nodes[0].is_voter {
-                note_database_problems(&database, details, &mut status);
+        let settings = manager.directory().settings();
+        status.prefer = settings.prefer;
+
+        let records = self.records();
+        let mut placed = Vec::new();
+        let mut leads = BTreeMap::<String, usize>::new();
+        for (key, record) in &records {
+            let database = describe(ElectionInput { database: key, record, nodes }, details);
+            let problems = if nodes[0].belongs() {
+                database_problems(key, &database, details, &status)
+            } else {
+                Vec::new()
+            };
+            for (what, hint) in &problems {
+                status.note(Some(&database.name), what, hint);
             }
-            status.databases.push(database);
+            if let Some(leader) = &database.leader {
+                *leads.entry(leader.clone()).or_default() += 1;
+            }
+            if !database.placed {
+                status.databases.push(database);
+                continue;
+            }
+            status.placed.databases += 1;
+            status.placed.open += usize::from(!database.closed);
+            status.placed.moving += usize::from(record.is_moving());
+            status.placed.unavailable += usize::from(database.leader.is_none());
+            let urgency =
+                (asked != Some(&database.name), database.leader.is_some(), problems.is_empty());
+            placed.push((urgency, database));
         }
-        let node = |node: &Neighbour| ClusterNode {
-            name: node.contact.name.clone(),
-            url: node.contact.url.clone(),
-            voter: node.is_voter,
-            answers: node.answers,
-            databases: node.copies.len(),
-            leads: status
-                .databases
-                .iter()
-                .filter(|it| it.leader.as_ref() == Some(&node.contact.name))
-                .count(),
+        placed.sort_by_key(|(urgency, _)| *urgency);
+        status.databases.extend(placed.into_iter().take(MAX_NAMED).map(|(_, database)| database));
+        status.databases.sort_by(|a, b| a.name.cmp(&b.name));
+        self.note_placed_problems(nodes, &records, &mut status);
+
+        let node = |node: &Neighbour| {
+            let name = &node.contact.name;
+            let is_placed_here = |record: &&Arc<EpochRecord>| {
+                record.placement.is_some() && record.needs_copy_at(name)
+            };
+            ClusterNode {
+                name: name.clone(),
+                url: node.contact.url.clone(),
+                voter: node.is_voter,
+                learner: node.is_learner,
+                zone: node.traits.as_ref().map(|it| it.zone.clone()).unwrap_or_default(),
+                drained: settings.drained.contains(name),
+                placed: records.values().filter(is_placed_here).count(),
+                answers: node.answers,
+                databases: node.copies.keys().filter(|key| records.contains_key(*key)).count(),
+                leads: leads.get(name).copied().unwrap_or_default(),
+            }
         };
         status.nodes = nodes.iter().map(node).collect();
         status.nodes.sort_by(|a, b| a.name.cmp(&b.name));
         status
     }
 
+    /// What concerns placed copies that are no members of a live database.
+    fn note_placed_problems(
+        &self,
+        nodes: &[Neighbour],
+        records: &BTreeMap<String, Arc<EpochRecord>>,
+        status: &mut ClusterStatus,
+    ) {
+        let directory = self.0.manager.directory();
+        let is_kept =
+            |it: &&PlacedRecord| matches!(it.placement().existence, Existence::Dropped(_));
+        status.placed.dropped = directory.placed.values().filter(is_kept).count();
+        for node in nodes {
+            let name = &node.contact.name;
+            for (key, copy) in node.copies.iter() {
+                if matches!(copy.activity, Activity::Unrecorded(_)) {
+                    status.note(
+                        Some(name_in(key)),
+                        &format!("{name} has a copy that the register does not know; it is neither served nor deleted"),
+                        "after forming the cluster anew, start all its nodes; if one is gone, or the copy is from another cluster, `syncline database undrop` at that node takes it over",
+                    );
+                }
+            }
+        }
+        for name in records.keys().filter(|name| directory.named(name).is_some()) {
+            status.note(
+                Some(name),
+                "a database of the configuration hides the placed one of this name",
+                "take it out of the configuration, or give it another name there",
+            );
+        }
+    }
+
     fn note_node_problems(&self, nodes: &[Neighbour], status: &mut ClusterStatus) {
         let (manager, me) = (&self.0.manager, &nodes[0]);
-        if !me.is_voter {
+        if !me.belongs() {
             return match manager.waiting_for.borrow().as_str() {
                 "" => status.note(
                     None,
@@ -193,7 +312,7 @@ impl Cluster {
                 hint,
             );
         }
-        for node in nodes[1..].iter().filter(|node| node.is_voter) {
+        for node in nodes[1..].iter().filter(|node| node.belongs()) {
             let name = &node.contact.name;
             if !node.answers {
                 let failure = manager.presence.failure(name);
@@ -244,9 +363,13 @@ impl ClusterStatus {
     fn note(&mut self, database: Option<&str>, what: &str, hint: &str) {
         let database = database.map(String::from);
         match self.problems.iter_mut().find(|problem| problem.what == what) {
+            Some(known) if known.databases.len() >= MAX_NAMED => {
+                known.more += usize::from(database.is_some())
+            }
             Some(known) => known.databases.extend(database),
             None => self.problems.push(ClusterProblem {
                 databases: Vec::from_iter(database),
+                more: 0,
                 what: what.into(),
                 hint: hint.into(),
             }),
@@ -254,36 +377,74 @@ impl ClusterStatus {
     }
 }
 
-fn database(situation: ElectionInput<'_>, details: &DetailsByNode) -> ClusterDatabase {
+/// Whether a placed database is closed, or has only just been asked for.
+fn is_idle(situation: ElectionInput<'_>) -> bool {
+    let mut copies = situation.nodes.iter().filter_map(|node| situation.copy_at(node));
+    situation.record.placement.is_some()
+        && !situation.is_confirmed()
+        && copies.all(|copy| !copy.is_wanted || copy.is_opening)
+}
+
+/// The leader that an idle database would get, if enough members have their copies.
+fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
+    let Some(last) = &situation.record.complete else {
+        let nodes = &situation.record.placement.as_ref()?.nodes;
+        return nodes
+            .first()
+            .filter(|_| nodes.iter().all(|name| situation.node(name).is_some()))
+            .cloned();
+    };
+    let is_usable =
+        |member: &Contact| situation.copy_of(member).is_some_and(|copy| !copy.activity.is_out());
+    let usable: Vec<&Contact> =
+        [&last.leader].into_iter().chain(last.followers()).filter(|it| is_usable(it)).collect();
+    (last.is_covered_by(is_usable) && usable.len() > last.needed).then(|| usable[0].name.clone())
+}
+
+pub(super) fn describe(situation: ElectionInput<'_>, details: &DetailsByNode) -> ClusterDatabase {
     let last = situation.record.complete.clone().unwrap_or_default();
+    let is_idle = is_idle(situation);
     let mut states: BTreeMap<_, _> =
         last.members.iter().map(|member| (&member.name, "down")).collect();
     for (node, copy) in
         situation.nodes.iter().filter_map(|node| Some((node, situation.copy_at(node)?)))
     {
+        let is_waking = is_idle || copy.is_opening || copy.activity == Activity::Closed;
         let state = match copy.activity {
             Activity::Disputed => "disputed",
             Activity::Candidate => "candidate",
             Activity::Full => "full",
             Activity::Stalled => "stalled",
+            Activity::Failed | Activity::Unrecorded(_) => "failed",
             _ if copy.is_disk_low => "full",
-            _ if !last.lists(copy.id) && !node.is_voter => continue,
+            _ if !situation.record.needs_copy_at(&node.contact.name) => "leaving",
+            _ if !last.lists(copy.id) && !node.belongs() => continue,
+            _ if !last.lists(copy.id) && situation.record.complete.is_none() && is_waking => {
+                "closed"
+            }
             _ if !last.lists(copy.id) => "joining",
             Activity::Leader if copy.term >= last.promotion.term => "leader",
             Activity::Follower if copy.term >= last.promotion.term => "follower",
+            _ if is_waking => "closed",
             _ => "behind",
         };
         states.insert(&node.contact.name, state);
     }
     let member = |(node, state): (&String, &str)| {
-        let version =
-            details.get(node).and_then(|all| all.get(situation.database)).map(|copy| copy.version);
+        let detail = details.get(node).and_then(|all| all.get(situation.database));
+        let version = detail.filter(|_| state != "failed").map(|copy| copy.version);
         ClusterMember { node: node.clone(), state: state.into(), version }
     };
     ClusterDatabase {
-        name: situation.database.into(),
+        name: name_in(situation.database).into(),
+        placed: situation.record.placement.is_some(),
+        closed: is_idle,
         epoch: last.promotion.term * EPOCHS_PER_TERM,
-        leader: situation.is_confirmed().then(|| last.leader.name.clone()),
+        leader: if is_idle {
+            next_leader(situation)
+        } else {
+            situation.is_confirmed().then(|| last.leader.name.clone())
+        },
         candidate: situation.record.trying.as_ref().map(|next| next.leader.name.clone()),
         acknowledge: last.acknowledge.clone(),
         needed: last.needed,
@@ -298,11 +459,26 @@ fn advises_loss(hint: &str) -> bool {
     hint.contains("--accept-loss")
 }
 
-fn note_database_problems(
+/// The first thing that is wrong with a database, from the heartbeats alone.
+pub(super) fn problem_of(database: &ClusterDatabase) -> Option<String> {
+    let problems = database_problems(
+        &database.name,
+        database,
+        &DetailsByNode::new(),
+        &ClusterStatus::default(),
+    );
+    let down = database.members.iter().find(|member| member.state == "down");
+    let first = problems.into_iter().next().map(|(what, _)| what);
+    first.or_else(|| down.map(|member| format!("the copy at {} is away", member.node)))
+}
+
+/// What is wrong, and what to do about it.
+fn database_problems(
+    key: &str,
     database: &ClusterDatabase,
     details: &DetailsByNode,
-    status: &mut ClusterStatus,
-) {
+    status: &ClusterStatus,
+) -> Vec<(String, String)> {
     // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
     let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
     let may_advise_loss = status.manager.is_some() && database.members.iter().any(is_gone);
@@ -311,19 +487,20 @@ fn note_database_problems(
             .to_owned(),
         false => hint.to_owned(),
     };
-    let mut note = |what: &str, hint: &str| status.note(Some(&database.name), what, hint);
-    let obstacle = details
-        .iter()
-        .find_map(|(node, all)| Some((node, all.get(&database.name)?.obstacle.as_ref()?)));
+    let mut problems = Vec::new();
+    let mut note = |what: &str, hint: &str| problems.push((what.to_owned(), hint.to_owned()));
+    let obstacle =
+        details.iter().find_map(|(node, all)| Some((node, all.get(key)?.obstacle.as_ref()?)));
     let is_member =
         |member: &ClusterMember| !matches!(member.state.as_str(), "down" | "joining" | "disputed");
     match (&database.leader, obstacle) {
         (None, Some((_, error))) => {
             note(&format!("no writes: {}", error.message), &safe(&error.hint))
         }
-        (None, None) if database.epoch == 0 => {
-            note("no writes before the first epoch", "it begins when every voter answers")
-        }
+        (None, None) if database.epoch == 0 => note(
+            "no writes before the first epoch",
+            "it begins when every node that may have the database answers",
+        ),
         (None, None) if !database.members.iter().any(is_member) => note(
             "no writes: every member is down or has lost its disk",
             &safe(
@@ -334,6 +511,8 @@ fn note_database_problems(
             "no writes: no leader is confirmed",
             "a failover takes a few leases; if this lasts, start the members that are down",
         ),
+        // Candidates of a placed database often overtake each other while it opens or moves.
+        (Some(_), Some((_, error))) if database.placed && error.kind() == Some(Kind::Retry) => {}
         (Some(leader), Some((node, error))) if advises_loss(&error.hint) => note(
             &format!("{node} misses members that others reach"),
             &format!(
@@ -352,7 +531,14 @@ fn note_database_problems(
         );
     }
     for ClusterMember { node, state, .. } in &database.members {
+        if let Some(trouble) = details.get(node).and_then(|all| all.get(key)?.trouble.as_ref()) {
+            note(&format!("at {node}: {}", trouble.message), &trouble.hint);
+            continue;
+        }
         match state.as_str() {
+            "failed" => {
+                note(&format!("the copy at {node} does not open"), "the log of that node says why")
+            }
             "disputed" => note(
                 &format!("{node} has another history"),
                 "`syncline resolve --keep peer` there follows the cluster, and holds what only that node has",
@@ -368,4 +554,5 @@ fn note_database_problems(
             _ => {}
         }
     }
+    problems
 }

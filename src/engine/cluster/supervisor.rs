@@ -13,6 +13,7 @@ use super::candidacy::Candidacy;
 use super::hosted::Hosted;
 use super::manager::Manager;
 use super::manager::duty::{ElectionAction, ElectionInput};
+use super::manager::presence::Watched;
 use super::manager::report::{Activity, CopyReport, Neighbour};
 use crate::change::Version;
 use crate::change::member::{Contact, MemberId, term_of};
@@ -74,8 +75,11 @@ pub(super) async fn supervise(
         has_news,
         saving: None,
     };
-    let mut all = Vec::new();
+    let mut all: Vec<Supervised> = Vec::new();
+    let mut news = supervisor.manager.presence.watch_news();
     loop {
+        all.retain(|one| !one.hosted.is_closed());
+        news.mark_unchanged();
         let (began, known) = (Instant::now(), all.len());
         all.extend(std::iter::from_fn(|| opened.try_recv().ok()).map(Supervised::new));
         let has_new_records = register.borrow_and_update().has_changed() || all.len() > known;
@@ -88,6 +92,7 @@ pub(super) async fn supervise(
             () = tokio::time::sleep(pause) => continue,
             () = supervisor.has_news.notified() => {}
             Ok(()) = changes.changed() => {}
+            Ok(()) = news.changed() => {}
         }
         // With many databases, news come faster than turns can be taken.
         tokio::time::sleep(turn.min(took * 8)).await;
@@ -119,14 +124,17 @@ impl Supervisor {
             self.read_records(all);
         }
         let presence = &self.manager.presence;
-        presence.watch(&self.manager.voters(), &self.members);
+        let prefer = self.manager.directory().settings().prefer;
+        presence.watch(&Watched {
+            voters: self.manager.voters(),
+            learners: self.manager.learners(),
+            members: self.members.clone(),
+            prefer,
+        });
         for one in all.iter_mut() {
             // Looked at before the report, so that the report shows what the work has done.
             one.work.take_if(|work| work.is_finished());
-            let report = one.hosted.report();
-            if one.report.replace(report) != Some(report) {
-                presence.report(one.hosted.name(), report);
-            }
+            one.report = Some(one.hosted.publish(presence));
         }
         // Read before the reports. A node refreshes those at least once an interval.
         let earlier =
@@ -147,9 +155,9 @@ impl Supervisor {
 
     fn read_records(&mut self, all: &mut [Supervised]) {
         for one in
-            all.iter_mut().filter(|one| self.manager.revision(one.hosted.name()) != one.revision)
+            all.iter_mut().filter(|one| self.manager.revision(one.hosted.key()) != one.revision)
         {
-            match self.manager.record(one.hosted.name()) {
+            match self.manager.record(one.hosted.key()) {
                 Ok(stored) => (one.revision, one.record) = stored,
                 Err(error) => one.hosted.note_obstacle(Some(error)),
             }
@@ -175,7 +183,7 @@ impl Supervisor {
     /// Tells the database whether its leader is confirmed.
     fn judge_leader(&self, one: &mut Supervised, now: Instant) {
         let situation =
-            ElectionInput { database: one.hosted.name(), record: &one.record, nodes: &self.nodes };
+            ElectionInput { database: one.hosted.key(), record: &one.record, nodes: &self.nodes };
         let (last, lease) = (one.record.complete.as_ref(), one.hosted.policy.lease);
         let confirmed = last.filter(|_| situation.is_confirmed());
         one.confirming =
@@ -203,7 +211,7 @@ impl Supervisor {
 
     fn act(&self, one: &mut Supervised, now: Instant) {
         let situation =
-            ElectionInput { database: one.hosted.name(), record: &one.record, nodes: &self.nodes };
+            ElectionInput { database: one.hosted.key(), record: &one.record, nodes: &self.nodes };
         let Some(duty) = situation.duty(one.hosted.policy) else {
             one.due_since = None;
             return one.hosted.note_obstacle(None);
@@ -252,9 +260,13 @@ impl Supervisor {
             return;
         };
         let situation =
-            ElectionInput { database: one.hosted.name(), record: &one.record, nodes: &self.nodes };
+            ElectionInput { database: one.hosted.key(), record: &one.record, nodes: &self.nodes };
         let shared = one.hosted.database.shared();
         let term = last.promotion.term;
+        let is_active = matches!(own.activity, Activity::Leader | Activity::Follower);
+        if is_active && own.term == term && last.lists(own.id) {
+            one.hosted.note_in_step(now);
+        }
         let loyal_at = |member: &Contact| {
             let copy =
                 situation.copy_of(member).filter(|copy| copy.term.max(copy.promised) <= term)?;
@@ -321,7 +333,7 @@ impl Supervisor {
     }
 }
 
-/// The other voters that are of no use to this database at the moment.
+/// The other nodes that are of no use to this database at the moment.
 fn missing(situation: ElectionInput<'_>) -> Vec<(String, &'static str)> {
     let why = |node: &Neighbour| match situation.copy_at(node) {
         _ if !node.answers => Some("is down, cut off, or refuses this node"),
@@ -332,9 +344,12 @@ fn missing(situation: ElectionInput<'_>) -> Vec<(String, &'static str)> {
         Some(copy) if copy.activity == Activity::Full || copy.is_disk_low => {
             Some("has a full disk")
         }
+        Some(copy) if copy.activity == Activity::Failed => Some("cannot open its copy"),
         Some(copy) if copy.activity == Activity::Disputed => Some("has another history"),
         _ => None,
     };
-    let voters = situation.nodes[1..].iter().filter(|node| node.is_voter);
-    voters.filter_map(|node| Some((node.contact.name.clone(), why(node)?))).collect()
+    let is_relevant =
+        |node: &&Neighbour| node.belongs() && situation.record.needs_copy_at(&node.contact.name);
+    let nodes = situation.nodes[1..].iter().filter(is_relevant);
+    nodes.filter_map(|node| Some((node.contact.name.clone(), why(node)?))).collect()
 }

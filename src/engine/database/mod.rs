@@ -165,6 +165,11 @@ impl Database {
         &self.0.readers
     }
 
+    /// Whether a session, a feed or any other user has a clone of this handle.
+    pub(super) fn has_other_handles(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
     /// Wakes a database that is asleep, and keeps it awake while the guard lives. Blocks on storage if it slept.
     pub(super) fn awake(&self) -> MutexGuard<'_, Option<Resume>> {
         let mut asleep = lock(&self.0.asleep);

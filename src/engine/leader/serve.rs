@@ -273,7 +273,7 @@ impl Database {
         let shared = self.shared();
         let open = || Ok(Box::new(self.preset().order.snapshot_for_peer(self)?) as _);
         let response =
-            shared.membership.transfers.answer(request, &shared.options.data_dir, &open)?;
+            shared.membership.transfers.answer(request, &shared.options.folder(), &open)?;
         Ok(encode(&Bytes::from(response)))
     }
 }

@@ -104,7 +104,7 @@ pub(crate) fn highest_copy_found(options: &DatabaseOptions) -> Option<u64> {
     let number = |entry: std::fs::DirEntry| {
         entry.file_name().to_str()?.strip_prefix(&prefix)?.strip_suffix(".db")?.parse().ok()
     };
-    std::fs::read_dir(&options.data_dir).ok()?.flatten().filter_map(number).max()
+    std::fs::read_dir(options.folder()).ok()?.flatten().filter_map(number).max()
 }
 
 pub(crate) fn make_current(options: &DatabaseOptions, number: u64) -> Result<()> {

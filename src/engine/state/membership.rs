@@ -176,6 +176,13 @@ fn anchor(options: &DatabaseOptions) -> io::Result<Option<(u64, Option<SystemTim
     Ok(options.disk.identity(&path)?.map(|id| (id.object, options.disk.created(&path))))
 }
 
+/// The member file, without opening the database. None if there is none, or its id does not hold in this directory.
+pub(crate) fn stored_member(options: &DatabaseOptions) -> Option<MemberFile> {
+    let bytes = options.disk.read(&options.data_file("member")).ok()??;
+    let file: MemberFile = serde_json::from_slice(&bytes).ok()?;
+    (file.anchor.is_some() && file.anchor == anchor(options).ok()?).then_some(file)
+}
+
 impl Membership {
     /// `new_id` is for a directory that has no id, or that is not the one in which its id was drawn.
     pub fn load(
@@ -210,7 +217,7 @@ impl Membership {
             interrupt: Notify::new(),
             alarm: Notify::new(),
             changing_role: watch::Sender::default(),
-            link: Link::new(&options.name, &options.peers, channels),
+            link: Link::new(&options.key(), &options.peers, channels),
             tunnel: Tunnel::default(),
             transfers: TransferServer::default(),
             pages: PageServer::default(),

@@ -146,7 +146,7 @@ impl Shared {
         let state = if options.role == Role::Reader { State::Loading } else { State::Ok };
         Shared {
             role: Mutex::new(options.role),
-            meters: Meters::new(&options.name),
+            meters: Meters::new(options.metrics_label()),
             write_rules,
             addresses: AddressBook::load(&options),
             options,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::{Method, StatusCode};
+use hyper::{HeaderMap, Method, StatusCode};
 use tokio_tungstenite::tungstenite::Error as WireError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
@@ -37,9 +37,21 @@ pub(crate) async fn connect(
     let address = format!("{url}{path}");
     let (plain, _) =
         super::request(Method::GET, &address, peers.token(), Bytes::new())?.into_parts();
+    connect_with(&address, plain.headers, peers, largest_message, silence).await
+}
+
+/// The same with the headers of a client, and without this node's token.
+pub(crate) async fn connect_with(
+    address: &str,
+    headers: HeaderMap,
+    peers: &Peers,
+    largest_message: usize,
+    silence: Duration,
+) -> Result<PeerSocket, Lost> {
+    let (plain, _) = super::request(Method::GET, address, None, Bytes::new())?.into_parts();
     let mut upgrade =
         address.replacen("http", "ws", 1).into_client_request().map_err(handshake_failed)?;
-    upgrade.headers_mut().extend(plain.headers);
+    upgrade.headers_mut().extend(headers);
     let open = async {
         let socket = Connector::new(peers.clone(), None).call(plain.uri).await?.into_inner();
         let socket: Box<dyn HttpSocket> = Box::new(ReadTimeout::new(socket, silence));

@@ -14,6 +14,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::placement::Placement;
 use super::promotion::highest_term;
 use super::succession::{Succession, judge};
 use crate::change::member::{
@@ -41,6 +42,12 @@ pub struct EpochRecord {
     pub trying: Option<Grant>,
     /// The level that an operator has set, which outranks the configuration.
     pub acknowledge: Option<String>,
+    /// The nodes that an operator wants to lead, the best first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub prefer: Vec<String>,
+    /// None for a database of the configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<Placement>,
 }
 
 /// A node's answer in step 1.
@@ -182,6 +189,16 @@ pub fn furthest<'a>(
         }
         (Some(last), _) if !last.lists(candidate.contact.id) => Err(ElectionBlocker::NotMember),
         (Some(last), _) if !last.is_covered_by(answered) => Err(missing(last)),
+        // A placed copy that no epoch lists deletes itself, unless it knows of a later one.
+        (Some(last), Some(next))
+            if record.placement.is_some()
+                && next
+                    .members
+                    .iter()
+                    .any(|member| !last.lists(member.id) && !answered(member)) =>
+        {
+            Err(missing(next))
+        }
         (Some(last), _) => Ok(highest(&|node| last.lists(node.contact.id))),
         (None, Some(first)) if !first.members.iter().all(answered) => Err(missing(first)),
         (None, _) => {

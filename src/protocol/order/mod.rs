@@ -17,6 +17,8 @@ pub(crate) mod fence;
 pub mod grant;
 pub mod leader;
 #[doc(hidden)]
+pub mod placement;
+#[doc(hidden)]
 pub mod promotion;
 #[doc(hidden)]
 pub mod succession;

@@ -2,4 +2,5 @@
 
 mod failover;
 mod sickness;
+mod tenants;
 mod transactions;

@@ -2,6 +2,7 @@
 
 mod commands;
 mod container;
+mod database;
 mod escapes;
 mod import;
 mod import_writers;

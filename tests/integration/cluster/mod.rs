@@ -5,4 +5,5 @@ mod audit;
 mod health;
 mod members;
 mod operating;
+mod placed;
 mod rotation;

@@ -10,13 +10,14 @@ use syncline::engine::{Database, DatabaseOptions};
 
 use crate::support::http::{Answer, Running, SOON, ServedWriter, send};
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "console.css",
     "icon.svg",
     "api.js",
     "app.js",
     "chart.js",
     "copies.js",
+    "databases.js",
     "dom.js",
     "held.js",
     "picture.js",

@@ -40,6 +40,7 @@ const REACH: &[(Reach, &[&str])] = &[
             "/version",
             "/metrics",
             "/v1/status",
+            "/v1/databases",
             "/{db}?/v2",
             "/{db}?/v3",
             "/{db}?/v1/export",
@@ -77,6 +78,8 @@ const REACH: &[(Reach, &[&str])] = &[
             "/v1/databases/{db}/locks/{item}/end",
             "/v1/databases/{db}/replay",
             "/v1/databases/{db}/verify",
+            "/v1/databases/{db}/undrop",
+            "/v1/databases/{db}/move",
             "/v1/databases/{db}/held/{item}",
             "/v1/databases/{db}/held/{item}/discard",
             "/v1/databases/{db}/held/{item}/replay",
@@ -85,7 +88,12 @@ const REACH: &[(Reach, &[&str])] = &[
     ),
     (
         Reach::NamedDatabases,
-        &["/v1/transactions", "/v1/databases/{db}/transaction", "/v1/databases/{db}/queue"],
+        &[
+            "/v1/databases/{db}",
+            "/v1/transactions",
+            "/v1/databases/{db}/transaction",
+            "/v1/databases/{db}/queue",
+        ],
     ),
     (Reach::StopsWriter, &["/v1/databases/{db}/readers"]),
     (

@@ -1,15 +1,16 @@
 //! Nodes that run from the folders.
 
+use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::support::init::{Operator, commands_of};
+use crate::support::init::{Operator, commands_in, commands_of};
 use crate::support::ports::Ports;
 use crate::support::tls::HttpsClient;
-use crate::support::wait_until;
+use crate::support::{repository, wait_until};
 
 fn client(operator: &Operator, token: &str) -> HttpsClient {
     let token = operator.read(token).trim().to_owned();
@@ -73,6 +74,26 @@ fn the_page_starts_a_cluster_adds_a_node_and_renews_its_certificates() {
             web.execute(node, "SELECT 1").is_err_and(|it| it.contains("AUTH_"))
         });
     }
+}
+
+#[test]
+fn the_page_on_tenants_works_on_a_cluster_from_init() {
+    let ports = Ports::reserve(6);
+    let [a, b, c] = [1, 3, 5].map(|index| format!("https://{}", ports.address(index)));
+    let mut operator = Operator::new();
+    operator.succeeds(&format!("syncline init --out prod --node a={a} b={b} c={c}"));
+    ["a", "b", "c"]
+        .iter()
+        .for_each(|node| operator.serve(&format!("syncline serve -c prod/{node}")));
+    operator.follow("export SYNCLINE_DIR=$PWD/prod");
+    operator.follow(&format!("syncline cluster status {a}"));
+
+    for line in commands_in(&fs::read_to_string(repository("docs/databases.md")).unwrap()) {
+        operator.follow(
+            &line.replace("http://127.0.0.1:8079", &b).replace("http://127.0.0.1:8080", &c),
+        );
+    }
+    operator.succeeds(&format!("syncline shell {a}/tenant_2 -c 'SELECT * FROM notes'"));
 }
 
 #[test]

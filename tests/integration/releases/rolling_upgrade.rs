@@ -277,3 +277,38 @@ fn spanning_transactions_with_one_old_node() {
         }
     }
 }
+
+#[test]
+fn what_needs_the_new_register_waits_for_the_last_node() {
+    let mut deployment = Deployment::new("quorum", [(); 3].map(|()| Ports::reserve(3)));
+    deployment.create();
+    for node in [A, B, C] {
+        if previous_version().is_some() && node != A {
+            for (command, rest) in [
+                ("database create", &["shop"][..]),
+                ("cluster set", &["--prefer", "a"]),
+                ("cluster drain", &["b"]),
+            ] {
+                for asked in [A, C] {
+                    let refusal =
+                        super::operate(command, &deployment.nodes[asked], rest).unwrap_err();
+                    assert!(refusal.contains("CLUSTER_NOT_UPGRADED"), "{refusal}");
+                }
+            }
+        }
+        stop(&mut deployment, node);
+        deployment.nodes[node].program = None;
+        start(&mut deployment, node);
+        deployment.write_everywhere(10 * (node + 1));
+    }
+    let create =
+        || super::operate("database create", &deployment.nodes[B], &["shop", "--from", "main"]);
+    crate::support::retry("it is created", create);
+    let count = crate::support::client::run_on(
+        deployment.nodes[C].listen,
+        "shop",
+        "SELECT count(*) FROM items",
+        &["Syncline-Read: linearizable"],
+    );
+    assert_eq!(count.unwrap().numbers(), [9]);
+}

@@ -17,6 +17,7 @@ use super::execute::{
 use super::message::{
     ClientMessage, HranaVersion, MessageType, hello, response_error, response_ok,
 };
+use super::placed;
 use super::queues::StreamQueues;
 use super::transport::{CloseReason, Received, Transport};
 use crate::api::auth::guard::REAUTHORIZE_EVERY;
@@ -28,16 +29,16 @@ use crate::api::http::headers::VALUES;
 use crate::api::node::Node;
 use crate::buffers::{Buffers, Share};
 use crate::codes;
-use crate::engine::RequestOptions;
+use crate::engine::{Database, RequestOptions};
 use crate::error::{Error, Kind, Result};
 
 /// A client that is silent for this long is pinged; after twice as long it is dropped.
 const PING: Duration = Duration::from_secs(30);
 const MAINTAIN_EVERY: Duration = Duration::from_millis(500);
 /// How long a client may take to authenticate.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the closing handshake may take.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct EventLoop {
     pub transport: Transport,
@@ -51,6 +52,8 @@ pub(super) struct EventLoop {
     pub token: Option<String>,
     /// `None` until the client has authenticated.
     pub caller: Option<Arc<SocketCaller>>,
+    /// The copy that it uses, if its database is a placed one.
+    pub placed: Option<Database>,
     pub connection: Arc<ClientConnection>,
     pub texts: StoredSql,
     pub state: LoopState,
@@ -90,7 +93,7 @@ impl Default for LoopState {
 }
 
 /// An error closes the connection: with a reason, or without one if the client is gone.
-type Next<T = ()> = Result<T, Option<CloseReason>>;
+pub(super) type Next<T = ()> = Result<T, Option<CloseReason>>;
 
 impl EventLoop {
     pub async fn run(mut self) {
@@ -121,7 +124,7 @@ impl EventLoop {
             if self.can_receive()
                 && let Some(received) = self.transport.receive().now_or_never()
             {
-                self.receive(received)?;
+                self.receive(received).await?;
                 continue;
             }
             if self.transport.is_unflushed() {
@@ -144,7 +147,7 @@ impl EventLoop {
                 self.answered(completed);
                 Ok(())
             }
-            received = self.transport.receive(), if can_receive => self.receive(received),
+            received = self.transport.receive(), if can_receive => self.receive(received).await,
             () = tokio::time::sleep_until(next_maintenance.into()) => match can_receive {
                 true => self.ping_if_silent(Instant::now()),
                 false => Ok(()),
@@ -261,13 +264,16 @@ impl EventLoop {
         }
     }
 
-    fn receive(&mut self, received: Received) -> Next {
+    pub async fn receive(&mut self, received: Received) -> Next {
         (self.state.received, self.state.pinged) = (Instant::now(), None);
         let (text, share) = match received {
             Received::Text(text, share) => (text, share),
             Received::Keepalive => return Ok(()),
             Received::End(close_reason) => return Err(close_reason),
         };
+        if let Some(copy) = &self.placed {
+            Box::pin(placed::ensure_serves(&self.node, copy)).await?;
+        }
         let message = ClientMessage::parse(&text).map_err(|error| {
             let reason = format!("{}: {}", error.code(), error.message());
             Some(CloseReason::new(CloseCode::Protocol, reason))
@@ -302,7 +308,10 @@ impl EventLoop {
     /// Authenticates the client, and checks that it may use this database.
     pub fn identify(&mut self) -> Result<()> {
         let principal = self.node.guard.login(self.token.as_deref(), self.connection.peer)?;
-        let database = self.node.database_for_sql(self.name.as_deref(), &principal)?.clone();
+        let database = match &self.placed {
+            Some(copy) => principal.rights(&copy.options().name).map(|_| copy.clone())?,
+            None => self.node.database_for_sql(self.name.as_deref(), &principal)?.clone(),
+        };
         let mut headers = self.headers.clone();
         // A WebSocket has only the protocol's typed values.
         headers.remove(VALUES);
@@ -415,6 +424,6 @@ fn hello_required() -> Error {
         .hint("send {\"type\": \"hello\", \"jwt\": TOKEN}")
 }
 
-fn shutting_down() -> CloseReason {
+pub(super) fn shutting_down() -> CloseReason {
     CloseReason::new(CloseCode::Away, "CLOSING: this node is shutting down")
 }

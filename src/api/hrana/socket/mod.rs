@@ -17,6 +17,8 @@
 //! that idles is ended as over HTTP, and the stream says `STREAM_EXPIRED` from then on. One that went to
 //! the writer lives there under a baton, and the writer is told now and then that it is still wanted.
 //!
+//! A connection to a [`placed`] database is tied to one copy, which may be at another node.
+//!
 //! # What is left out
 //!
 //! `hrana3-protobuf`, since no SDK asks for it alone; compression. `Idempotency-Key` belongs to one request, and
@@ -27,6 +29,7 @@ mod event_loop;
 mod execute;
 mod message;
 mod meter;
+mod placed;
 mod queues;
 mod transport;
 
@@ -60,7 +63,11 @@ pub(in crate::api) fn is_wanted(head: &Parts) -> bool {
 }
 
 /// Answers the request to go on as a WebSocket to the database called `name`, or to the one at the root.
-pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiRequest) -> ApiResult {
+pub(in crate::api) async fn answer(
+    node: &Arc<Node>,
+    name: Option<&str>,
+    call: ApiRequest,
+) -> ApiResult {
     let ApiRequest { mut head, principal, connection, .. } = call;
     let options = headers::options(&head.headers)?;
     if options.request.is_some() {
@@ -72,9 +79,15 @@ pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiRequ
     }
     let token = bearer(&head.headers).map(str::to_owned);
     let asks_later = token.is_none() && node.guard.authenticate(None).is_err();
-    if !asks_later {
-        // A client that authenticates later is checked then, so that it cannot probe for databases.
-        node.database_for_sql(name, &principal)?;
+    let placed_name =
+        name.filter(|name| !node.databases.contains_key(*name) && node.placed.get().is_some());
+    let is_placed = placed_name.is_some();
+    let mut location = None;
+    // A client that authenticates later is checked then, so that it cannot probe for databases.
+    match placed_name {
+        _ if asks_later => {}
+        Some(name) => location = Some(placed::locate(node, name, &principal, &head.headers).await?),
+        None => drop(node.database_for_sql(name, &principal)?),
     }
     let agreed = negotiate(&head.headers)?;
     let (response, upgrade) = switch(&mut head, agreed)?;
@@ -92,8 +105,12 @@ pub(in crate::api) fn answer(node: &Arc<Node>, name: Option<&str>, call: ApiRequ
             options,
             token,
             caller: None,
+            placed: None,
             state: LoopState::default(),
         };
+        if is_placed {
+            return placed::serve(event_loop, location).await;
+        }
         // Without a token it may fail: then a `hello` has to bring one.
         let _ = event_loop.identify();
         event_loop.run().await;

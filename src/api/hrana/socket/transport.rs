@@ -55,7 +55,7 @@ impl CloseReason {
         CloseReason { code, reason: reason.into() }
     }
 
-    fn of(error: &Error) -> CloseReason {
+    pub fn of(error: &Error) -> CloseReason {
         let code = match error.code() {
             codes::BODY_TIMEOUT => CloseCode::Policy,
             codes::BODY_TOO_LARGE => CloseCode::Size,

@@ -7,16 +7,27 @@
 //! | the leader has restarted, or its COMMIT failed | the leader, unless its disk is full or stalls |
 //! | the leader is shutting down, or was removed | the first member in line |
 //! | the leader is short of space, and enough members are not | the first of those in line |
+//! | a member that is preferred to the leader has caught up | that member |
 //! | the leader was not confirmed for a lease | the members in line, half a lease apart |
 //!
-//! The line is ordered by a hash of database and node name, which spreads the leaders over the nodes.
+//! The line is ordered by what an operator prefers, then by the placement, and then by a hash of database and node name,
+//! which spreads the leaders over the nodes.
+//!
+//! A database of the configuration has every node with a copy as a member. A placed one moves to its placement:
+//!
+//! ```text
+//! a b c ── d loads a copy ──► a b d          a b c ── d loads a copy ──► a b c d ── b takes over ──► b c d
+//! ```
+//!
+//! A member leaves only in an epoch that lists every placed node, so there are never fewer members than promised.
 //!
 //! Every node decides by itself, from reports that may be a heartbeat old. Two may stand at once, and the register then
 //! lets only one complete its epoch. The delays here make that rare, and keep the leadership from flapping when a link
 //! works in one direction only.
 //!
-//! Left out: moving a healthy leader to balance the load.
+//! Left out: choosing the placement, which is `plan`.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -27,6 +38,7 @@ use crate::change::{Epoch, Version};
 use crate::protocol::acknowledge::Level;
 use crate::protocol::acknowledge::confirmations::needed_of;
 use crate::protocol::order::grant::{EpochRecord, Grant, Mandate};
+use crate::protocol::order::placement::Placement;
 
 /// What one node knows about one database.
 #[derive(Clone, Copy)]
@@ -80,7 +92,16 @@ impl Delays {
 struct Priority {
     /// How far the copy is. It counts only before the first epoch.
     first_rank: Option<(Epoch, Version)>,
+    rank: Reverse<Rank>,
     hash: u64,
+}
+
+/// How much a node is wanted as the leader. The lowest is best.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_moving_away: bool,
+    preference: usize,
+    placement: usize,
 }
 
 fn is_short_of_space(copy: CopyReport) -> bool {
@@ -123,7 +144,7 @@ impl<'a> ElectionInput<'a> {
 
     fn is_connected(&self, node: &Neighbour) -> bool {
         let Some(copy) = self.copy_at(node) else { return false };
-        copy.activity != Activity::Stalled && self.is_reached_by(&node.contact)
+        !copy.activity.is_out() && self.is_reached_by(&node.contact)
     }
 
     /// The followers that reach the leader, and are not known to be wiped, stalled or sealed for a later epoch.
@@ -142,7 +163,7 @@ impl<'a> ElectionInput<'a> {
             return true;
         }
         let Some(copy) = self.copy_of(follower) else { return false };
-        copy.promised <= grant.promotion.term && copy.activity != Activity::Stalled
+        copy.promised <= grant.promotion.term && !copy.activity.is_inactive()
     }
 
     /// Whether the epoch's leader reports that it leads this very epoch.
@@ -161,12 +182,20 @@ impl<'a> ElectionInput<'a> {
     pub fn wanted(&self, policy: EpochPolicy) -> Grant {
         let own = self.copy_at(self.this_node()).unwrap_or_default();
         let leader = Contact { id: own.id, ..self.this_node().contact.clone() };
-        let voters = self.other_nodes().iter().filter(|node| node.is_voter);
-        let followers: Vec<Contact> = voters.filter_map(|node| self.member_at(node)).collect();
+        let followers = match &self.record.placement {
+            Some(placement) => self.placed_followers(placement),
+            None => {
+                let nodes = self.other_nodes().iter().filter(|node| node.belongs());
+                nodes.filter_map(|node| self.member_at(node)).collect()
+            }
+        };
 
         // The level that an operator has set outranks the configuration.
         let recorded_level = self.record.acknowledge.as_ref().and_then(|level| level.parse().ok());
-        let level = recorded_level.unwrap_or(policy.level);
+        let mut level = recorded_level.unwrap_or(policy.level);
+        if self.record.placement.as_ref().is_some_and(|placement| placement.copies == 1) {
+            level = level.min(Level::Disk);
+        }
         let mut needed = needed_of(level, followers.len());
 
         // Only the configuration may trade durability for availability, and never in the first epoch.
@@ -184,10 +213,47 @@ impl<'a> ElectionInput<'a> {
         Grant { leader, members, needed, acknowledge: level.to_string(), ..Grant::default() }
     }
 
+    /// The last members, with the placed nodes that have caught up, and without the members that those replace.
+    fn placed_followers(&self, placement: &Placement) -> Vec<Contact> {
+        let own_name = &self.this_node().contact.name;
+        let last = self.record.complete.as_ref();
+        let mut followers = last.map(|last| last.members.clone()).unwrap_or_default();
+        followers.retain(|member| member.name != *own_name);
+        for node in self.other_nodes().iter().filter(|node| placement.has(&node.contact.name)) {
+            // A member that answers without a copy has lost its disk, and stays until it has a new copy.
+            if let Some(member) = self.member_at(node) {
+                followers.retain(|other| other.name != member.name);
+                followers.push(member);
+            }
+        }
+        let Some(last) = last else { return followers };
+
+        let mut are_placed_in_step = true;
+        for name in placement.nodes.iter().filter(|name| *name != own_name) {
+            let Some(member) = followers.iter().find(|member| member.name == *name) else {
+                return followers;
+            };
+            are_placed_in_step &= self.is_in_step(member, last);
+        }
+        // A member that works is not given up for one that is down.
+        followers.retain(|member| {
+            placement.has(&member.name) || (!are_placed_in_step && self.is_in_step(member, last))
+        });
+        followers
+    }
+
+    /// Whether the member leads the epoch, or keeps up with it.
+    pub fn is_in_step(&self, member: &Contact, epoch: &Grant) -> bool {
+        self.copy_of(member).is_some_and(|copy| {
+            matches!(copy.activity, Activity::Leader | Activity::Follower)
+                && copy.term == epoch.promotion.term
+        })
+    }
+
     /// Whether the member could acknowledge this node's writes now.
     fn is_available(&self, member: &Contact) -> bool {
         let Some(copy) = self.copy_of(member) else { return false };
-        copy.activity != Activity::Stalled && self.is_reached_by(member)
+        !copy.activity.is_out() && self.is_reached_by(member)
     }
 
     /// The member that the next epoch lists for a voter, if any.
@@ -220,6 +286,10 @@ impl<'a> ElectionInput<'a> {
         if !self.is_reached_by(&node.contact) || copy.activity == Activity::Disputed {
             return false;
         }
+        // A placed copy knows its id only while it is open.
+        if self.record.placement.is_some() && copy.activity.is_inactive() {
+            return false;
+        }
         // It joins when it has caught up, so that no write waits for its copy.
         if copy.activity == Activity::Follower && copy.term == last.promotion.term {
             return true;
@@ -235,17 +305,63 @@ impl<'a> ElectionInput<'a> {
     /// None for a node that will not stand, which is below every priority.
     fn priority(&self, node: &Neighbour) -> Option<Priority> {
         let copy = self.copy_at(node)?;
-        if !node.is_voter || node.is_leaving || copy.activity == Activity::Stalled {
+        if !node.belongs() || node.is_leaving || copy.activity.is_out() {
             return None;
         }
         let first_rank = match &self.record.complete {
+            None if !self.record.needs_copy_at(&node.contact.name) => return None,
             None => copy.first_rank,
             Some(last) if last.lists(copy.id) => None,
             Some(_) => return None,
         };
         let seed = xxh3_64(self.database.as_bytes());
         let hash = xxh3_64_with_seed(node.contact.name.as_bytes(), seed);
-        Some(Priority { first_rank, hash })
+        Some(Priority { first_rank, rank: Reverse(self.rank(node)), hash })
+    }
+
+    fn rank(&self, node: &Neighbour) -> Rank {
+        let place_in = |names: &[String]| names.iter().position(|it| *it == node.contact.name);
+        let prefer = &self.record.prefer;
+        let preference = if prefer.is_empty() { node.preference } else { place_in(prefer) };
+        let placement = self.record.placement.as_ref().map_or(Some(0), |it| place_in(&it.nodes));
+        Rank {
+            is_moving_away: placement.is_none(),
+            preference: preference.unwrap_or(usize::MAX),
+            placement: placement.unwrap_or(usize::MAX),
+        }
+    }
+
+    /// The member that should take over from the leader of the last epoch, as soon as it has caught up.
+    pub fn better_leader(&self) -> Option<&'a Neighbour> {
+        let last = self.record.complete.as_ref()?;
+        let leader = self.nodes.iter().find(|node| node.contact.name == last.leader.name)?;
+        let can_lead = |member: &Contact| {
+            let node = self.node(&member.name)?;
+            let copy = self.copy_of(member)?;
+            let is_healthy = self.is_in_step(member, last) || copy.activity == Activity::Closed;
+            let is_able = is_healthy && !is_short_of_space(copy) && self.priority(node).is_some();
+            is_able.then_some(node)
+        };
+        let best = last.followers().filter_map(can_lead).min_by_key(|node| self.rank(node))?;
+        (self.rank(best) < self.rank(leader)).then_some(best)
+    }
+
+    /// Whether this node's copy is in step with the confirmed leader of the last epoch, and knows of no later one.
+    pub fn is_up_to_date(&self, own: CopyReport) -> bool {
+        let Some(last) = &self.record.complete else { return false };
+        self.is_confirmed()
+            && matches!(own.activity, Activity::Leader | Activity::Follower)
+            && last.promotion.term == own.term.max(own.promised)
+    }
+
+    /// Whether no epoch counts on this node's copy. The record may be old, but an epoch that lists the copy has sealed it.
+    pub fn may_delete(&self, own: CopyReport) -> bool {
+        self.is_up_to_date(own) && !self.record.needs_copy_at(&self.this_node().contact.name)
+    }
+
+    /// Whether any node needs this placed database open.
+    pub fn is_wanted(&self) -> bool {
+        self.nodes.iter().any(|node| self.copy_at(node).is_some_and(|copy| copy.is_wanted))
     }
 
     /// How many nodes are in line before this one.
@@ -292,7 +408,13 @@ impl<'a> ElectionInput<'a> {
         }
 
         // A node that could not lead for long does not stand.
-        if !this_node.is_voter || this_node.is_leaving || own.activity == Activity::Stalled {
+        if !this_node.belongs() || this_node.is_leaving || own.activity.is_inactive() {
+            return None;
+        }
+        // The copies of an idle placed database close one after the other, which is no failure.
+        if let Some(placement) = &self.record.placement
+            && (placement.is_dropped() || !(self.is_wanted() || self.is_confirmed()))
+        {
             return None;
         }
         // Recording a newer epoch would make the rival's fail, so a rival that is at work may finish.
@@ -316,15 +438,28 @@ impl<'a> ElectionInput<'a> {
     fn duty_before_first_epoch(&self, delays: Delays) -> Option<ElectionAction> {
         assert!(self.record.complete.is_none());
         // Any silent node may be the one with the data, so all must answer.
-        for node in self.other_nodes() {
-            if !node.answers || !self.is_reached_by(&node.contact) {
-                return None;
-            }
+        if self.awaited_for_first_epoch().is_some() {
+            return None;
         }
-        if self.place_in_line() > 0 {
+        if self.priority(self.this_node()).is_none() || self.place_in_line() > 0 {
             return None;
         }
         Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt()))
+    }
+
+    /// A node without which the first epoch cannot begin, if there is one.
+    pub fn awaited_for_first_epoch(&self) -> Option<&'a str> {
+        let own_name = &self.this_node().contact.name;
+        let is_there = |node: &Neighbour| node.answers && self.is_reached_by(&node.contact);
+        let Some(placement) = &self.record.placement else {
+            let silent = self.other_nodes().iter().find(|node| !is_there(node));
+            return silent.map(|node| node.contact.name.as_str());
+        };
+        let is_open = |name: &str| {
+            let Some(node) = self.node(name).filter(|node| is_there(node)) else { return false };
+            self.copy_at(node).is_some_and(|copy| !copy.activity.is_inactive())
+        };
+        placement.nodes.iter().find(|name| *name != own_name && !is_open(name)).map(String::as_str)
     }
 
     fn duty_as_leader(
@@ -379,8 +514,12 @@ impl<'a> ElectionInput<'a> {
         // The leader works, but should hand over.
         let leader = leader.expect("a confirmed leader answers");
         let has_more_space = !is_short_of_space(own) && self.is_better_off_without_leader(last);
-        if leader.is_leaving || !leader.is_voter || has_more_space {
+        if leader.is_leaving || !leader.belongs() || has_more_space {
             return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt() + turn));
+        }
+        // The wait keeps a node that comes and goes from taking the lead each time.
+        if self.better_leader().is_some_and(|node| node.contact == self.this_node().contact) {
+            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.after_reports()));
         }
         None
     }

@@ -3,14 +3,18 @@
 //! A node without a cluster asks every listed member. If one has a cluster, the node joins that. Only if all of them
 //! answer and none has one, the first by name forms it. So a cluster forms once, and wiped nodes cannot form a second.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::group::Manager;
 use super::network::ManagerRequest;
+use super::report::NodeTraits;
+use super::voters::MAX_VOTERS;
 use crate::store::disk_watch::DiskWatch;
+
+const LIMIT_ATTEMPTS: u32 = 25;
 
 /// Where a node looks for its cluster.
 #[derive(Clone)]
@@ -29,14 +33,14 @@ impl Manager {
         loop {
             self.allow_leading(self.has_majority() && !disk.is_stalled());
 
-            let voters = self.voters();
-            let listed = voters.iter().find(|voter| voter.id == self.contact.id);
+            let nodes = self.nodes();
+            let listed = nodes.iter().find(|node| node.id == self.contact.id);
             if listed.is_some() {
                 is_new = false;
             }
             // Joining again tells the group this node's address, or completes a join that stopped halfway.
             let has_moved = listed.is_some_and(|listed| *listed != self.contact);
-            let is_learner = self.is_learner();
+            let is_learner = self.is_learner() && (listed.is_none() || !self.is_upgraded());
             let mut waiting_for = String::new();
             if (is_new || is_learner || has_moved)
                 && let Err(why) = self.form_or_join(seeds).await
@@ -44,6 +48,9 @@ impl Manager {
                 waiting_for = why;
             }
             self.report_waiting(waiting_for);
+            if let Some(traits) = self.presence.traits() {
+                self.presence.announce_traits(NodeTraits { is_disk_low: disk.is_low(), ..traits });
+            }
 
             // Notes that the others have reached this node, also if no probe asks.
             self.awaited_voters();
@@ -109,9 +116,30 @@ impl Manager {
         let is_first_by_name = seeds.members.keys().next() == Some(&self.contact.name);
         if is_first_by_name {
             self.raft.initialize(voters).await.map_err(|error| error.to_string())?;
-            tracing::info!("formed a cluster of {} voters", seeds.members.len());
+            // The metrics, from which the voters are read, follow with the next request.
+            self.raft.is_initialized().await.map_err(|error| error.to_string())?;
+            tracing::info!("formed a cluster of {} nodes", seeds.members.len());
+            self.limit_first_voters().await;
         }
         Ok(())
+    }
+
+    /// All first members begin as voters, so that each is asked before a database's first epoch. If this fails, as with
+    /// an older node among them, they stay voters.
+    async fn limit_first_voters(&self) {
+        let mut voters = self.voters();
+        if voters.len() <= MAX_VOTERS {
+            return;
+        }
+        voters.sort_by(|a, b| a.name.cmp(&b.name));
+        let ids: BTreeSet<u64> = voters[..MAX_VOTERS].iter().map(|voter| voter.id.0).collect();
+        for _ in 0..LIMIT_ATTEMPTS {
+            self.allow_leading(true);
+            if self.set_voters(ids.clone()).await.is_ok() {
+                return;
+            }
+            sleep(self.presence.interval()).await;
+        }
     }
 
     /// Asks the nodes in turn to add this one. The error is the last refusal.

@@ -10,28 +10,30 @@
 //! A change that fails with `MANAGER_UNAVAILABLE` may still take effect, since its entry may be in a log. So every change
 //! is one that may be repeated: a swap names the revision that it replaces, and adding or removing names the result.
 //!
-//! Raft allows one change of the voters at a time. Each takes two entries: the old and new voters jointly, then the new.
+//! `voters` changes who belongs to the group.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::{ChangeMembers, Raft, SnapshotPolicy, StoredMembership};
+use openraft::{Raft, SnapshotPolicy, StoredMembership};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::directory::Directory;
 use super::network::{
     GroupChange, MANAGER, ManagerRequest, RaftRequest, call_json, from_json, to_json,
 };
-use super::presence::Presence;
+use super::presence::{Presence, Watched};
+use super::report::NodeTraits;
 use crate::change::member::Contact;
 use crate::codes;
 use crate::engine::cluster::raft::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
+use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::protocol::order::grant::EpochRecord;
 use crate::transport::channel::Channels;
@@ -46,6 +48,8 @@ pub(crate) struct Introduction {
     pub contact: Contact,
     /// Empty until it belongs to a cluster.
     pub voters: Vec<Contact>,
+    #[serde(default)]
+    pub traits: Option<NodeTraits>,
 }
 
 pub(crate) struct Manager {
@@ -57,7 +61,8 @@ pub(crate) struct Manager {
     pub waiting_for: watch::Sender<String>,
     pub(super) raft: Raft<RaftTypes>,
     /// Held from reading the voters until their change is committed, so that no change undoes another.
-    changing_voters: Mutex<()>,
+    pub(super) changing_voters: Mutex<()>,
+    directory: std::sync::Mutex<Directory>,
     /// At some time since the start, all voters that answered have reached this node, and they were a majority.
     was_reached: AtomicBool,
 }
@@ -79,7 +84,7 @@ fn raft_config(lease: Duration) -> openraft::Config {
     }
 }
 
-fn unavailable(why: impl Display) -> Error {
+pub(super) fn unavailable(why: impl Display) -> Error {
     Error::unavailable(
         codes::MANAGER_UNAVAILABLE,
         format!("the cluster's manager has not confirmed the change: {why}"),
@@ -117,12 +122,13 @@ impl Manager {
             raft,
             waiting_for: watch::Sender::default(),
             changing_voters: Mutex::default(),
+            directory: Default::default(),
             was_reached: AtomicBool::default(),
         })
     }
 
     pub async fn stop(&self) {
-        self.presence.watch(&[], &[]);
+        self.presence.watch(&Watched::default());
         let _ = self.raft.shutdown().await;
     }
 
@@ -228,10 +234,56 @@ impl Manager {
         }
     }
 
+    /// The placed databases and the cluster's settings, as far as this node has applied the log.
+    pub fn directory(&self) -> std::sync::MutexGuard<'_, Directory> {
+        let mut directory = lock(&self.directory);
+        directory.refresh(&self.register.borrow());
+        directory
+    }
+
+    /// Waits until this node has applied every change that was confirmed before the call.
+    pub async fn catch_up(&self) -> Result<()> {
+        let leader = self.leader().ok_or_else(|| unavailable("the group has no leader"))?;
+        let caught_up = async {
+            let mut end = self.log_end();
+            if leader.id != self.contact.id {
+                end = self.call(&leader.url, &ManagerRequest::LogEnd).await?;
+            }
+            let mut metrics = self.raft.metrics();
+            let applied = metrics.wait_for(|now| now.last_applied.map(|id| id.index) >= end).await;
+            applied.map(drop).map_err(unavailable)
+        };
+        let late = |_| unavailable(format_args!("{} did not answer in time", leader.name));
+        timeout(self.channels.lease, caught_up).await.map_err(late)?
+    }
+
+    fn log_end(&self) -> Option<u64> {
+        self.raft.metrics().borrow().last_log_index
+    }
+
     /// Replaces the record of `revision`, and returns the next revision.
     pub async fn swap(&self, database: &str, revision: u64, record: &EpochRecord) -> Result<u64> {
-        let value = serde_json::to_string(record).expect("a record is plain data");
-        let swap = Swap { key: database.into(), revision, value };
+        self.submit(Swap::new(database, revision, record)).await
+    }
+
+    /// Submits a swap, and then waits a moment for this node to apply it, or the swap that came first.
+    pub async fn submit_and_learn(&self, swap: Swap) -> Result<u64> {
+        let key = swap.key.clone();
+        let submitted = self.submit(swap).await;
+        match &submitted {
+            Ok(next) => {
+                let mut register = self.register.clone();
+                let has_it = |now: &Register| now.get(&key).is_some_and(|(at, _)| at >= *next);
+                let _ = timeout(self.channels.lease, register.wait_for(has_it)).await;
+            }
+            Err(error) if error.code() == codes::EPOCH_OVERTAKEN => self.catch_up().await?,
+            Err(_) => {}
+        }
+        submitted
+    }
+
+    async fn submit(&self, swap: Swap) -> Result<u64> {
+        let database = swap.key.clone();
         let next_revision = self.change(GroupChange::Swap(swap)).await?;
         next_revision.ok_or_else(|| {
             Error::retry(
@@ -265,50 +317,10 @@ impl Manager {
         Ok(other)
     }
 
-    /// Makes the running node at `url` a voter, in place of a former directory of that name.
-    pub async fn add(&self, name: &str, url: &str) -> Result<()> {
-        let Introduction { contact, voters: their_voters } = self.introduce(name, url).await?;
-        let voters = self.voters();
-        let refusal = |why: String| {
-            Error::invalid(codes::MEMBER_REFUSED, format!("{name} cannot join: {why}"))
-                .hint("start it with a name of its own and an empty data directory")
-        };
-
-        // The logs of two groups cannot be merged. A node of this group shares at least one voter with it.
-        let is_our_voter = |theirs: &Contact| voters.iter().any(|voter| voter.id == theirs.id);
-        if !their_voters.is_empty() && !their_voters.iter().any(is_our_voter) {
-            return Err(
-                refusal("it belongs to another cluster".into()).hint(super::presence::REJOIN)
-            );
-        }
-
-        // A new directory replaces the voter of its name. If that voter still runs, the name was given twice by mistake.
-        let former = voters.iter().find(|voter| voter.name == name && voter.id != contact.id);
-        if let Some(former) = former
-            && self.is_running(former).await
-        {
-            return Err(refusal(format!("a voter of this name runs at {}", former.url)));
-        }
-
-        self.change(GroupChange::Add(contact)).await?;
-        Ok(())
-    }
-
-    /// Whether this very directory answers at the voter's address.
-    async fn is_running(&self, voter: &Contact) -> bool {
-        let answer = self.introduce(&voter.name, &voter.url).await;
-        answer.is_ok_and(|other| other.contact.id == voter.id)
-    }
-
-    pub async fn remove(&self, name: &str) -> Result<()> {
-        self.change(GroupChange::Remove(name.into())).await?;
-        Ok(())
-    }
-
     /// Sends a change to the group's leader, and retries until one has confirmed it.
     ///
     /// Returns the next revision if the change is a swap, and that succeeded.
-    async fn change(&self, change: GroupChange) -> Result<Option<u64>> {
+    pub(super) async fn change(&self, change: GroupChange) -> Result<Option<u64>> {
         let deadline = Instant::now() + self.channels.lease * CHANGE_LEASES;
         let mut why = String::from("the group has no leader");
         while Instant::now() < deadline {
@@ -351,52 +363,27 @@ impl Manager {
             }
             GroupChange::Add(contact) => {
                 let name = contact.name.clone();
-                self.replace_voter(&name, Some(contact)).await?;
+                self.replace_node(&name, Some(contact)).await?;
             }
-            GroupChange::Remove(name) => self.replace_voter(&name, None).await?,
+            GroupChange::Remove(name) => self.replace_node(&name, None).await?,
+            GroupChange::Voters(ids) => self.commit_voters(ids).await?,
         }
         Ok(None)
-    }
-
-    /// Removes any voter called `name`, and adds `successor`, in one change. So no two voters ever share a name.
-    async fn replace_voter(&self, name: &str, successor: Option<Contact>) -> Result<()> {
-        let _one_at_a_time = self.changing_voters.lock().await;
-        let mut voter_ids = BTreeSet::new();
-        for voter in self.voters() {
-            if voter.name != name {
-                voter_ids.insert(voter.id.0);
-            }
-        }
-        if let Some(contact) = successor {
-            assert_eq!(contact.name, name, "a voter is replaced under its own name");
-            voter_ids.insert(contact.id.0);
-            // Raft makes voters only of nodes that it knows. This adds a learner, or updates a voter's address.
-            let learner = ChangeMembers::SetNodes(BTreeMap::from([(contact.id.0, contact)]));
-            self.raft.change_membership(learner, true).await.map_err(unavailable)?;
-        }
-        // `false`: a removed voter does not stay as a learner, which would join again.
-        self.raft.change_membership(voter_ids, false).await.map_err(unavailable)?;
-        Ok(())
-    }
-
-    /// A change of voters takes two entries. This writes the second one if its author has gone.
-    pub(super) async fn finish_change_of_voters(&self) {
-        // If the lock is held, the author is this node, and still at work.
-        let Ok(_one_at_a_time) = self.changing_voters.try_lock() else { return };
-        let stored = self.membership();
-        let [_, new_voters] = &stored.membership().get_joint_config()[..] else { return };
-        // It fails unless this voter leads the group. Every voter tries, and tries again.
-        let second_entry = self.raft.change_membership(new_voters.clone(), false);
-        let _ = timeout(self.channels.lease, second_entry).await;
     }
 
     /// Answers a request of another node's manager.
     pub async fn answer(&self, request: &[u8]) -> Result<Bytes> {
         Ok(match from_json(request)? {
-            ManagerRequest::Introduce => {
-                to_json(&Introduction { contact: self.contact.clone(), voters: self.voters() })
+            ManagerRequest::Introduce => to_json(&Introduction {
+                contact: self.contact.clone(),
+                voters: self.voters(),
+                traits: self.presence.traits(),
+            }),
+            ManagerRequest::Beat { from, known, takes_changes } => {
+                to_json(&self.presence.answer(from, known, takes_changes))
             }
-            ManagerRequest::Beat { from, known } => to_json(&self.presence.answer(from, known)),
+            ManagerRequest::Nudge(from) => to_json(&self.presence.nudged_by(&from)),
+            ManagerRequest::LogEnd => to_json(&self.log_end()),
             // This directory has neither the votes nor the log of the voter that was at this address.
             ManagerRequest::Raft(id, _) if id != self.contact.id => {
                 return Err(refused(&self.contact.url, "it is another voter now"));

@@ -21,21 +21,29 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `group` | this node's voter: reads and swaps records, changes the voters |
+//! | `group` | this node's voter: reads and swaps records |
+//! | `directory` | the register's keys, and its values parsed |
+//! | `voters` | adds and removes nodes; at most five of them vote |
 //! | `formation` | forms the group once, or joins it |
 //! | `presence`, `report` | one heartbeat between two nodes, whatever the number of databases |
 //! | `duty` | pure: when a node becomes a candidate, and with which members |
+//! | `plan` | pure: where placed databases should be, and which nodes should vote |
 //! | `network` | the messages, as JSON over `transport::channel` |
 
+pub(super) mod directory;
 #[doc(hidden)]
 pub mod duty;
 mod formation;
 mod group;
 mod network;
+#[doc(hidden)]
+pub mod plan;
 pub(super) mod presence;
 #[doc(hidden)]
 pub mod report;
+mod voters;
 
 pub(crate) use formation::Seeds;
 pub(crate) use group::Manager;
 pub(crate) use network::{MANAGER, call_json, changes_voters, from_json, to_json};
+pub(crate) use voters::{check_reachable, unknown_node};

@@ -1,6 +1,7 @@
 //! The manager's messages. They are JSON, so that a later version can add fields during a rolling upgrade. The names of
 //! the fields and variants here are the wire format.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -29,7 +30,16 @@ pub(super) enum ManagerRequest {
     Introduce,
     /// A heartbeat. `from` names the sender if the answers reach it. The copies are sent unless their revision is
     /// `known`.
-    Beat { from: Option<String>, known: u64 },
+    Beat {
+        from: Option<String>,
+        known: u64,
+        #[serde(default)]
+        takes_changes: bool,
+    },
+    /// The node of this name has news, and asks for a heartbeat.
+    Nudge(String),
+    /// For the group's leader: asks how long its log is.
+    LogEnd,
     /// For this voter only. A wiped node at its address must not answer in its place.
     Raft(MemberId, RaftRequest),
     /// For the group's leader.
@@ -51,6 +61,8 @@ pub(super) enum GroupChange {
     /// Replaces any voter of the same name.
     Add(Contact),
     Remove(String),
+    /// Makes exactly these nodes the voters. The others stay, as learners.
+    Voters(BTreeSet<u64>),
 }
 
 /// Whether a request to the manager adds or removes a voter.
@@ -58,7 +70,9 @@ pub(crate) fn changes_voters(request: &[u8]) -> bool {
     matches!(
         from_json(request),
         Ok(ManagerRequest::Join(_)
-            | ManagerRequest::Change(GroupChange::Add(_) | GroupChange::Remove(_)))
+            | ManagerRequest::Change(
+                GroupChange::Add(_) | GroupChange::Remove(_) | GroupChange::Voters(_)
+            ))
     )
 }
 

@@ -1,5 +1,5 @@
-//! Heartbeats: five times in a lease each node asks every other one how it is. The reports on its copies travel only
-//! when one of them has changed, so an idle database costs nothing here.
+//! Heartbeats: five times in a lease each node asks every other one how it is. Only the reports that have changed
+//! travel, so an idle database costs nothing here. A node with news of a placed database *nudges* the others to ask at once.
 //!
 //! A link may work in one direction only, so a node keeps two facts about each other node:
 //!
@@ -15,14 +15,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::group::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
-use super::report::{CopyReport, CopyReports, Neighbour};
+use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits};
 use crate::change::member::{Contact, MemberId};
+use crate::engine::cluster::change_log::ChangeLog;
 use crate::error::Result;
+use crate::protocol::order::placement::is_key;
 use crate::transport::channel::Channels;
 use crate::transport::message::refused;
 
@@ -34,6 +38,20 @@ pub(in crate::engine::cluster) const REJOIN: &str = "if a data directory is from
 
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
+/// News that come within this time share a nudge.
+const NUDGE_PAUSE: Duration = Duration::from_millis(3);
+
+/// The nodes that a node exchanges heartbeats with.
+#[derive(Default)]
+pub(crate) struct Watched {
+    pub voters: Vec<Contact>,
+    pub learners: Vec<Contact>,
+    /// The members of epochs, among which may be removed nodes.
+    pub members: Vec<Contact>,
+    /// The nodes that should lead all databases.
+    pub prefer: Vec<String>,
+}
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct HeartbeatReply {
@@ -42,8 +60,12 @@ pub(super) struct HeartbeatReply {
     is_leaving: bool,
     reached_by: BTreeSet<String>,
     revision: u64,
-    /// None if the caller has this revision of them.
+    /// None if the caller has this revision of them, or gets `changes`.
     copies: Option<CopyReports>,
+    /// What differs from the caller's revision. A copy that is gone has no report.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    changes: BTreeMap<String, Option<CopyReport>>,
+    traits: Option<NodeTraits>,
 }
 
 /// What the heartbeats to one node have brought.
@@ -59,13 +81,17 @@ struct WatchedNode {
     answered: Option<Instant>,
     /// Why the last one failed.
     failure: Option<String>,
+    /// Ends the pause before the next one.
+    nudged: Arc<Notify>,
 }
 
 #[derive(Default)]
 struct PresenceState {
     own: Neighbour,
-    /// Changes whenever `own.copies` does.
-    revision: u64,
+    /// Those of `own.copies`.
+    changes: ChangeLog,
+    /// The placed databases of which any node's report has changed.
+    news: BTreeSet<String>,
     /// When each node's last heartbeat came.
     callers: BTreeMap<String, Instant>,
     /// By name. This node is never among them.
@@ -77,14 +103,23 @@ struct PresenceState {
 pub(crate) struct Presence {
     channels: Channels,
     state: Arc<Mutex<PresenceState>>,
+    /// Changes when a report on a placed database does, here or at another node.
+    has_news: watch::Sender<()>,
+    must_nudge: Arc<Notify>,
 }
 
 impl Presence {
     /// `revision` is random, so that a restart is not mistaken for "nothing has changed".
     pub(super) fn new(contact: Contact, channels: Channels, revision: u64) -> Presence {
         let own = Neighbour { contact, answers: true, ..Neighbour::default() };
-        let state = PresenceState { own, revision, ..PresenceState::default() };
-        Presence { channels, state: Arc::new(Mutex::new(state)) }
+        let changes = ChangeLog::starting_at(revision);
+        let state = PresenceState { own, changes, ..PresenceState::default() };
+        Presence {
+            channels,
+            state: Arc::new(Mutex::new(state)),
+            has_news: watch::Sender::default(),
+            must_nudge: Arc::default(),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, PresenceState> {
@@ -95,26 +130,77 @@ impl Presence {
         self.channels.lease / HEARTBEATS_PER_LEASE
     }
 
-    pub fn report(&self, database: &str, copy: CopyReport) {
+    /// With none, this node has no copy any more.
+    pub fn report(&self, database: &str, copy: Option<CopyReport>) {
         let mut state = self.state();
-        Arc::make_mut(&mut state.own.copies).insert(database.into(), copy);
-        state.revision = state.revision.wrapping_add(1);
+        if state.own.copies.get(database) == copy.as_ref() {
+            return;
+        }
+        set_report(&mut state.own.copies, database.into(), copy);
+        state.changes.note(database);
+        if is_key(database) {
+            state.news.insert(database.into());
+            self.has_news.send_replace(());
+            self.must_nudge.notify_one();
+        }
+    }
+
+    pub fn announce_traits(&self, traits: NodeTraits) {
+        self.state().own.traits = Some(traits);
+    }
+
+    pub fn traits(&self) -> Option<NodeTraits> {
+        self.state().own.traits.clone()
+    }
+
+    pub fn watch_news(&self) -> watch::Receiver<()> {
+        self.has_news.subscribe()
+    }
+
+    /// The keys of the placed databases whose reports have changed since the last call.
+    pub fn take_news(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.state().news)
+    }
+
+    /// Runs as long as the node. Waiting for the next heartbeats would delay each step of opening a database.
+    pub async fn nudge_others(self) {
+        loop {
+            self.must_nudge.notified().await;
+            let mut nodes = self.nodes();
+            let request = ManagerRequest::Nudge(nodes.swap_remove(0).contact.name);
+            nodes.retain(|node| node.answers && node.traits.is_some());
+            let nudges = nodes.iter().map(|node| {
+                let to = (node.contact.url.as_str(), MANAGER);
+                // A node that hangs must not delay the next nudge of the others.
+                call_json::<()>(&self.channels, to, &request, 3 * NUDGE_PAUSE)
+            });
+            join_all(nudges).await;
+            tokio::time::sleep(NUDGE_PAUSE).await;
+        }
+    }
+
+    pub(super) fn nudged_by(&self, name: &str) {
+        if let Some(watched) = self.state().others.get(name) {
+            watched.nudged.notify_one();
+        }
     }
 
     pub fn announce_leaving(&self) {
         self.state().own.is_leaving = true;
     }
 
-    /// Sends heartbeats to exactly these nodes from now on: the voters, and removed nodes that are still members of an
-    /// epoch.
-    pub fn watch(&self, voters: &[Contact], members: &[Contact]) {
+    /// Sends heartbeats to exactly these nodes from now on.
+    pub fn watch(&self, Watched { voters, learners, members, prefer }: &Watched) {
         let mut state = self.state();
         let PresenceState { own, others, tasks, .. } = &mut *state;
+        let preference = |name: &String| prefer.iter().position(|preferred| preferred == name);
         own.is_voter = voters.iter().any(|voter| voter.id == own.contact.id);
+        own.is_learner = learners.iter().any(|learner| learner.id == own.contact.id);
+        own.preference = preference(&own.contact.name);
 
         // The voters come last, so that their contacts replace those of an older epoch.
         let mut wanted = BTreeMap::new();
-        for contact in members.iter().chain(voters) {
+        for contact in members.iter().chain(learners).chain(voters) {
             wanted.insert(&contact.name, contact);
         }
         wanted.remove(&own.contact.name);
@@ -135,8 +221,11 @@ impl Presence {
             let watched = others.entry(name.clone()).or_default();
             watched.node.contact = contact.clone();
             watched.node.is_voter = voters.contains(contact);
+            watched.node.is_learner = learners.contains(contact);
+            watched.node.preference = preference(name);
             if watched.task.is_none() {
-                watched.task = Some(tasks.spawn(self.clone().send_heartbeats(contact.clone())));
+                let beats = self.clone().send_heartbeats(contact.clone(), watched.nudged.clone());
+                watched.task = Some(tasks.spawn(beats));
             }
         }
         assert!(!others.contains_key(&own.contact.name), "a node does not watch itself");
@@ -155,6 +244,9 @@ impl Presence {
                 nodes.push(Neighbour {
                     contact: node.contact.clone(),
                     is_voter: node.is_voter,
+                    is_learner: node.is_learner,
+                    traits: node.traits.clone(),
+                    preference: node.preference,
                     ..Neighbour::default()
                 });
             }
@@ -189,7 +281,12 @@ impl Presence {
     }
 
     /// Answers a heartbeat of the node `from`, which has the revision `known` of this node's reports.
-    pub(super) fn answer(&self, from: Option<String>, known: u64) -> HeartbeatReply {
+    pub(super) fn answer(
+        &self,
+        from: Option<String>,
+        known: u64,
+        takes_changes: bool,
+    ) -> HeartbeatReply {
         let mut state = self.state();
         // Only watched nodes count, which also bounds the map.
         if let Some(name) = from
@@ -199,26 +296,33 @@ impl Presence {
         }
         let reached_by = self.recent_callers(&mut state);
         let mut copies = None;
-        if known != state.revision {
-            copies = Some(CopyReports::clone(&state.own.copies));
+        let mut changes = BTreeMap::new();
+        match state.changes.since(known).filter(|_| takes_changes) {
+            Some(keys) => {
+                changes.extend(keys.map(|key| (key.clone(), state.own.copies.get(key).copied())))
+            }
+            None if known == state.changes.revision() => {}
+            None => copies = Some(state.own.copies.clone()),
         }
         HeartbeatReply {
             name: state.own.contact.name.clone(),
             id: state.own.contact.id,
             is_leaving: state.own.is_leaving,
             reached_by,
-            revision: state.revision,
+            revision: state.changes.revision(),
             copies,
+            changes,
+            traits: state.own.traits.clone(),
         }
     }
 
     /// Runs until [`watch`](Self::watch) aborts it.
-    async fn send_heartbeats(self, Contact { name, url, .. }: Contact) {
+    async fn send_heartbeats(self, Contact { name, url, .. }: Contact, nudged: Arc<Notify>) {
         loop {
             let result = self.send_heartbeat(&name, &url).await;
             let failure = result.err().map(|error| error.message().to_owned());
             self.record_failure(&name, failure);
-            tokio::time::sleep(self.interval()).await;
+            let _ = tokio::time::timeout(self.interval(), nudged.notified()).await;
         }
     }
 
@@ -241,14 +345,14 @@ impl Presence {
     fn heartbeat_for(&self, name: &str) -> ManagerRequest {
         let state = self.state();
         let Some(watched) = state.others.get(name) else {
-            return ManagerRequest::Beat { from: None, known: 0 };
+            return ManagerRequest::Beat { from: None, known: 0, takes_changes: true };
         };
         // This node gives its name only while the answers arrive. Otherwise the other would count a link that loses them.
         let mut from = None;
         if self.is_recent(watched.answered) {
             from = Some(state.own.contact.name.clone());
         }
-        ManagerRequest::Beat { from, known: watched.revision }
+        ManagerRequest::Beat { from, known: watched.revision, takes_changes: true }
     }
 
     /// Another directory under a voter's name is about to join, unless it has voters of its own.
@@ -256,7 +360,7 @@ impl Presence {
         let known_ids = {
             let state = self.state();
             let Some(watched) = state.others.get(name) else { return Ok(()) };
-            if !watched.node.is_voter || watched.node.contact.id == id {
+            if !watched.node.belongs() || watched.node.contact.id == id {
                 return Ok(());
             }
             let mut ids = vec![state.own.contact.id];
@@ -277,15 +381,29 @@ impl Presence {
     fn record_reply(&self, name: &str, sent: Instant, reply: HeartbeatReply) {
         let mut state = self.state();
         // The node may have been removed while the heartbeat was on its way.
-        let Some(watched) = state.others.get_mut(name) else { return };
+        let PresenceState { others, news, .. } = &mut *state;
+        let Some(watched) = others.get_mut(name) else { return };
         watched.revision = reply.revision;
         watched.answered = Some(sent);
         let node = &mut watched.node;
         node.is_leaving = reply.is_leaving;
         node.reached_by = reply.reached_by;
-        node.is_replaced = node.is_voter && node.contact.id != reply.id;
+        node.is_replaced = node.belongs() && node.contact.id != reply.id;
+        node.traits = reply.traits;
+
+        let earlier_news = news.len();
         if let Some(copies) = reply.copies {
-            node.copies = Arc::new(copies);
+            news.extend(node.copies.keys().chain(copies.keys()).filter(|it| is_key(it)).cloned());
+            node.copies = copies;
+        }
+        for (database, copy) in reply.changes {
+            if is_key(&database) {
+                news.insert(database.clone());
+            }
+            set_report(&mut node.copies, database, copy);
+        }
+        if news.len() > earlier_news {
+            self.has_news.send_replace(());
         }
     }
 
@@ -299,5 +417,12 @@ impl Presence {
             _ => {}
         }
         watched.failure = failure;
+    }
+}
+
+fn set_report(copies: &mut CopyReports, database: String, copy: Option<CopyReport>) {
+    match copy {
+        Some(copy) => copies.insert_mut(database, copy),
+        None => drop(copies.remove_mut(&database)),
     }
 }

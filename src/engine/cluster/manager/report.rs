@@ -1,8 +1,8 @@
 //! What the nodes of a cluster tell each other in their heartbeats. None of it changes with a write.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
+use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
 use crate::change::member::{Contact, MemberId};
@@ -25,6 +25,15 @@ pub struct CopyReport {
     pub wants_degrade: bool,
     /// Its disk is full, except for the reserve.
     pub is_disk_low: bool,
+    /// This node needs a placed database open: for a client, or for work of its own.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_wanted: bool,
+    /// A placed copy has just opened, and gets a moment to find its leader before that counts as a problem.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_opening: bool,
+    /// Where a closed copy stands, if this process has had it open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closed_at: Option<Version>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,20 +49,61 @@ pub enum Activity {
     Full,
     /// Its disk has stopped syncing.
     Stalled,
+    /// A placed copy that is not in use. It opens when any copy is wanted.
+    Closed,
+    /// A placed copy that does not open.
+    Failed,
+    /// A placed copy that has stored its tombstone, and is closed for good.
+    Dropped,
+    /// A placed copy that the register has no record of, with the serial of the placement that it has stored.
+    Unrecorded(u64),
     /// It loads a copy, or reaches no leader. An activity that only a later version knows is read as this one.
     #[default]
     #[serde(other)]
     Behind,
 }
 
-/// By the name of the database.
-pub type CopyReports = BTreeMap<String, CopyReport>;
+impl Activity {
+    /// Whether asking this copy for a promise has no point.
+    pub fn is_out(self) -> bool {
+        matches!(
+            self,
+            Activity::Stalled | Activity::Failed | Activity::Dropped | Activity::Unrecorded(_)
+        )
+    }
+
+    /// Whether it can neither lead nor follow at the moment.
+    pub fn is_inactive(self) -> bool {
+        self.is_out() || self == Activity::Closed
+    }
+}
+
+/// What a node says about itself if it can have placed databases. Version 0.2.0 says nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeTraits {
+    pub zone: String,
+    /// Where it serves clients.
+    pub advertise: String,
+    pub takes_copies: bool,
+    pub is_disk_low: bool,
+}
+
+/// By the name of the database, or by its key if it is a placed one. Every decision takes a snapshot of thousands of them, so
+/// clones share their entries.
+pub type CopyReports = RedBlackTreeMapSync<String, CopyReport>;
 
 /// A node as this one sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Neighbour {
     pub contact: Contact,
     pub is_voter: bool,
+    /// It belongs to the cluster, and learns the register, but has no vote.
+    pub is_learner: bool,
+    /// As of its last answer, however old that is.
+    pub traits: Option<NodeTraits>,
+    /// Its place among the nodes that an operator wants to lead all databases.
+    pub preference: Option<usize>,
     /// It has answered within the last lease. Otherwise the fields below are empty.
     pub answers: bool,
     /// Another directory answers under this voter's name, and has yet to join.
@@ -62,5 +112,12 @@ pub struct Neighbour {
     pub is_leaving: bool,
     /// The names of the nodes whose heartbeats it has answered within the last lease.
     pub reached_by: BTreeSet<String>,
-    pub copies: Arc<CopyReports>,
+    pub copies: CopyReports,
+}
+
+impl Neighbour {
+    /// False before it has joined, and after it was removed.
+    pub fn belongs(&self) -> bool {
+        self.is_voter || self.is_learner
+    }
 }

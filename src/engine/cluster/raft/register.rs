@@ -6,6 +6,7 @@ use std::io::Cursor;
 use serde::{Deserialize, Serialize};
 
 use crate::change::member::Contact;
+use crate::engine::cluster::change_log::ChangeLog;
 
 openraft::declare_raft_types!(pub(crate) RaftTypes: D = Swap, R = Option<u64>, Node = Contact);
 
@@ -15,29 +16,62 @@ pub(crate) struct Swap {
     pub key: String,
     pub revision: u64,
     pub value: String,
+    /// A swap of another key. Both happen, or neither. Version 0.2.0 would ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub with: Option<Box<Swap>>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Register(BTreeMap<String, (u64, String)>);
+impl Swap {
+    pub fn new(key: &str, revision: u64, value: &impl Serialize) -> Swap {
+        let value = serde_json::to_string(value).expect("a value is plain data");
+        Swap { key: key.into(), revision, value, with: None }
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Register {
+    entries: BTreeMap<String, (u64, String)>,
+    #[serde(skip)]
+    pub changes: ChangeLog,
+}
+
+impl PartialEq for Register {
+    fn eq(&self, other: &Register) -> bool {
+        self.entries == other.entries
+    }
+}
 
 impl Register {
     pub fn get(&self, key: &str) -> Option<(u64, &str)> {
-        self.0.get(key).map(|(revision, value)| (*revision, value.as_str()))
+        self.entries.get(key).map(|(revision, value)| (*revision, value.as_str()))
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &String> {
-        self.0.keys()
+        self.entries.keys()
+    }
+
+    pub(super) fn replace(&mut self, snapshot: Register) {
+        self.entries = snapshot.entries;
+        self.changes.note_all();
     }
 
     /// Returns the new revision, or none if another swap came first. Repeating the last swap succeeds again, so a
     /// node that lost the response can retry.
     pub(super) fn apply(&mut self, swap: Swap) -> Option<u64> {
-        let (current, next) =
-            (self.get(&swap.key).unwrap_or_default(), swap.revision.checked_add(1)?);
-        let is_due = current.0 == swap.revision || current == (next, swap.value.as_str());
-        is_due.then(|| {
-            self.0.insert(swap.key, (next, swap.value));
-            next
-        })
+        let next = swap.revision.checked_add(1)?;
+        let (revision, value) = self.get(&swap.key).unwrap_or_default();
+        if revision == next && value == swap.value {
+            return Some(next);
+        }
+        if revision != swap.revision {
+            return None;
+        }
+        if let Some(other) = swap.with {
+            self.apply(*other)?;
+        }
+        self.changes.note(&swap.key);
+        self.entries.insert(swap.key, (next, swap.value));
+        Some(next)
     }
 }

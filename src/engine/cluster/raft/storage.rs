@@ -10,6 +10,7 @@ use openraft::{
     SnapshotMeta, StorageError, StorageIOError, StoredMembership, Vote,
 };
 use rusqlite::{Connection, Params};
+use serde::de::IgnoredAny;
 use tokio::sync::watch;
 
 use super::file::{FileResult, RaftFile, read, write};
@@ -72,7 +73,7 @@ impl RaftStorage {
 }
 
 fn snapshot_end(file: &Connection) -> FileResult<Option<LogId<u64>>> {
-    let snapshot = read::<(Applied, Register)>(file, "snapshot")?;
+    let snapshot = read::<(Applied, IgnoredAny)>(file, "snapshot")?;
     Ok(snapshot.and_then(|(applied, _)| applied.last_log_id))
 }
 
@@ -237,7 +238,8 @@ impl RaftStateMachine<RaftTypes> for RaftStorage {
         meta: &Applied,
         bytes: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
-        self.register.send_replace(serde_json::from_slice(bytes.get_ref()).map_err(failed)?);
+        let received = serde_json::from_slice(bytes.get_ref()).map_err(failed)?;
+        self.register.send_modify(|register| register.replace(received));
         self.applied = meta.clone();
         self.save_snapshot().await
     }

@@ -43,7 +43,7 @@ impl StoreBuilder<RaftTypes, RaftStorage, RaftStorage> for OnForgetfulDisk {
 }
 
 fn swap(revision: u64, value: &str) -> Swap {
-    Swap { key: "main".into(), revision, value: value.into() }
+    Swap { key: "main".into(), revision, value: value.into(), with: None }
 }
 
 #[test]

@@ -18,6 +18,7 @@ use super::round::{Round, outcome_unknown};
 use super::route::{Requester, Router};
 use crate::change::RequestId;
 use crate::engine::database::session::RequestOptions;
+use crate::engine::options::DatabaseOptions;
 use crate::engine::sql::program::Outcome;
 use crate::engine::state::lock;
 use crate::engine::write::intake::busy;
@@ -210,8 +211,8 @@ pub(super) async fn run(
     options: &RequestOptions,
 ) -> Result<Vec<Outcome>> {
     let plan = Plan::new(parts)?;
-    let decider = parts[plan.decider()].database.clone();
-    let limits = &router.database(&decider)?.options().limits;
+    let (decider, DatabaseOptions { limits, .. }) =
+        router.resolve(&parts[plan.decider()].database).await?;
     let timeout = options.timeout.unwrap_or(limits.busy_timeout).min(limits.total_transaction);
     let acknowledge = options.acknowledge.map(|level| level.to_string());
     let template =

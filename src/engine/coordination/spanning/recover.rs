@@ -19,6 +19,7 @@ use crate::engine::database::Database;
 use crate::engine::state::lock;
 use crate::engine::write::prepared::{PreparedId, PreparedRow};
 use crate::error::Result;
+use crate::protocol::order::placement::name_in;
 
 /// How long a prepared database waits for its coordinator.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -40,7 +41,7 @@ pub(crate) async fn ensure_awaits(
     let Some(row) = participant.blocking(Database::prepared).await? else {
         return Err(not_prepared(id.version));
     };
-    let is_same_part = row.id == *id && row.decider == decider;
+    let is_same_part = row.id == *id && name_in(&row.decider) == decider;
     // Half the time, since the row has the clock of another node.
     if is_same_part && now.since(row.at) >= COORDINATOR_TIMEOUT / 2 {
         return Ok(());
@@ -56,11 +57,9 @@ pub(super) async fn watch(router: Weak<Router>) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(router) = router.upgrade() else { break };
         recoveries.retain(|_, task| !task.is_finished());
-        for (name, database) in &router.databases {
-            if is_overdue(database) && !recoveries.contains_key(name) {
-                let task = tokio::spawn(recover(router.clone(), database.clone()));
-                recoveries.insert(name.clone(), task);
-            }
+        for database in router.open_databases().into_iter().filter(is_overdue) {
+            let recovery = recoveries.entry(database.options().key());
+            recovery.or_insert_with(|| tokio::spawn(recover(router.clone(), database)));
         }
     }
     for task in recoveries.values() {
@@ -92,7 +91,7 @@ pub(super) async fn end(
     PreparedRow { id, decider, .. }: PreparedRow,
     fallback: Option<bool>,
 ) -> Result<bool> {
-    let participant = &database.options().name;
+    let participant = &database.options().key();
 
     // The question overwrites this database's previous decision, which a failover could make it need again. Once this
     // prepared row is acknowledged, the end of the previous part is, too.
@@ -106,7 +105,8 @@ pub(super) async fn end(
         (Err(_), Some(commit)) => commit,
         (Err(error), None) => {
             return Err(error.hint(format!(
-                "bring {decider} back, or decide with `syncline end transaction` and --commit or --abort"
+                "bring {} back, or decide with `syncline end transaction` and --commit or --abort",
+                name_in(&decider)
             )));
         }
     };

@@ -14,14 +14,18 @@ use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
 
+use super::finder::{Location, PlacedFinder, RemoteCopy};
 use super::message::{Phase, PhaseReply, PhaseRequest};
 use super::participant;
 use crate::codes;
 use crate::endpoint::wire::{Fault, known_code};
 use crate::engine::database::Database;
 use crate::engine::database::session::Session;
+use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Kind, Result};
+use crate::net::Peers;
 use crate::net::http_client::{HttpClient, Lost};
+use crate::protocol::order::placement::name_in;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -33,7 +37,7 @@ pub(crate) trait Requester: Send + Sync {
     fn session(&self, database: &Database) -> Result<Session>;
 
     /// Shown to another node.
-    fn bearer<'a>(&'a self, database: &'a Database) -> Option<&'a str>;
+    fn bearer<'a>(&'a self, peers: &'a Peers) -> Option<&'a str>;
 }
 
 /// The node itself, or the program around the library.
@@ -48,36 +52,60 @@ impl Requester for ThisNode {
         Ok(database.session())
     }
 
-    fn bearer<'a>(&'a self, database: &'a Database) -> Option<&'a str> {
-        database.options().peers.token()
+    fn bearer<'a>(&'a self, peers: &'a Peers) -> Option<&'a str> {
+        peers.token()
     }
 }
 
+/// Where a phase is forwarded to.
+struct Leader<'a> {
+    url: &'a str,
+    /// Its name or key.
+    database: &'a str,
+    options: &'a DatabaseOptions,
+}
+
 pub(super) struct Router {
-    pub databases: BTreeMap<String, Database>,
+    databases: BTreeMap<String, Database>,
+    placed: Option<Box<dyn PlacedFinder>>,
     client: HttpClient,
 }
 
 impl Router {
-    pub fn new(databases: impl Iterator<Item = Database>) -> Router {
+    pub fn new(
+        databases: impl Iterator<Item = Database>,
+        placed: Option<Box<dyn PlacedFinder>>,
+    ) -> Router {
         let mut by_name = BTreeMap::new();
         for database in databases {
             by_name.insert(database.options().name.clone(), database);
         }
-        let peers = by_name.values().next().map(|first| first.options().peers.clone());
-        Router { databases: by_name, client: HttpClient::new(peers.unwrap_or_default()) }
+        let first = by_name.values().next().map(Database::options);
+        let options = first.or_else(|| placed.as_ref()?.template());
+        let client = HttpClient::new(options.map(|it| it.peers.clone()).unwrap_or_default());
+        Router { databases: by_name, placed, client }
     }
 
+    /// A database of the configuration.
     pub fn database(&self, name: &str) -> Result<&Database> {
-        self.databases.get(name).ok_or_else(|| {
-            Error::invalid(
-                codes::DATABASE_UNKNOWN,
-                format!("a node of this transaction has no database {name:?}"),
-            )
-            .hint(
-                "configure all its databases, in any role, at each node that can lead one of them",
-            )
-        })
+        self.databases.get(name).ok_or_else(|| unknown_database(name))
+    }
+
+    /// Those of the configuration, and the placed ones that are open.
+    pub fn open_databases(&self) -> Vec<Database> {
+        let mut all =
+            self.placed.as_ref().map(|placed| placed.open_databases()).unwrap_or_default();
+        all.extend(self.databases.values().cloned());
+        all
+    }
+
+    /// What a prepared part calls its decider, and the options that hold for that database.
+    pub async fn resolve(&self, name: &str) -> Result<(String, &DatabaseOptions)> {
+        if let Some(database) = self.databases.get(name) {
+            return Ok((name.into(), database.options()));
+        }
+        let placed = self.placed.as_ref().ok_or_else(|| unknown_database(name))?;
+        placed.key_of(name).await?.zip(placed.template()).ok_or_else(|| unknown_database(name))
     }
 
     /// Fails with `NOT_WRITER` unless this node leads.
@@ -91,7 +119,7 @@ impl Router {
         if let Phase::Prepare { decider, .. } | Phase::PrepareJointly { decider, .. } =
             &request.phase
         {
-            self.database(decider)?;
+            self.resolve(decider).await?;
         }
         participant::answer(database, session, request).await
     }
@@ -103,43 +131,68 @@ impl Router {
         requester: &dyn Requester,
         request: PhaseRequest,
     ) -> Result<PhaseReply> {
-        let database = self.database(name)?;
         let request = Arc::new(request);
         let began = Instant::now();
         loop {
             // The leader may change between two tries, so each begins at this node.
-            let session = requester.session(database)?;
-            let mut reply = self.run_here(database, session, request.clone()).await;
-            if reply.as_ref().is_err_and(|error| error.code() == codes::NOT_WRITER) {
-                reply = self.forward(database, requester.bearer(database), &request).await;
-            }
-            let error = match reply {
+            let error = match self.send_once(name, requester, &request).await {
                 Err(error) if reached_no_leader(&error) => error,
                 reply => return reply,
             };
             if began.elapsed() >= request.timeout {
-                return Err(no_leader(database).source(error));
+                return Err(no_leader(name).source(error));
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// Sends the phase, once, to the node that this one takes for the leader.
+    async fn send_once(
+        &self,
+        name: &str,
+        requester: &dyn Requester,
+        request: &Arc<PhaseRequest>,
+    ) -> Result<PhaseReply> {
+        let database = match (self.databases.get(name), &self.placed) {
+            (Some(database), _) => database.clone(),
+            (None, None) => return Err(unknown_database(name)),
+            (None, Some(placed)) => match placed.locate(name, request.timeout).await? {
+                None => return Err(unknown_database(name)),
+                Some(Location::Here(database)) => database,
+                Some(Location::Elsewhere(copies)) => {
+                    let options = placed.template().expect("it has such a database");
+                    let RemoteCopy { node, url } = &copies[0];
+                    let leader = Leader { url, database: name, options };
+                    return self
+                        .forward(leader, requester, request, placed.fell_silent(node))
+                        .await;
+                }
+            },
+        };
+        let session = requester.session(&database)?;
+        match self.run_here(&database, session, request.clone()).await {
+            Err(error) if error.code() == codes::NOT_WRITER => {}
+            reply => return reply,
+        }
+        let url = database.writer_url().ok_or_else(|| no_leader(name))?;
+        let leader = Leader { url: &url, database: name, options: database.options() };
+        self.forward(leader, requester, request, database.leader_replaced(&url)).await
+    }
+
+    /// Sends the phase, once, to the node that this one takes for the leader. `lost` resolves if that may never answer.
     async fn forward(
         &self,
-        database: &Database,
-        token: Option<&str>,
+        Leader { url: leader, database, options }: Leader<'_>,
+        requester: &dyn Requester,
         request: &PhaseRequest,
+        lost: impl Future<Output = ()>,
     ) -> Result<PhaseReply> {
-        let leader = database.writer_url().ok_or_else(|| no_leader(database))?;
-        let options = database.options();
-        let url =
-            format!("{}/v1/databases/{}/transaction", leader.trim_end_matches('/'), options.name);
+        let token = requester.bearer(&options.peers);
+        let url = format!("{}/v1/databases/{database}/transaction", leader.trim_end_matches('/'));
         let unanswered = || {
             Error::new(
                 Kind::Unknown,
                 codes::OUTCOME_UNKNOWN,
-                format!("the leader of {} at {leader} did not answer", options.name),
+                format!("the leader of {} at {leader} did not answer", name_in(database)),
             )
         };
 
@@ -151,8 +204,7 @@ impl Router {
         let body = postcard::to_stdvec(request).expect("it is plain data");
         let response = tokio::select! {
             response = self.client.post(&url, token, Default::default(), body.into()) => response,
-            // A leader that was replaced may never answer, so that ends the wait early.
-            _ = tokio::time::timeout(reply_timeout, database.leader_replaced(&leader)) => {
+            _ = tokio::time::timeout(reply_timeout, lost) => {
                 return Err(unanswered());
             }
         };
@@ -192,10 +244,18 @@ fn refusal(status: StatusCode, body: &[u8]) -> Option<Error> {
     Some(Error::new(kind, code, message).hint(hint))
 }
 
-fn no_leader(database: &Database) -> Error {
+fn unknown_database(name: &str) -> Error {
+    Error::invalid(
+        codes::DATABASE_UNKNOWN,
+        format!("a node of this transaction has no database {:?}", name_in(name)),
+    )
+    .hint("configure all its databases, in any role, at each node that can lead one of them; or undrop it")
+}
+
+fn no_leader(database: &str) -> Error {
     Error::retry(
         codes::WRITER_UNAVAILABLE,
-        format!("no leader of {} can be reached", database.options().name),
+        format!("no leader of {} can be reached", name_in(database)),
     )
     .hint("nothing was written; try again when `syncline status` shows one")
 }

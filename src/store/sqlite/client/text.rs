@@ -162,6 +162,11 @@ pub(crate) fn is_plain_vacuum(sql: &str) -> bool {
     }
 }
 
+pub(crate) fn is_drop_table(sql: &str) -> bool {
+    let mut words = Words(tokens(sql).peekable());
+    words.take("DROP") && words.take("TABLE")
+}
+
 /// Shorthand for a caller that only needs [`StatementKind::Control`].
 pub(crate) fn control(sql: &str) -> Option<Control> {
     let StatementKind::Control(control) = StatementKind::of(sql) else { return None };

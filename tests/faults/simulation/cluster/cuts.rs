@@ -1,6 +1,5 @@
 //! Every directed graph of links between up to four nodes, with the manager always there to grant what is asked.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use syncline::acknowledge::Level;
@@ -47,7 +46,7 @@ impl Links {
             Neighbour {
                 answers: true,
                 reached_by,
-                copies: Arc::new([("main".into(), copy)].into()),
+                copies: [("main".into(), copy)].into_iter().collect(),
                 ..silent
             }
         };

@@ -6,7 +6,7 @@ use syncline::acknowledge::confirmations::{Confirmations, Confirmed, is_confirma
 use syncline::acknowledge::roster;
 use syncline::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise};
 use syncline::heal::Rung;
-use syncline::order::grant::Grant;
+use syncline::order::grant::{self, Grant};
 use syncline::order::promotion;
 use syncline::order::succession::{Succession, judge};
 
@@ -70,6 +70,10 @@ impl Member {
 
     pub fn view(&self) -> NodeView {
         self.stand().view
+    }
+
+    pub fn source(&self) -> Option<&Contact> {
+        grant::source(self.process.complete.as_ref(), self.record.promises.last())
     }
 
     /// Whether it takes clients' writes.

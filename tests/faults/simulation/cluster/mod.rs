@@ -11,9 +11,13 @@
 //! | `schedule` | seeded runs, and the known-bad twins |
 //! | `traces` | histories that broke earlier versions of the rules |
 //! | `cuts` | `manager::duty` on every directed graph of links: leadership must not flap |
+//! | `moves` | seeded runs of a placed database, and their known-bad twins |
+//! | `placing` | `manager::plan` on random clusters |
 
 mod cuts;
 mod member;
+mod moves;
+mod placing;
 mod schedule;
 mod traces;
 mod world;

@@ -1,5 +1,6 @@
 //! Seeded runs. `SYNCLINE_SEED=N` replays one, and `SYNCLINE_LONG=1` makes 200,000.
 
+use std::ops::Range;
 use std::panic::catch_unwind;
 
 use super::world::{Twin, World};
@@ -39,12 +40,15 @@ fn disturb(world: &mut World, node: usize) {
     }
 }
 
-fn step(world: &mut World, node: usize) {
+/// The kinds of step in which a node works, and neither fails nor learns the register.
+pub const WORK: Range<usize> = 7..100;
+
+pub fn step(world: &mut World, node: usize, kinds: Range<usize>) {
     let (attempt, confirmation) = (
         recent(&mut world.random, world.attempts.len()),
         recent(&mut world.random, world.confirmations.len()),
     );
-    match world.random.below(100) {
+    match kinds.start + world.random.below(kinds.len()) {
         0..4 => disturb(world, node),
         4..7 => world.learn(node),
         7..20 => world.seal(attempt, node),
@@ -73,7 +77,7 @@ fn run(seed: u64, twin: Option<Twin>, has_stores: bool) -> World {
             awake = some_of(&mut world, 80);
         } else if world.checker.violation.is_none() {
             let node = world.random.pick(&awake);
-            step(&mut world, node);
+            step(&mut world, node, 0..100);
         }
     }
     world

@@ -28,6 +28,8 @@ pub enum Twin {
     PromiseInMemory,
     /// If the furthest node is gone, the candidate goes on with what it has.
     NextBest,
+    /// A new member of a placed database need not be sealed.
+    JoinUnsealed,
 }
 
 pub struct Attempt {
@@ -81,6 +83,16 @@ impl World {
         (0..self.nodes.len()).collect()
     }
 
+    pub fn add_node(&mut self) {
+        self.nodes.push(Member::new(self.nodes.len(), self.has_stores));
+    }
+
+    /// An operator's change of the record.
+    pub fn swap(&mut self, change: impl FnOnce(&mut EpochRecord)) {
+        change(&mut self.record);
+        self.revision += 1;
+    }
+
     /// Steps 1 and 2. Returns the attempt's index.
     pub fn propose(
         &mut self,
@@ -89,16 +101,26 @@ impl World {
         answering: &[usize],
         needed: usize,
     ) -> Result<usize, ElectionBlocker> {
-        let others =
-            |all: &[usize]| all.iter().copied().filter(|other| *other != node).collect::<Vec<_>>();
-        let with_candidate =
-            |all| std::iter::once(node).chain(others(all)).map(|address| &self.nodes[address]);
-        let ballots: Vec<_> = with_candidate(answering)
+        let members = self.with_candidate(node, members).map(|node| node.contact.clone()).collect();
+        let leader = self.nodes[node].contact.clone();
+        self.ask_for(Grant { leader, members, needed, ..Grant::default() }, answering)
+    }
+
+    fn with_candidate(&self, node: usize, others: &[usize]) -> impl Iterator<Item = &Member> {
+        let others = others.iter().copied().filter(move |other| *other != node);
+        std::iter::once(node).chain(others).map(|address| &self.nodes[address])
+    }
+
+    pub fn ask_for(
+        &mut self,
+        mut wanted: Grant,
+        answering: &[usize],
+    ) -> Result<usize, ElectionBlocker> {
+        let node = address_of(&wanted.leader);
+        let ballots: Vec<_> = self
+            .with_candidate(node, answering)
             .map(|node| PreVoteReply { view: node.view(), misses_leader: true })
             .collect();
-        let members = with_candidate(members).map(|node| node.contact.clone()).collect();
-        let mut wanted =
-            Grant { leader: self.nodes[node].contact.clone(), members, needed, ..Grant::default() };
         wanted.promotion.tag = Tag(self.random.number());
         let proposed = grant::propose(&self.record, wanted, &ballots, Mandate::Failover)?;
         self.revision += 1;
@@ -136,8 +158,9 @@ impl World {
             return false;
         };
         let Some(furthest) = &attempt.furthest else {
-            let mut furthest =
-                grant::furthest(&attempt.proposed, &attempt.sealed, Mandate::Failover).ok();
+            let mut proposed = attempt.proposed.clone();
+            proposed.placement.take_if(|_| self.twin == Some(Twin::JoinUnsealed));
+            let mut furthest = grant::furthest(&proposed, &attempt.sealed, Mandate::Failover).ok();
             if self.twin == Some(Twin::LongestLogWins) {
                 furthest =
                     furthest.and(attempt.sealed.iter().max_by_key(|node| node.position.version));
@@ -228,8 +251,7 @@ impl World {
     /// Confirms to the assigned source, and takes its answer.
     pub fn fetch(&mut self, node: usize) {
         let me = &self.nodes[node];
-        let Some(assigned) = grant::source(me.process.complete.as_ref(), me.record.promises.last())
-        else {
+        let Some(assigned) = me.source() else {
             return;
         };
         let (source, mut view) = (address_of(assigned), me.view());
@@ -308,11 +330,17 @@ impl World {
         needed: usize,
     ) -> Result<usize, ElectionBlocker> {
         let attempt = self.propose(node, &self.all(), answering, needed)?;
+        self.carry_out(attempt, answering);
+        Ok(attempt)
+    }
+
+    /// Without faults: steps 3 to 5.
+    pub fn carry_out(&mut self, attempt: usize, answering: &[usize]) {
+        let node = address_of(&self.attempts[attempt].granted.leader);
         answering.iter().for_each(|other| self.seal(attempt, *other));
         while self.advance(node) {}
         answering.iter().for_each(|other| self.follow(*other));
         self.advance(node);
-        Ok(attempt)
     }
 
     /// Without faults: all six steps.

@@ -1,0 +1,183 @@
+//! Databases that are created at run time, at `admin_listen`. Each request answers with a [`DatabaseEntry`].
+//!
+//! | request | does |
+//! | --- | --- |
+//! | `GET /v1/databases?prefix=&after=&limit=&dropped=` | lists a page; `next` is the `after` of the following one |
+//! | `GET /v1/databases/{db}` | shows one |
+//! | `PUT /v1/databases/{db}` | creates it: `{"copies", "to", "from", "from_backup", "at"}`, all optional |
+//! | `DELETE /v1/databases/{db}` | drops it |
+//! | `POST …/undrop` | brings it back: `{"id"}` chooses among several |
+//! | `POST …/move` | changes where it should be: `{"to", "copies"}` |
+
+use std::sync::Arc;
+
+use hyper::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::admin::read_options;
+use super::auth::grants::Scopes;
+use super::auth::principal::Principal;
+use super::http::handler::ApiRequest;
+use super::http::params::{flag, query};
+use super::http::reply::{self, ApiResult};
+use super::names::RESERVED;
+use super::node::Node;
+use crate::codes;
+use crate::engine::{CreateRequest, DatabaseEntry, FillSource, ListQuery, Placed};
+use crate::error::{Error, Result};
+use crate::protocol::order::placement::is_key;
+
+const LARGEST_PAGE: usize = 1000;
+
+pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
+    let uri = &call.head.uri;
+    let (prefix, after) =
+        (query(uri, "prefix").unwrap_or_default(), query(uri, "after").unwrap_or_default());
+    let limit = query(uri, "limit").map_or(Some(LARGEST_PAGE), |limit| limit.parse().ok());
+    let limit = limit.filter(|limit| (1..=LARGEST_PAGE).contains(limit)).ok_or_else(|| {
+        Error::invalid(codes::QUERY_INVALID, format!("limit is a number from 1 to {LARGEST_PAGE}"))
+    })?;
+    let is_dropped = flag(uri, "dropped")?;
+    let may_see = |name: &str| call.principal.on(name).has(Scopes::ALL);
+
+    // One more than the page tells whether another follows.
+    let mut page = Vec::new();
+    if let Some(placed) = node.placed.get() {
+        placed.refresh().await;
+        page = placed.list(&ListQuery {
+            prefix: &prefix,
+            after: &after,
+            limit: limit + 1,
+            is_dropped,
+            may_see: &may_see,
+        });
+    }
+    let is_listed = |name: &&String| {
+        !is_dropped && name.starts_with(&*prefix) && name.as_str() > &*after && may_see(name)
+    };
+    page.extend(
+        node.databases.keys().filter(is_listed).map(|name| (name.clone(), configured(node, name))),
+    );
+    page.sort_by(|(a, _), (b, _)| a.cmp(b));
+    let next = (page.len() > limit).then(|| page[limit - 1].0.clone());
+    let databases: Vec<_> = page.into_iter().take(limit).map(|(_, entry)| entry).collect();
+    Ok(reply::json(
+        StatusCode::OK,
+        &json!({"databases": databases, "next": next, "clients": node.advertise}),
+    ))
+}
+
+fn configured(node: &Node, name: &str) -> DatabaseEntry {
+    let entry = node.cluster.as_ref().and_then(|cluster| cluster.entry_of_configured(name));
+    let own = || DatabaseEntry {
+        copies: 1,
+        members: vec![node.name().into()],
+        ..DatabaseEntry::default()
+    };
+    DatabaseEntry { name: name.into(), state: "configured".into(), ..entry.unwrap_or_else(own) }
+}
+
+fn respond(status: StatusCode, entry: &DatabaseEntry) -> ApiResult {
+    Ok(reply::json(status, &json!(entry)))
+}
+
+/// Where `name` would be, if it is a placed database.
+fn placed<'a>(node: &'a Node, name: &str, principal: &Principal) -> Result<&'a Arc<Placed>> {
+    if node.databases.contains_key(name) {
+        return Err(Error::invalid(
+            codes::PLACEMENT_INVALID,
+            format!("{name} is a database of the configuration"),
+        )
+        .hint("change it there; `syncline database create --from` makes a placed copy of it"));
+    }
+    node.placed.get().filter(|_| !is_key(name)).ok_or_else(|| node.unknown(name, principal))
+}
+
+pub(super) async fn show(node: &Node, name: &str, principal: &Principal) -> ApiResult {
+    if node.databases.contains_key(name) {
+        return respond(StatusCode::OK, &configured(node, name));
+    }
+    respond(StatusCode::OK, &placed(node, name, principal)?.entry_named(name).await?)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct CreateBody {
+    copies: Option<usize>,
+    to: Vec<String>,
+    from: Option<String>,
+    from_backup: Option<String>,
+    at: Option<String>,
+}
+
+pub(super) async fn create(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
+    let principal = call.principal.clone();
+    let body: CreateBody = read_options(node, call).await?;
+    if RESERVED.contains(&name) {
+        super::check_name(name)?;
+    }
+    if node.databases.contains_key(name) {
+        return Err(Error::diverged(
+            codes::DATABASE_EXISTS,
+            format!("the configuration has a database {name:?}"),
+        )
+        .hint("choose another name"));
+    }
+    let from = fill_source(&body, &principal)?;
+    let request = CreateRequest { copies: body.copies, to: body.to, from };
+    respond(StatusCode::CREATED, &node.placed.started().await?.create(name, request).await?)
+}
+
+fn fill_source(body: &CreateBody, principal: &Principal) -> Result<Option<FillSource>> {
+    match (&body.from, &body.from_backup, &body.at) {
+        (None, None, None) => Ok(None),
+        (Some(source), None, None) => {
+            super::check_name(source)?;
+            if !principal.on(source).has(Scopes::REPLICATE) {
+                return Err(principal.denied(Scopes::REPLICATE, Some(source)));
+            }
+            Ok(Some(FillSource::Database(source.clone())))
+        }
+        // The node reads that place with its own rights, so it could be any database's backup.
+        (None, Some(_), _) if !principal.everywhere().has(Scopes::ADMIN) => {
+            Err(principal.denied(Scopes::ADMIN, Some("*")))
+        }
+        (None, Some(place), at) => {
+            let at = at.as_deref().map(str::parse).transpose().map_err(|()| {
+                Error::invalid(codes::REQUEST_INVALID, "`at` is no time")
+                    .hint("write it in RFC 3339: 2026-01-31T12:00:00Z")
+            })?;
+            Ok(Some(FillSource::Backup { place: place.clone(), at }))
+        }
+        _ => Err(Error::invalid(codes::REQUEST_INVALID, "a database starts from one source")
+            .hint("give `from`, or `from_backup` with or without `at`")),
+    }
+}
+
+pub(super) async fn drop_database(node: &Node, name: &str, principal: &Principal) -> ApiResult {
+    respond(StatusCode::OK, &placed(node, name, principal)?.drop_database(name).await?)
+}
+
+pub(super) async fn undrop(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct UndropBody {
+        id: Option<String>,
+    }
+    let placed = placed(node, name, &call.principal)?;
+    let UndropBody { id } = read_options(node, call).await?;
+    respond(StatusCode::OK, &placed.undrop(name, id.as_deref()).await?)
+}
+
+pub(super) async fn move_database(node: &Node, name: &str, call: ApiRequest) -> ApiResult {
+    #[derive(Default, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct MoveBody {
+        to: Vec<String>,
+        copies: Option<usize>,
+    }
+    let placed = placed(node, name, &call.principal)?;
+    let MoveBody { to, copies } = read_options(node, call).await?;
+    respond(StatusCode::OK, &placed.move_to(name, to, copies).await?)
+}

@@ -1,0 +1,98 @@
+//! `cluster drain`: moves the copies of placed databases off a node.
+
+use clap::Args;
+use serde_json::json;
+
+use super::TIMEOUT;
+use crate::cli::arguments::NodeArgs;
+use crate::cli::comparison::counted;
+use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::output::{note, print_line};
+use crate::cli::wait::{self, Poll};
+use crate::client::Client;
+use crate::engine::ClusterStatus;
+
+#[derive(Debug, Args)]
+pub struct DrainArgs {
+    #[command(flatten)]
+    target: NodeArgs,
+    /// The node's name, as `cluster status` shows it.
+    #[arg(value_name = "NODE")]
+    name: String,
+    /// Lets the node have copies again.
+    #[arg(long)]
+    undo: bool,
+    /// Returns at once. The copies move all the same.
+    #[arg(long, conflicts_with = "undo")]
+    no_wait: bool,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+pub async fn run(arguments: &DrainArgs) -> Outcome {
+    let DrainArgs { target, name, undo, no_wait, json } = arguments;
+    let client = target.client(TIMEOUT)?;
+    client.change_cluster(json!({"action": "drain", "node": name, "undo": undo})).await?;
+
+    let state = match (undo, no_wait) {
+        (true, _) => State::Undone,
+        (_, true) => State::Draining,
+        _ => wait_until_empty(&client, name, *json).await?,
+    };
+    let (word, sentence) = match state {
+        State::Undone => ("undone", "takes copies of placed databases again"),
+        State::Draining => {
+            ("draining", "is draining; `syncline cluster status` shows how far it is")
+        }
+        State::Drained => ("drained", "is drained: it has no copy of a placed database"),
+        State::Cancelled => ("cancelled", "is not drained: another operator has undone the drain"),
+    };
+    if *json {
+        print_line(json!({"type": "drain", "node": name, "state": word}))?;
+    } else {
+        print_line(format_args!("{name} {sentence}"))?;
+    }
+    if state == State::Drained && !json {
+        note(
+            "  hint: it keeps the databases of its configuration; `syncline cluster remove` takes it out",
+        );
+    }
+    Ok(if state == State::Cancelled { Exit::No } else { Exit::Yes })
+}
+
+#[derive(PartialEq)]
+enum State {
+    Undone,
+    Draining,
+    Drained,
+    Cancelled,
+}
+
+async fn wait_until_empty(client: &Client, name: &str, quiet: bool) -> Result<State, Failure> {
+    // The node that is asked may learn of the drain a moment after the manager.
+    let mut was_marked = false;
+    wait::until_done(quiet, async || {
+        let cluster = client.cluster().await?;
+        let Some(node) = cluster.nodes.iter().find(|node| node.name == name) else {
+            // It was removed meanwhile, and its copies with it.
+            return Ok(Poll::Done(State::Drained));
+        };
+        was_marked |= node.drained;
+        Ok(match (node.drained, node.placed) {
+            (true, 0) => Poll::Done(State::Drained),
+            (false, _) if was_marked => Poll::Done(State::Cancelled),
+            (_, left) => Poll::Pending(progress(&cluster, name, left)),
+        })
+    })
+    .await
+}
+
+/// A problem of the cluster is the likely reason why a drain stands still.
+fn progress(cluster: &ClusterStatus, name: &str, left: usize) -> String {
+    let line = format!("draining {name}: {} left", counted(left, "database"));
+    match cluster.problems.first() {
+        Some(problem) => format!("{line}; {}", problem.what),
+        None => line,
+    }
+}

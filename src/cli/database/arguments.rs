@@ -1,0 +1,196 @@
+//! The arguments of `database`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+
+use crate::api::check_name;
+use crate::change::Timestamp;
+use crate::cli::arguments::NodeArgs;
+use crate::cli::backup::time;
+use crate::cli::comparison::duration;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::Client;
+use crate::codes;
+
+#[derive(Debug, Args)]
+pub struct DatabaseCommand {
+    #[command(subcommand)]
+    pub action: DatabaseAction,
+}
+
+/// What to do with databases.
+#[derive(Debug, Subcommand)]
+pub enum DatabaseAction {
+    /// Creates a database: empty, as a copy of another, or from a backup.
+    Create(CreateArgs),
+    /// Lists the databases, problems first. Exits with 1 if one has a problem.
+    List(ListArgs),
+    /// Moves a database to other nodes, or changes its number of copies.
+    Move(MoveArgs),
+    /// Drops a database. It can be brought back for template.keep_dropped.
+    Drop(DropArgs),
+    /// Brings a dropped database back.
+    Undrop(UndropArgs),
+    /// Runs a script on many databases, in one transaction and exactly once on each.
+    Run(RunArgs),
+}
+
+/// One database at a node's admin address.
+#[derive(Debug, Args)]
+pub struct NamedArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// The database; may be left out if the URL names it.
+    pub name: Option<String>,
+    /// Prints the result as JSON.
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl NamedArgs {
+    /// A client of the node, and the database's name.
+    pub fn connect(&self, timeout: Duration) -> Result<(Client, String), Failure> {
+        let client = self.node.client(timeout)?;
+        let name = match (&self.name, &client.endpoint().database) {
+            (Some(name), Some(other)) if name != other => {
+                let message = format!("the command names {name:?}, but its URL names {other:?}");
+                let hint = "end the URL after the port";
+                return Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint));
+            }
+            (Some(name), _) | (None, Some(name)) => name.clone(),
+            (None, None) => {
+                let message = "the command names no database";
+                let hint = "write its name after the URL";
+                return Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint));
+            }
+        };
+        check_name(&name)?;
+        Ok((client, name))
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    #[command(flatten)]
+    pub target: NamedArgs,
+    /// How many nodes have it. Default: template.copies.
+    #[arg(long, value_name = "N")]
+    pub copies: Option<usize>,
+    /// Pins it to these nodes.
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    pub to: Vec<String>,
+    /// Starts it as a copy of this database.
+    #[arg(long, value_name = "DATABASE", conflicts_with = "from_backup")]
+    pub from: Option<String>,
+    /// Starts it from this backup, which the node reads: a folder there, or s3://, gs:// or az://.
+    #[arg(long, value_name = "PLACE")]
+    pub from_backup: Option<String>,
+    /// The backup's moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest.
+    #[arg(long, value_name = "TIME", value_parser = time, requires = "from_backup", conflicts_with = "from")]
+    pub at: Option<Timestamp>,
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Only this database.
+    #[arg(conflicts_with = "prefix")]
+    pub name: Option<String>,
+    /// Only the databases whose names begin so.
+    #[arg(long, value_name = "TEXT")]
+    pub prefix: Option<String>,
+    /// Lists the dropped databases that can still be brought back.
+    #[arg(long)]
+    pub dropped: bool,
+    /// Prints every row at a terminal, too. Without it, a terminal gets the first 40.
+    #[arg(long)]
+    pub all: bool,
+    /// One JSON object a line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("placement").required(true).multiple(true).args(["to", "copies", "anywhere"])))]
+pub struct MoveArgs {
+    #[command(flatten)]
+    pub target: NamedArgs,
+    /// Pins it to these nodes.
+    #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
+    pub to: Vec<String>,
+    /// How many nodes have it.
+    #[arg(long, value_name = "N")]
+    pub copies: Option<usize>,
+    /// Unpins it, so that the cluster chooses its nodes.
+    #[arg(long, conflicts_with = "to")]
+    pub anywhere: bool,
+    /// Returns at once. The copies move all the same.
+    #[arg(long)]
+    pub no_wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct DropArgs {
+    #[command(flatten)]
+    pub target: NamedArgs,
+    /// Drops it without asking.
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct UndropArgs {
+    #[command(flatten)]
+    pub target: NamedArgs,
+    /// Which of several dropped databases of this name, as `list --dropped` shows it.
+    #[arg(long)]
+    pub id: Option<String>,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("script").required(true).args(["sql", "file"])))]
+#[command(
+    after_help = "Each database records the script in its table applied_scripts. To resume, run the same command again."
+)]
+pub struct RunArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// The statements.
+    pub sql: Option<String>,
+    /// Reads the statements from a file, or with - from standard input.
+    #[arg(long, value_name = "FILE")]
+    pub file: Option<PathBuf>,
+    /// The databases whose names match, such as 'tenant_*'; * stands for any text. May be given several times.
+    #[arg(long = "match", value_name = "PATTERN")]
+    pub patterns: Vec<String>,
+    /// Every database that `database list` shows, also those of the configuration.
+    #[arg(long, conflicts_with = "patterns")]
+    pub all: bool,
+    /// The name under which the script is recorded. Default: a hash of its text.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub name: Option<String>,
+    /// How many databases run it at a time.
+    #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub jobs: u16,
+    /// Lists the databases that would run it, and changes nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Where SQL is sent; the next address is used when one fails. Default: the client address of the node.
+    #[arg(long, value_name = "URL,…", value_delimiter = ',')]
+    pub clients: Vec<String>,
+    /// How long to retry a database that is busy or unavailable.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
+    pub retry_for: Duration,
+    /// How long to wait for one answer.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "15m")]
+    pub timeout: Duration,
+    /// Commits a script that runs with foreign keys off, even if rows then refer to missing ones.
+    #[arg(long)]
+    pub no_foreign_key_check: bool,
+    /// One JSON object for each database, and a summary.
+    #[arg(long)]
+    pub json: bool,
+}

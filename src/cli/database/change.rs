@@ -1,0 +1,117 @@
+//! `database create`, `move`, `drop` and `undrop`.
+
+use std::time::Duration;
+
+use super::arguments::{CreateArgs, DropArgs, MoveArgs, UndropArgs};
+use super::list::{json_line, moment};
+use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::output::{note, print_line, printable};
+use crate::cli::wait::{self, Poll};
+use crate::cli::{admin, confirm};
+use crate::client::{Client, NewDatabase};
+use crate::codes;
+use crate::engine::DatabaseEntry;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+pub async fn create(arguments: &CreateArgs) -> Outcome {
+    let copies_rows = arguments.from.is_some() || arguments.from_backup.is_some();
+    let timeout = if copies_rows { admin::TIMEOUT } else { TIMEOUT };
+    let (client, name) = arguments.target.connect(timeout)?;
+    let new = NewDatabase {
+        copies: arguments.copies,
+        to: arguments.to.clone(),
+        from: arguments.from.clone(),
+        from_backup: arguments.from_backup.clone(),
+        at: arguments.at.map(|at| at.to_string()),
+    };
+    let entry = client.create_database(&name, &new).await?;
+    report(&entry, arguments.target.json, &format!("created {name} {}", place(&entry)))
+}
+
+pub async fn relocate(arguments: &MoveArgs) -> Outcome {
+    let (client, name) = arguments.target.connect(TIMEOUT)?;
+    let json = arguments.target.json;
+    if arguments.to.is_empty() && !arguments.anywhere {
+        refuse_if_pinned(&client.database(&name).await?)?;
+    }
+    let entry = client.move_database(&name, &arguments.to, arguments.copies).await?;
+    if arguments.no_wait {
+        return report(&entry, json, &format!("{name} will be {}", place(&entry)));
+    }
+    let entry = wait_until_moved(&client, &name, json).await?;
+    report(&entry, json, &format!("{name} is {}", place(&entry)))
+}
+
+/// A move without nodes unpins a database, which `--copies` alone must not do silently.
+fn refuse_if_pinned(entry: &DatabaseEntry) -> Result<(), Failure> {
+    if !entry.pinned {
+        return Ok(());
+    }
+    let message = format!("{} is pinned to {}", entry.name, entry.nodes.join(", "));
+    let hint = "name its new nodes with --to, or add --anywhere to unpin it";
+    Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint))
+}
+
+async fn wait_until_moved(
+    client: &Client,
+    name: &str,
+    quiet: bool,
+) -> Result<DatabaseEntry, Failure> {
+    wait::until_done(quiet, async || {
+        let entry = client.database(name).await?;
+        // The state alone does not tell: a database that is moving may be unavailable for a moment.
+        let has_arrived = entry.members.len() == entry.nodes.len()
+            && entry.nodes.iter().all(|node| entry.members.contains(node));
+        if has_arrived && entry.state != "moving" {
+            return Ok(Poll::Done(entry));
+        }
+        let from = entry.members.join(", ");
+        let to = entry.nodes.join(", ");
+        let problem = entry.problem.map(|problem| format!("; {problem}")).unwrap_or_default();
+        Ok(Poll::Pending(format!("moving {name} from {from} to {to}{problem}")))
+    })
+    .await
+}
+
+pub async fn drop(arguments: &DropArgs) -> Outcome {
+    let (client, name) = arguments.target.connect(TIMEOUT)?;
+    if !arguments.yes {
+        // A mistyped name fails here, before the question.
+        let entry = client.database(&name).await?;
+        let question = format!("Drop {name} {}? Its clients lose it at once.", place(&entry));
+        if !confirm::ask(&question, codes::NOT_CONFIRMED, "nothing was dropped")? {
+            note("nothing was dropped");
+            return Ok(Exit::No);
+        }
+    }
+    let entry = client.drop_database(&name).await?;
+    let sentence = match &entry.kept_until {
+        Some(until) => format!(
+            "dropped {name}; `syncline database undrop` brings it back until {}",
+            moment(until)
+        ),
+        None => format!("dropped {name}"),
+    };
+    report(&entry, arguments.target.json, &sentence)
+}
+
+pub async fn undrop(arguments: &UndropArgs) -> Outcome {
+    let (client, name) = arguments.target.connect(TIMEOUT)?;
+    let entry = client.undrop_database(&name, arguments.id.as_deref()).await?;
+    report(&entry, arguments.target.json, &format!("{name} is back {}", place(&entry)))
+}
+
+fn place(entry: &DatabaseEntry) -> String {
+    let pinned = if entry.pinned { " (pinned)" } else { "" };
+    format!("on {}{pinned}", entry.nodes.join(", "))
+}
+
+fn report(entry: &DatabaseEntry, json: bool, sentence: &str) -> Outcome {
+    if json {
+        print_line(json_line(entry))?;
+    } else {
+        print_line(printable(sentence))?;
+    }
+    Ok(Exit::Yes)
+}

@@ -1,0 +1,88 @@
+//! Which databases run a script.
+
+use crate::cli::database::arguments::RunArgs;
+use crate::cli::exit::{Exit, Failure};
+use crate::client::Endpoint;
+use crate::codes;
+use crate::engine::DatabaseEntry;
+
+/// Patterns in which `*` stands for any text. There is at least one.
+pub struct Selection(Vec<String>);
+
+impl Selection {
+    pub fn of(arguments: &RunArgs, endpoint: &Endpoint) -> Result<Selection, Failure> {
+        let patterns = if arguments.all { vec!["*".into()] } else { arguments.patterns.clone() };
+        match (&endpoint.database, patterns.is_empty()) {
+            (None, false) => Ok(Selection(patterns)),
+            (Some(name), true) => Ok(Selection(vec![name.clone()])),
+            (None, true) => {
+                let message = "the command names no databases";
+                let hint = "add --match 'PREFIX*' or --all";
+                Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint))
+            }
+            (Some(name), false) => {
+                let message =
+                    format!("the URL names {name:?}, but the options name other databases");
+                let hint = "end the URL after the port";
+                Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint))
+            }
+        }
+    }
+
+    /// What all chosen names begin with.
+    pub fn prefix(&self) -> &str {
+        match &self.0[..] {
+            [only] => only.split_once('*').map_or(only, |(prefix, _)| prefix),
+            _ => "",
+        }
+    }
+
+    /// Fails if a pattern matches nothing, because it is probably mistyped.
+    pub fn choose(&self, databases: Vec<DatabaseEntry>) -> Result<Vec<String>, Failure> {
+        let mut names: Vec<String> = databases.into_iter().map(|entry| entry.name).collect();
+        for pattern in &self.0 {
+            if !names.iter().any(|name| matches(pattern, name)) {
+                let message = format!("no database matches {pattern:?}");
+                let hint = "`syncline database list` shows those on which the token has a scope";
+                return Err(Failure::new(Exit::Usage, codes::DATABASE_UNKNOWN, &message, hint));
+            }
+        }
+        names.retain(|name| self.0.iter().any(|pattern| matches(pattern, name)));
+        Ok(names)
+    }
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(name) = name.strip_prefix(prefix) else { return false };
+    let Some(mut name) = name.strip_suffix(suffix) else { return false };
+    for part in middle.split('*') {
+        let Some((_, after)) = name.split_once(part) else { return false };
+        name = after;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_text() {
+        for (pattern, name, expected) in [
+            ("t_1", "t_1", true),
+            ("t_1", "t_10", false),
+            ("t_*", "t_", true),
+            ("t_*", "at_1", false),
+            ("*_eu", "t_eu", true),
+            ("*_eu", "t_eu1", false),
+            ("ab*ba", "aba", false),
+            ("a*b*c*d", "a1b2c3d", true),
+            ("a*b*c*d", "a1c2b3d", false),
+            ("*", "main", true),
+        ] {
+            assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
+        }
+    }
+}

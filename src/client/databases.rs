@@ -1,0 +1,145 @@
+//! Databases that are created at run time: `/v1/databases` at `admin_listen`.
+
+use hyper::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::{Client, Failure, Refusal, Result};
+use crate::codes;
+use crate::engine::DatabaseEntry;
+
+/// All pages of `GET /v1/databases`.
+#[derive(Debug, Clone)]
+pub struct DatabaseList {
+    /// By name.
+    pub databases: Vec<DatabaseEntry>,
+    /// The address at which the node takes SQL.
+    pub clients: String,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    databases: Vec<DatabaseEntry>,
+    next: Option<String>,
+    clients: String,
+}
+
+/// How a database starts. By default it is empty, and placed as the template says.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct NewDatabase {
+    /// How many nodes have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<usize>,
+    /// The nodes to which it is pinned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub to: Vec<String>,
+    /// The database of which it is a copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The backup from which it is restored, as the node reaches it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_backup: Option<String>,
+    /// The moment of that backup, in RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+}
+
+impl Client {
+    /// The databases whose names begin with `prefix`, and on which the token has a scope.
+    pub async fn databases(&self, prefix: &str) -> Result<DatabaseList> {
+        self.all_pages(&format!("prefix={}", encode(prefix))).await
+    }
+
+    /// The same for dropped databases that can still be brought back.
+    pub async fn dropped_databases(&self, prefix: &str) -> Result<DatabaseList> {
+        self.all_pages(&format!("prefix={}&dropped=true", encode(prefix))).await
+    }
+
+    async fn all_pages(&self, query: &str) -> Result<DatabaseList> {
+        let mut databases = Vec::new();
+        let mut path = format!("/v1/databases?{query}");
+        loop {
+            let page: Page = self.or_too_old(self.get(&path).await).await?;
+            databases.extend(page.databases);
+            match page.next {
+                Some(next) => path = format!("/v1/databases?{query}&after={}", encode(&next)),
+                None => return Ok(DatabaseList { databases, clients: page.clients }),
+            }
+        }
+    }
+
+    /// The database of this name.
+    pub async fn database(&self, name: &str) -> Result<DatabaseEntry> {
+        self.manage(Method::GET, &path(name), String::new()).await
+    }
+
+    /// Creates a database, and returns when it takes writes.
+    pub async fn create_database(&self, name: &str, new: &NewDatabase) -> Result<DatabaseEntry> {
+        self.manage(Method::PUT, &path(name), json!(new).to_string()).await
+    }
+
+    /// Drops a database. Its entry says until when it can be brought back.
+    pub async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
+        self.manage(Method::DELETE, &path(name), String::new()).await
+    }
+
+    /// Brings a dropped database back. `id` chooses among several of this name.
+    pub async fn undrop_database(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
+        let body = id.map_or(json!({}), |id| json!({"id": id}));
+        self.manage(Method::POST, &format!("{}/undrop", path(name)), body.to_string()).await
+    }
+
+    /// Pins a database to the nodes `to`, or unpins it if there are none. Returns before the copies have moved.
+    pub async fn move_database(
+        &self,
+        name: &str,
+        to: &[String],
+        copies: Option<usize>,
+    ) -> Result<DatabaseEntry> {
+        let mut body = json!({});
+        if !to.is_empty() {
+            body["to"] = json!(to);
+        }
+        if let Some(copies) = copies {
+            body["copies"] = json!(copies);
+        }
+        self.manage(Method::POST, &format!("{}/move", path(name)), body.to_string()).await
+    }
+
+    async fn manage(&self, method: Method, path: &str, body: String) -> Result<DatabaseEntry> {
+        let url = format!("{}{path}", self.endpoint.base);
+        self.or_too_old(self.send(method, &url, body).await).await
+    }
+
+    /// A node of 0.2.0 takes a new request for a mistyped one. This names the real cause.
+    pub(super) async fn or_too_old<T>(&self, answer: Result<T>) -> Result<T> {
+        let Err(Failure::Refused(refusal)) = &answer else { return answer };
+        if ![codes::NOT_FOUND, codes::JSON_INVALID].contains(&refusal.code.as_str()) {
+            return answer;
+        }
+        // Both releases call themselves so.
+        if !self.get::<Json>("/version").await.is_ok_and(|it| it["version"] == "0.1.0") {
+            return answer;
+        }
+        Err(Failure::Refused(Refusal {
+            code: codes::CLUSTER_NOT_UPGRADED.into(),
+            message: format!(
+                "this node is of version 0.2.0 or older, and says: {}",
+                refusal.message
+            ),
+            hint: "upgrade every node; then repeat this".into(),
+            ..refusal.clone()
+        }))
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("/v1/databases/{}", encode(name))
+}
+
+/// Percent-encodes a name, so that a `/`, `?` or `#` in a mistyped one cannot address another database.
+pub(super) fn encode(name: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(name, ESCAPED).to_string()
+}

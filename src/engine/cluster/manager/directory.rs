@@ -1,0 +1,113 @@
+//! The register's values, parsed, as far as this node has applied the log.
+//!
+//! | key | value |
+//! | --- | --- |
+//! | `NAME` | the record of a database of the configuration |
+//! | `NAME@ID` | the record of a placed database |
+//! | `/name/NAME` | the key that has the name. It is swapped together with a record that takes the name, so only one does |
+//! | `/cluster` | [`ClusterSettings`] |
+//!
+//! Version 0.2.0 knows only the first kind, and erases fields that it does not know. So `/cluster` is written only when
+//! every node has said that it is later, and everything else that is new only after `/cluster`.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::cluster::change_log::ChangeLog;
+use crate::engine::cluster::raft::Register;
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::{Placement, is_key};
+
+pub(crate) const SETTINGS_KEY: &str = "/cluster";
+
+pub(crate) fn name_key(name: &str) -> String {
+    format!("/name/{name}")
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ClusterSettings {
+    /// The `cluster` of every placement; none before the first.
+    pub id: Option<u64>,
+    /// The nodes that are to have no placed copies.
+    pub drained: BTreeSet<String>,
+    /// The nodes that should lead the databases that prefer none themselves.
+    pub prefer: Vec<String>,
+}
+
+/// The record of a placed database.
+#[derive(Clone)]
+pub(crate) struct PlacedRecord {
+    pub revision: u64,
+    pub record: Arc<EpochRecord>,
+}
+
+impl PlacedRecord {
+    pub fn placement(&self) -> &Placement {
+        self.record.placement.as_ref().expect("only records with a placement are listed")
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Directory {
+    /// The revision of the register's changes that this reflects.
+    seen: Option<u64>,
+    /// By key, with the dropped ones.
+    pub placed: BTreeMap<String, PlacedRecord>,
+    /// The keys of those that are not dropped, by name.
+    live: HashMap<String, String>,
+    /// Those of `placed`.
+    pub changes: ChangeLog,
+    /// With its revision.
+    pub settings: Option<(u64, ClusterSettings)>,
+}
+
+impl Directory {
+    pub fn named(&self, name: &str) -> Option<(&String, &PlacedRecord)> {
+        self.placed.get_key_value(self.live.get(name)?)
+    }
+
+    pub fn live_count(&self) -> usize {
+        self.live.len()
+    }
+
+    pub fn live(&self) -> impl Iterator<Item = (&String, &PlacedRecord)> {
+        self.placed.iter().filter(|(_, placed)| !placed.placement().is_dropped())
+    }
+
+    pub fn settings(&self) -> ClusterSettings {
+        self.settings.as_ref().map(|(_, settings)| settings.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn refresh(&mut self, register: &Register) {
+        match self.seen.and_then(|seen| register.changes.since(seen)) {
+            Some(changed) => changed.for_each(|key| self.read(register, key)),
+            None => register.keys().for_each(|key| self.read(register, key)),
+        }
+        self.seen = Some(register.changes.revision());
+    }
+
+    /// A value that cannot be read is left out, so its copies are neither served nor deleted.
+    fn read(&mut self, register: &Register, key: &String) {
+        let Some((revision, text)) = register.get(key) else { return };
+        if key == SETTINGS_KEY {
+            self.settings = serde_json::from_str(text).ok().map(|settings| (revision, settings));
+        }
+        if !is_key(key) || self.placed.get(key).is_some_and(|known| known.revision == revision) {
+            return;
+        }
+        let Ok(record) = serde_json::from_str::<EpochRecord>(text) else { return };
+        let Some(placement) = record.placement.as_ref().filter(|it| it.key() == *key) else {
+            return;
+        };
+        if !placement.is_dropped() {
+            self.live.insert(placement.name.clone(), key.clone());
+        } else if self.live.get(&placement.name) == Some(key) {
+            self.live.remove(&placement.name);
+        }
+        self.placed.insert(key.clone(), PlacedRecord { revision, record: Arc::new(record) });
+        self.changes.note(key);
+    }
+}

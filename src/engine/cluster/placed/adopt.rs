@@ -1,0 +1,137 @@
+//! Rebuilds the register from the records that the copies have stored, after a cluster was formed anew.
+//!
+//! Tombstones stay, so a register that lacks a copy of its own cluster has been lost. A node then records its copy if:
+//!
+//! - every node of the cluster, and every node that the copy's record names, answers; and
+//! - none of them has stored a later record. So a drop outranks the copy of a node that was away.
+//!
+//! The record gets no epoch, and lists every node with a copy. The first epoch then goes to the furthest of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+
+use super::Placed;
+use crate::engine::cluster::manager::report::{Activity, Neighbour};
+use crate::engine::cluster::raft::Swap;
+use crate::engine::state::lock;
+use crate::error::Result;
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::Placement;
+
+const SWAPS_AT_ONCE: usize = 64;
+
+fn placement_of(stored: &EpochRecord) -> &Placement {
+    stored.placement.as_ref().expect("a stored record has a placement")
+}
+
+impl Placed {
+    /// Ends when the register has all of this node's copies. It loses records only while the node is stopped.
+    pub(super) async fn keep_adopting(self: Arc<Self>) {
+        let mut pause = self.lease() / 20;
+        loop {
+            let unrecorded = self.unrecorded();
+            if unrecorded.is_empty() {
+                return;
+            }
+            if self.manager.has_majority()
+                && let Err(error) = self.adopt_all(unrecorded).await
+            {
+                tracing::debug!(%error, "could not record this node's copies");
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause + pause / 4).min(2 * self.lease());
+        }
+    }
+
+    /// The stored records of the copies that the register lacks.
+    fn unrecorded(&self) -> Vec<EpochRecord> {
+        let directory = self.manager.directory();
+        let copies = lock(&self.copies);
+        let lacking = copies.iter().filter(|(key, _)| !directory.placed.contains_key(*key));
+        lacking.filter_map(|(_, copy)| copy.stored.clone()).collect()
+    }
+
+    async fn adopt_all(&self, mut unrecorded: Vec<EpochRecord>) -> Result<()> {
+        let nodes = self.manager.presence.nodes();
+        if !nodes[0].belongs() || nodes.iter().any(|node| node.belongs() && !node.answers) {
+            return Ok(());
+        }
+        unrecorded
+            .retain(|stored| self.is_alone || is_this_nodes_turn(placement_of(stored), &nodes));
+        let mut counts = BTreeMap::<u64, usize>::new();
+        for stored in &unrecorded {
+            *counts.entry(placement_of(stored).cluster).or_default() += 1;
+        }
+        let Some((most_common, _)) = counts.into_iter().max_by_key(|(_, count)| *count) else {
+            return Ok(());
+        };
+        let cluster = self.settle_cluster_id(most_common).await?;
+
+        // The copies of another cluster stay as they are.
+        unrecorded.retain(|stored| placement_of(stored).cluster == cluster);
+        let adoptions =
+            futures_util::stream::iter(unrecorded).map(|stored| self.adopt(stored, &nodes));
+        let mut outcomes = adoptions.buffer_unordered(SWAPS_AT_ONCE);
+        let mut result = Ok(());
+        while let Some(outcome) = outcomes.next().await {
+            result = result.and(outcome);
+        }
+        result
+    }
+
+    /// Fails if the register has a record by now, or another database has the name.
+    async fn adopt(&self, mut record: EpochRecord, nodes: &[Neighbour]) -> Result<()> {
+        let placement = record.placement.as_mut().expect("a stored record has a placement");
+        let key = placement.key();
+        // A single node finds its own records at each start, and need not store them again.
+        if !self.is_alone || placement.nodes != [self.own_name()] {
+            placement.nodes.retain(|name| nodes.iter().any(|node| node.contact.name == *name));
+            for node in nodes.iter().filter(|node| node.copies.contains_key(&key)) {
+                if !placement.has(&node.contact.name) {
+                    placement.nodes.push(node.contact.name.clone());
+                }
+            }
+            if self.is_alone {
+                placement.copies = 1;
+            }
+            placement.serial += 1;
+            placement.adopted_at = Some(placement.serial);
+        }
+        if placement.is_dropped() {
+            return self.manager.submit_and_learn(Swap::new(&key, 0, &record)).await.map(drop);
+        }
+        self.record_with_name(0, &record).await.map(drop)
+    }
+
+    /// Records this node's copy because an operator says so: also if its other nodes are gone, or it is from another
+    /// cluster. Returns its key; none if this node has no such copy.
+    pub(super) async fn adopt_by_hand(
+        &self,
+        name: &str,
+        id: Option<&str>,
+    ) -> Result<Option<String>> {
+        let is_meant = |stored: &EpochRecord| {
+            let placement = placement_of(stored);
+            placement.name == name && id.is_none_or(|id| id == placement.id.to_string())
+        };
+        let Some(stored) = self.unrecorded().into_iter().find(is_meant) else { return Ok(None) };
+        let key = placement_of(&stored).key();
+        self.adopt(stored, &self.manager.presence.nodes()).await?;
+        Ok(Some(key))
+    }
+}
+
+/// Whether all nodes that may have a copy answer, and this one has the latest record.
+fn is_this_nodes_turn(placement: &Placement, nodes: &[Neighbour]) -> bool {
+    let answers =
+        |name: &String| nodes.iter().any(|node| node.contact.name == *name && node.answers);
+    let key = placement.key();
+    let latest = nodes.iter().filter_map(|node| match node.copies.get(&key)?.activity {
+        Activity::Unrecorded(serial) => Some((serial, &node.contact.name)),
+        _ => None,
+    });
+    placement.nodes.iter().all(answers)
+        && latest.max().is_some_and(|(_, name)| *name == nodes[0].contact.name)
+}

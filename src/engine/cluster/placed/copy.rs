@@ -1,0 +1,301 @@
+//! What is next for one placed copy. It decides, and `tender` acts.
+//!
+//! ```text
+//!            a client asks, another node wants it, or there is work
+//!   closed ─────────────────────────────────────────────────────────► open ── no longer needed, and in step ──► deleted
+//!     ▲    ◄──────────── no node wants it; the leader closes first ───┘
+//!     └── dropped: closed, with its files; purged: only its record is left
+//! ```
+//!
+//! *Work* is whatever needs an epoch or a look at the leader: a first epoch, a move, commits that this copy may have
+//! missed, or the daily recount. A node takes on only a few such copies at a time.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use super::folder::Found;
+use crate::backoff::Backoff;
+use crate::engine::cluster::hosted::{Demand, Hosted};
+use crate::engine::cluster::manager::duty::ElectionInput;
+use crate::engine::cluster::manager::report::{Activity, CopyReport};
+use crate::error::Error;
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::{Existence, Placement};
+
+const RECOUNT_EVERY: Duration = Duration::from_secs(24 * 3600);
+
+/// Work that does not advance is put off after so many leases.
+const WORK_LEASES: u32 = 15;
+/// So long after opening, a missing leader is no problem yet.
+const OPENING_LEASES: u32 = 3;
+const FIRST_RETRY: Duration = Duration::from_secs(2);
+const LONGEST_RETRY: Duration = Duration::from_secs(120);
+
+/// Something that waits for storage.
+pub(super) enum Step {
+    Store(Box<EpochRecord>),
+    Open(Box<Placement>),
+    Recount,
+    Close {
+        is_finished: bool,
+    },
+    /// Closes and deletes a copy that has followed the leader of this term, unless it holds something.
+    Retire {
+        term: u64,
+    },
+    Purge,
+}
+
+/// What the decision rests on.
+pub(super) struct Surroundings<'a> {
+    pub input: ElectionInput<'a>,
+    pub placement: &'a Placement,
+    pub lease: Duration,
+    pub close_after: Duration,
+    pub is_alone: bool,
+    /// Few enough other copies are open for work.
+    pub may_begin_work: bool,
+}
+
+pub(super) struct OpenCopy {
+    pub hosted: Arc<Hosted>,
+    since: Instant,
+    /// It has been in step, with nothing left to do.
+    is_checked: bool,
+    /// Since when a session or a feed has been seen to hold it.
+    held_since: Option<Instant>,
+}
+
+pub(super) struct LocalCopy {
+    pub stored: Option<EpochRecord>,
+    pub open: Option<OpenCopy>,
+    /// What is reported while it is closed.
+    pub closed: CopyReport,
+    /// A step is under way.
+    pub is_busy: bool,
+    /// When a client last asked for it.
+    pub asked: Option<Instant>,
+    pub is_unfinished: bool,
+    pub has_data: bool,
+    /// Its held entries when it last closed.
+    pub held: usize,
+    pub recounted: SystemTime,
+    /// Why the last step failed, or why it cannot be deleted.
+    pub obstacle: Option<Error>,
+    /// It is no longer needed, but has held entries.
+    pub is_kept: bool,
+    pub has_failed: bool,
+    retry_at: Option<Instant>,
+    backoff: Backoff,
+}
+
+impl LocalCopy {
+    pub fn found(found: Found) -> LocalCopy {
+        let Found { stored, id, term, is_unfinished, has_data, held, recounted } = found;
+        LocalCopy {
+            stored,
+            open: None,
+            closed: CopyReport { id, term, activity: Activity::Closed, ..CopyReport::default() },
+            is_busy: false,
+            asked: None,
+            is_unfinished,
+            has_data,
+            held,
+            recounted: recounted.unwrap_or_else(SystemTime::now),
+            obstacle: None,
+            is_kept: false,
+            has_failed: false,
+            retry_at: None,
+            backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
+        }
+    }
+
+    pub fn stored_placement(&self) -> Option<&Placement> {
+        self.stored.as_ref()?.placement.as_ref()
+    }
+
+    pub fn unrecorded_report(&self) -> CopyReport {
+        let serial = self.stored_placement().map_or(0, |placement| placement.serial);
+        CopyReport { activity: Activity::Unrecorded(serial), ..self.closed }
+    }
+
+    /// What a copy that is not open reports. A purged one is none any more.
+    pub fn closed_report(&self) -> Option<CopyReport> {
+        let activity = match self.stored_placement().map(|placement| placement.existence) {
+            Some(Existence::Purged) if !self.has_data => return None,
+            Some(Existence::Dropped(_) | Existence::Purged) => Activity::Dropped,
+            _ if self.has_failed => Activity::Failed,
+            _ => Activity::Closed,
+        };
+        Some(CopyReport { activity, ..self.closed })
+    }
+
+    pub fn opened(&mut self, hosted: Arc<Hosted>) {
+        let since = Instant::now();
+        self.open = Some(OpenCopy { hosted, since, is_checked: false, held_since: None });
+        self.is_unfinished = true;
+        self.has_data = true;
+    }
+
+    /// Puts off the next attempt, for longer each time.
+    pub fn put_off(&mut self) {
+        self.retry_at = Some(Instant::now() + self.backoff.next_pause());
+    }
+
+    /// Whether it counts against the copies that may be open for work.
+    pub fn is_at_work(&self) -> bool {
+        self.asked.is_none() && self.open.as_ref().map_or(self.is_busy, |open| !open.is_checked)
+    }
+
+    fn may_retry(&self) -> bool {
+        self.retry_at.is_none_or(|at| Instant::now() >= at)
+    }
+
+    fn is_recount_due(&self) -> bool {
+        self.has_data && self.recounted.elapsed().is_ok_and(|since| since >= RECOUNT_EVERY)
+    }
+
+    pub fn next_step(&mut self, around: &Surroundings<'_>) -> Option<Step> {
+        assert!(!self.is_busy, "a copy takes one step at a time");
+        let Surroundings { input, placement, .. } = around;
+        if self.asked.is_some_and(|asked| asked.elapsed() >= around.close_after) {
+            self.asked = None;
+        }
+
+        // Closing is what fences a dropped database, so it does not wait for a disk that cannot store the tombstone.
+        if placement.is_dropped() && self.open.is_some() {
+            return Some(Step::Close { is_finished: false });
+        }
+        if self.has_failed && !self.may_retry() {
+            return None;
+        }
+        let record = EpochRecord { complete: None, trying: None, ..input.record.clone() };
+        if self.stored.as_ref() != Some(&record) && self.may_store() {
+            return Some(Step::Store(Box::new(record)));
+        }
+        match placement.existence {
+            Existence::Purged if self.has_data => Some(Step::Purge),
+            Existence::Purged | Existence::Dropped(_) => None,
+            Existence::Live | Existence::Filling if self.open.is_some() => {
+                self.step_while_open(around)
+            }
+            Existence::Live | Existence::Filling => {
+                self.should_open(around).then(|| Step::Open(Box::new((*placement).clone())))
+            }
+        }
+    }
+
+    /// An open copy goes on serving while its record cannot be stored.
+    fn may_store(&self) -> bool {
+        self.open.is_none() || self.obstacle.is_none() || self.may_retry()
+    }
+
+    fn should_open(&self, around: &Surroundings<'_>) -> bool {
+        let input = around.input;
+        if self.asked.is_some() {
+            return true;
+        }
+        let is_needed = input.record.needs_copy_at(&input.nodes[0].contact.name);
+        if input.is_wanted() && is_needed {
+            return true;
+        }
+        if !self.may_retry() || (self.is_kept && !is_needed) {
+            return false;
+        }
+        // The client that has created it is waiting.
+        let is_new = input.record.complete.is_none() && around.placement.adopted_at.is_none();
+        if is_new && !around.is_alone {
+            return is_needed;
+        }
+        around.may_begin_work
+            && (self.is_unfinished || self.is_recount_due() || self.has_work(around))
+    }
+
+    fn has_work(&self, around: &Surroundings<'_>) -> bool {
+        let input = around.input;
+        let own = &input.nodes[0].contact;
+        // A single node rebuilds its register at each start, and needs no epoch until a client comes.
+        let Some(last) = &input.record.complete else { return !around.is_alone };
+        input.record.trying.is_some()
+            || input.record.is_moving()
+            || has_new_level(input.record)
+            || !last.lists(self.closed.id)
+            || self.closed.term < last.promotion.term
+            || input.better_leader().is_some_and(|node| node.contact == *own)
+    }
+
+    fn step_while_open(&mut self, around: &Surroundings<'_>) -> Option<Step> {
+        let Surroundings { input, lease, .. } = *around;
+        let is_recount_due = self.is_recount_due();
+        let open = self.open.as_mut().expect("it is open");
+        let hosted = open.hosted.clone();
+        // What would stop a node with one database closes this copy. Opening it again is that node's restart.
+        if hosted.failure().is_some() {
+            return Some(Step::Close { is_finished: false });
+        }
+        if is_recount_due {
+            return Some(Step::Recount);
+        }
+
+        // Status and metrics hold a handle, too, but only for a moment.
+        if hosted.database.has_other_handles() {
+            if open.held_since.get_or_insert_with(Instant::now).elapsed() >= lease / 2 {
+                self.asked = Some(Instant::now());
+            }
+        } else {
+            open.held_since = None;
+        }
+
+        let own = hosted.report();
+        let last = input.record.complete.as_ref();
+        let is_confirmed = input.is_confirmed();
+        let is_in_step = input.is_up_to_date(own);
+        let is_needed = input.record.needs_copy_at(&input.nodes[0].contact.name);
+        if input.may_delete(own) && !self.is_kept {
+            return Some(Step::Retire { term: own.term });
+        }
+        let is_settled = input.record.trying.is_none()
+            && !input.record.is_moving()
+            && !has_new_level(input.record)
+            && last.is_some_and(|last| last.lists(own.id))
+            && input.better_leader().is_none();
+        if is_in_step && (is_settled || !is_needed) {
+            open.is_checked = true;
+            self.backoff.reset();
+        }
+
+        let age = open.since.elapsed();
+        let is_loading = is_confirmed && own.activity == Activity::Behind && !own.is_disk_low;
+        let is_advancing =
+            is_loading || own.activity == Activity::Candidate || age < lease * WORK_LEASES;
+        let has_work = !open.is_checked && is_advancing;
+        let is_wanted = self.asked.is_some() || has_work || hosted.has_unfinished_duties();
+        hosted.set_demand(Demand {
+            is_wanted,
+            is_opening: !open.is_checked && age < lease * OPENING_LEASES,
+        });
+        // The others see a report only after a moment, so a copy does not close at once.
+        if is_wanted || input.is_wanted() || age < lease || own.activity == Activity::Candidate {
+            return None;
+        }
+
+        if own.activity == Activity::Leader {
+            return Some(Step::Close { is_finished: open.is_checked });
+        }
+        // The leader closes first, and says where. A follower that stands there has missed nothing.
+        let leader = last.and_then(|last| input.copy_of(&last.leader));
+        if leader.is_some_and(|leader| leader.activity == Activity::Leader) {
+            return None;
+        }
+        let version = hosted.database.position().version;
+        let is_finished = leader
+            .is_some_and(|leader| leader.term == own.term && leader.closed_at == Some(version));
+        Some(Step::Close { is_finished })
+    }
+}
+
+/// Whether an operator has set a level that the last epoch does not have. One copy cannot go beyond `disk`.
+fn has_new_level(record: &EpochRecord) -> bool {
+    let (Some(level), Some(last)) = (&record.acknowledge, &record.complete) else { return false };
+    *level != last.acknowledge && last.members.len() > 1
+}

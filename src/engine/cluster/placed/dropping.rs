@@ -1,0 +1,207 @@
+//! Dropping a database, and bringing it back.
+//!
+//! A drop is one swap of the record, after which no epoch can complete. What is left is to end the last one:
+//!
+//! 1. Enough members close their copies that the leader can acknowledge nothing more: the leader itself, or N − w of N.
+//! 2. Any other member closes its copy, or its evidence of a confirmed leader runs out.
+//!
+//! Only then is the drop answered. Its name is free from the swap on.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::operations::{name_taken, outcome_unknown};
+use super::{DatabaseEntry, Patience, Placed, unknown_database};
+use crate::change::member::Contact;
+use crate::codes;
+use crate::engine::cluster::manager::duty::ElectionInput;
+use crate::engine::cluster::manager::report::Activity;
+use crate::engine::cluster::requests::NodeRequest;
+use crate::engine::database::Database;
+use crate::engine::state::lock;
+use crate::error::{Error, Kind, Result};
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::{Existence, name_in};
+
+/// A copy serves for a lease after it has seen its leader confirmed, by reports that may be a lease old.
+const EVIDENCE_LEASES: u32 = 3;
+
+/// A part of a spanning transaction that waits for its decision.
+#[derive(Serialize, Deserialize)]
+pub(in crate::engine::cluster) struct PreparedPart {
+    participant: String,
+    decider: String,
+}
+
+impl Placed {
+    pub(crate) async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
+        self.prepare_change().await?;
+        let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        self.ensure_no_transaction_depends(&key).await?;
+
+        let now = self.options.template.clock.now();
+        // Half of another database's rows are not worth bringing back.
+        let was_filling = placed.placement().existence == Existence::Filling;
+        let dropped = if was_filling { Existence::Purged } else { Existence::Dropped(now) };
+        let drop = |record: &mut EpochRecord| {
+            let placement = record.placement.as_mut().ok_or_else(|| unknown_database(name))?;
+            if !placement.is_dropped() {
+                placement.existence = dropped;
+            }
+            Ok(())
+        };
+        let record =
+            self.change_record(&key, drop).await.map_err(|error| outcome_unknown(name, error))?;
+        self.wait_until_fenced(&key, &record).await?;
+        self.wait_until_stored(&key).await?;
+
+        // A transaction may have been decided here between the first look and the fence. No other can be from now on.
+        if let Err(error) = self.ensure_no_transaction_depends(&key).await {
+            self.revive(&key).await.map_err(|error| outcome_unknown(name, error))?;
+            return Err(error);
+        }
+        tracing::info!(database = key, "dropped");
+        self.entry_of(&key)
+    }
+
+    async fn wait_until_fenced(&self, key: &str, record: &EpochRecord) -> Result<()> {
+        let Some(last) = &record.complete else { return Ok(()) };
+        let patience = self.effect_patience();
+        let mut fenced_at = None;
+        loop {
+            let nodes = self.manager.presence.nodes();
+            let input = ElectionInput { database: key, record, nodes: &nodes };
+            let has_closed = |member: &Contact| {
+                let Some(node) = input.node(&member.name) else { return false };
+                input.copy_at(node).is_none_or(|copy| {
+                    matches!(copy.activity, Activity::Dropped | Activity::Failed)
+                })
+            };
+            if last.members.iter().all(has_closed) {
+                return Ok(());
+            }
+            if last.is_covered_by(has_closed) {
+                let since = *fenced_at.get_or_insert_with(Instant::now);
+                if since.elapsed() >= self.lease() * EVIDENCE_LEASES {
+                    return Ok(());
+                }
+            }
+            if !patience.pause().await {
+                let open = last.members.iter().filter(|member| !has_closed(member));
+                let names: Vec<&str> = open.map(|member| member.name.as_str()).collect();
+                let message = format!(
+                    "the drop is recorded, but {} may still serve {}",
+                    names.join(", "),
+                    name_in(key)
+                );
+                return Err(Error::new(Kind::Unknown, codes::DROP_PENDING, message)
+                    .hint("they stop as soon as they reach the cluster; use the name again only if they are down"));
+            }
+        }
+    }
+
+    /// The prepared parts in this node's open databases. A database with one stays open.
+    pub(in crate::engine::cluster) async fn prepared_parts(&self) -> Vec<PreparedPart> {
+        let mut parts = Vec::new();
+        for hosted in self.hosted.all() {
+            let database = &hosted.database;
+            // Only a leader knows without reading. While there is none, any copy may have the part.
+            let may_have_one = lock(&database.shared().coordination.prepared_since).is_some()
+                || !hosted.is_serving();
+            if may_have_one && let Ok(Some(row)) = database.blocking(Database::prepared).await {
+                parts.push(PreparedPart { participant: hosted.key().into(), decider: row.decider });
+            }
+        }
+        parts
+    }
+
+    /// A part that is just passing is waited for.
+    async fn ensure_no_transaction_depends(&self, key: &str) -> Result<()> {
+        let patience = Patience::of(self.lease());
+        loop {
+            let nodes = self.manager.presence.nodes();
+            let others = nodes[1..].iter().filter(|node| node.answers);
+            let ask = |contact| {
+                NodeRequest::PreparedParts.send::<Vec<PreparedPart>>(
+                    &self.manager,
+                    contact,
+                    self.lease(),
+                )
+            };
+            let answers = join_all(others.map(|node| ask(&node.contact))).await;
+            let mut parts = self.prepared_parts().await;
+            parts.extend(answers.into_iter().flatten().flatten());
+
+            let Some(part) =
+                parts.iter().find(|part| part.decider == key || part.participant == key)
+            else {
+                return Ok(());
+            };
+            if !patience.pause().await {
+                let (participant, decider) = (name_in(&part.participant), name_in(&part.decider));
+                let message =
+                    format!("{participant} has a prepared transaction, which {decider} decides");
+                return Err(Error::retry(codes::DATABASE_IN_TRANSACTION, message)
+                    .hint("nothing was dropped; try again, and if it lasts see `syncline status` and `syncline end transaction`"));
+            }
+        }
+    }
+
+    /// Brings back the last dropped database of this name, or the one with `id`. If the register has none, it takes over
+    /// this node's copy of that name.
+    pub(crate) async fn undrop(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
+        self.prepare_change().await?;
+        let newest = {
+            let directory = self.manager.directory();
+            let dropped = directory.placed.iter().filter_map(|(key, placed)| {
+                let placement = placed.placement();
+                let Existence::Dropped(at) = placement.existence else { return None };
+                let is_meant =
+                    placement.name == name && id.is_none_or(|id| id == placement.id.to_string());
+                is_meant.then(|| (at, key.clone()))
+            });
+            dropped.max()
+        };
+        let key = match newest {
+            Some((_, key)) => key,
+            None => self.adopt_by_hand(name, id).await?.ok_or_else(|| nothing_to_undrop(name))?,
+        };
+        self.revive(&key).await?;
+        self.wait_until_stored(&key).await?;
+        tracing::info!(database = key, "brought back");
+        self.entry_of(&key)
+    }
+
+    async fn revive(&self, key: &str) -> Result<()> {
+        let name = name_in(key);
+        let patience = self.effect_patience();
+        loop {
+            let (revision, mut record) = self.manager.record(key)?;
+            let placement = record.placement.as_mut().ok_or_else(|| unknown_database(name))?;
+            match placement.existence {
+                Existence::Live | Existence::Filling => return Ok(()),
+                // The swap that purges and this one replace the same revision, so only one of them happens.
+                Existence::Purged => return Err(nothing_to_undrop(name)),
+                Existence::Dropped(_) => placement.existence = Existence::Live,
+            }
+            placement.serial += 1;
+            if self
+                .record_with_name(revision, &record)
+                .await
+                .map_err(|error| outcome_unknown(name, error))?
+            {
+                return Ok(());
+            }
+            if !patience.pause().await {
+                return Err(name_taken(name));
+            }
+        }
+    }
+}
+
+fn nothing_to_undrop(name: &str) -> Error {
+    Error::invalid(codes::DATABASE_UNKNOWN, format!("no dropped database {name:?} is kept"))
+        .hint("`syncline database list --dropped` shows those that are; `database create --from-backup` starts one from its backup")
+}

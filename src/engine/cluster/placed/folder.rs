@@ -1,0 +1,165 @@
+//! The files of a placed copy, in `DATA_DIR/databases/NAME@ID/`.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `record.json` | its record in the register, without the epochs. It was last modified when the rows were last recounted |
+//! | `unfinished` | nothing. It is there from opening the copy until that closes in step with its leader |
+//! | `held` | how many held entries it had when it closed. It is missing if there never were any |
+//! | `NAME.…` | what a database of the configuration has in the data directory |
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use super::PlacedOptions;
+use crate::change::member::{MemberId, term_of};
+use crate::engine::options::PLACED_FOLDER;
+use crate::engine::replica::files::io_failed;
+use crate::engine::state::membership::stored_member;
+use crate::error::Result;
+use crate::protocol::order::grant::EpochRecord;
+use crate::protocol::order::placement::is_key;
+use crate::store::disk::{Disk, NativeDisk};
+
+const RECORD: &str = "record.json";
+const UNFINISHED: &str = "unfinished";
+const HELD: &str = "held";
+
+pub(super) struct Folder(PathBuf);
+
+/// What a folder says without its database being opened.
+#[derive(Default)]
+pub(super) struct Found {
+    /// None if it is missing or cannot be read.
+    pub stored: Option<EpochRecord>,
+    pub id: MemberId,
+    pub term: u64,
+    pub is_unfinished: bool,
+    pub has_data: bool,
+    pub held: usize,
+    pub recounted: Option<SystemTime>,
+}
+
+/// A key that comes from the register or from another node must not name another folder.
+fn is_plain(key: &str) -> bool {
+    is_key(key) && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-@".contains(&byte))
+}
+
+impl Folder {
+    pub fn of(data_dir: &Path, key: &str) -> Option<Folder> {
+        is_plain(key).then(|| Folder(data_dir.join(PLACED_FOLDER).join(key)))
+    }
+
+    pub fn exist_in(data_dir: &Path) -> bool {
+        Folder::all_in(data_dir).is_ok_and(|all| !all.is_empty())
+    }
+
+    pub fn all_in(data_dir: &Path) -> Result<Vec<(String, Folder)>> {
+        let failed = io_failed("the folder of the placed databases cannot be read");
+        let entries = match fs::read_dir(data_dir.join(PLACED_FOLDER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(Vec::new()),
+            entries => entries.map_err(&failed)?,
+        };
+        let mut all = Vec::new();
+        for entry in entries {
+            let key = entry.map_err(&failed)?.file_name().to_string_lossy().into_owned();
+            if let Some(folder) = Folder::of(data_dir, &key) {
+                all.push((key, folder));
+            }
+        }
+        Ok(all)
+    }
+
+    pub fn read(&self, options: &PlacedOptions) -> Found {
+        let record = self.0.join(RECORD);
+        let stored: Option<EpochRecord> =
+            fs::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let placement = stored.as_ref().and_then(|stored| stored.placement.as_ref());
+        let Some(placement) = placement.filter(|placement| self.0.ends_with(placement.key()))
+        else {
+            return Found { has_data: true, ..Found::default() };
+        };
+        let member = stored_member(&options.database_options(placement)).unwrap_or_default();
+        Found {
+            id: member.id,
+            term: term_of(member.record.roster.epoch),
+            is_unfinished: self.0.join(UNFINISHED).exists(),
+            has_data: fs::read_dir(&self.0).is_ok_and(|entries| entries.count() > 1),
+            held: fs::read_to_string(self.0.join(HELD)).map_or(0, |text| text.parse().unwrap_or(1)),
+            recounted: fs::metadata(&record).and_then(|file| file.modified()).ok(),
+            stored,
+        }
+    }
+
+    pub fn store(&self, record: &EpochRecord, recounted: SystemTime) -> Result<()> {
+        let bytes = serde_json::to_vec(record).expect("a record is plain data");
+        let stored = NativeDisk
+            .create_dir_all(&self.0)
+            .and_then(|()| NativeDisk.write_atomic(&self.0.join(RECORD), &bytes));
+        stored.map_err(io_failed("a database's record cannot be stored"))?;
+        self.note_recount(recounted);
+        Ok(())
+    }
+
+    /// If this is lost, the rows are only recounted at another time.
+    pub fn note_recount(&self, at: SystemTime) {
+        let _ = File::open(self.0.join(RECORD)).and_then(|file| file.set_modified(at));
+    }
+
+    /// It needs no sync of its own: the copy syncs its member file in this folder before it takes part in an epoch.
+    pub fn mark_unfinished(&self) -> Result<()> {
+        let created = File::create(self.0.join(UNFINISHED));
+        created.map(drop).map_err(io_failed("a database's folder cannot be written"))
+    }
+
+    pub fn note_held(&self, count: usize) -> io::Result<()> {
+        NativeDisk.write_atomic(&self.0.join(HELD), count.to_string().as_bytes())
+    }
+
+    pub fn mark_finished(&self) {
+        let _ = fs::remove_file(self.0.join(UNFINISHED));
+    }
+
+    /// Deletes all but the record.
+    pub fn delete_data(&self) -> Result<()> {
+        let delete = || -> io::Result<()> {
+            let mut paths = Vec::new();
+            for entry in fs::read_dir(&self.0)? {
+                paths.push(entry?.path());
+            }
+            // The anchor goes first, so that what a crash leaves is not taken for the member that it was.
+            paths.sort_by_key(|path| path.extension().is_none_or(|suffix| suffix != "anchor"));
+            for path in paths.iter().filter(|path| !path.ends_with(RECORD)) {
+                let removed =
+                    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+                // A temporary file may have gone since the listing.
+                if removed.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+                    return removed;
+                }
+            }
+            Ok(())
+        };
+        delete().map_err(io_failed("a database's files cannot be deleted"))
+    }
+
+    pub fn delete(&self) -> Result<()> {
+        self.delete_data()?;
+        fs::remove_dir_all(&self.0).map_err(io_failed("a database's folder cannot be deleted"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_names_no_other_folder() {
+        for key in ["../x@1", "a/b@1", "/etc@1", "..@1", "a\0@1", "a", ""] {
+            assert!(Folder::of(Path::new("data"), key).is_none(), "{key:?}");
+        }
+        let folder = Folder::of(Path::new("data"), "shop-7@00ff").unwrap();
+        assert_eq!(folder.0, Path::new("data/databases/shop-7@00ff"));
+    }
+}

@@ -1,0 +1,208 @@
+//! The list of databases, and of this node's copies.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Patience, Placed, unknown_database};
+use crate::engine::cluster::manager::directory::PlacedRecord;
+use crate::engine::cluster::manager::duty::ElectionInput;
+use crate::engine::cluster::manager::report::Neighbour;
+use crate::engine::cluster::node::Cluster;
+use crate::engine::cluster::status::{describe, problem_of};
+use crate::engine::database::Database;
+use crate::engine::state::lock;
+use crate::error::Result;
+use crate::net::discreet;
+use crate::protocol::order::placement::{Existence, Placement, name_in};
+
+/// A database in `GET /v1/databases`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DatabaseEntry {
+    /// Its name.
+    pub name: String,
+    /// 16 hex digits; none for a database of the configuration.
+    pub id: Option<String>,
+    /// `open`, `closed`, `creating`, `moving`, `unavailable`, `dropped` or `configured`. An idle database is closed.
+    pub state: String,
+    /// The promised number of members.
+    pub copies: usize,
+    /// Where it should be.
+    pub nodes: Vec<String>,
+    /// Where it is.
+    pub members: Vec<String>,
+    /// The node that leads, or that led before it closed.
+    pub leader: Option<String>,
+    /// Whether an operator has chosen its nodes.
+    pub pinned: bool,
+    /// The nodes that an operator wants to lead.
+    pub prefer: Vec<String>,
+    /// What is wrong with it.
+    pub problem: Option<String>,
+    /// When it was dropped, in RFC 3339.
+    pub dropped_at: Option<String>,
+    /// Until when it can be brought back.
+    pub kept_until: Option<String>,
+    /// The place of its backup.
+    pub backup: Option<String>,
+}
+
+pub(crate) struct ListQuery<'a> {
+    pub prefix: &'a str,
+    /// The key after which the page begins.
+    pub after: &'a str,
+    pub limit: usize,
+    pub is_dropped: bool,
+    /// By name.
+    pub may_see: &'a (dyn Fn(&str) -> bool + Sync),
+}
+
+impl Cluster {
+    /// Members, leader and problem of a database of the configuration, if the cluster manages it.
+    pub(crate) fn entry_of_configured(&self, name: &str) -> Option<DatabaseEntry> {
+        self.0.hosted.get(name)?;
+        let (_, record) = self.0.manager.record(name).ok()?;
+        let nodes = self.0.manager.presence.nodes();
+        let described = describe(
+            ElectionInput { database: name, record: &record, nodes: &nodes },
+            &Default::default(),
+        );
+        let members: Vec<String> =
+            described.members.iter().map(|member| member.node.clone()).collect();
+        Some(DatabaseEntry {
+            copies: members.len(),
+            nodes: members.clone(),
+            members,
+            problem: problem_of(&described),
+            leader: described.leader,
+            prefer: record.prefer,
+            ..DatabaseEntry::default()
+        })
+    }
+}
+
+/// This node's copies of the databases that are not dropped.
+#[derive(Default)]
+pub(crate) struct LocalCopies {
+    pub count: usize,
+    pub open: usize,
+    /// The open ones that are neither just opening nor about to close, and so should be well.
+    pub in_use: Vec<Database>,
+    /// The other ones that have held entries: name and number.
+    pub holding: Vec<(String, usize)>,
+}
+
+impl Placed {
+    pub(crate) fn local_copies(&self, may_see: impl Fn(&str) -> bool) -> LocalCopies {
+        let nodes = self.manager.presence.nodes();
+        let mut local = LocalCopies::default();
+        for (key, copy) in lock(&self.copies).iter() {
+            if copy.stored_placement().is_some_and(Placement::is_dropped) || !may_see(name_in(key))
+            {
+                continue;
+            }
+            local.count += 1;
+            local.open += usize::from(copy.open.is_some());
+            let reports = || nodes.iter().filter_map(|node| node.copies.get(key));
+            let is_in_use =
+                || reports().any(|it| it.is_wanted) && !reports().any(|it| it.is_opening);
+            match &copy.open {
+                Some(open) if is_in_use() => local.in_use.push(open.hosted.database.clone()),
+                _ if copy.held > 0 => local.holding.push((name_in(key).into(), copy.held)),
+                _ => {}
+            }
+        }
+        local
+    }
+
+    /// One page, with the key of each entry, in the order of the keys.
+    pub(crate) fn list(&self, query: &ListQuery<'_>) -> Vec<(String, DatabaseEntry)> {
+        let is_listed = |(key, placed): &(&String, &PlacedRecord)| {
+            let placement = placed.placement();
+            key.as_str() > query.after
+                && placement.name.starts_with(query.prefix)
+                && placement.existence != Existence::Purged
+                && placement.is_dropped() == query.is_dropped
+                && (query.may_see)(&placement.name)
+        };
+        let page: Vec<(String, PlacedRecord)> = {
+            let directory = self.manager.directory();
+            let listed = directory.placed.iter().filter(is_listed).take(query.limit);
+            listed.map(|(key, placed)| (key.clone(), placed.clone())).collect()
+        };
+        let nodes = self.manager.presence.nodes();
+        page.into_iter()
+            .map(|(key, placed)| (key.clone(), self.entry(&key, &placed, &nodes)))
+            .collect()
+    }
+
+    /// Makes this node's register current, as far as it can be. A list is of use without the manager, too.
+    pub(crate) async fn refresh(&self) {
+        if self.manager.has_majority() {
+            let _ = self.manager.catch_up().await;
+        }
+        let patience = Patience::of(3 * self.lease());
+        while self.is_alone && self.has_unrecorded_copies() && patience.pause().await {}
+    }
+
+    fn has_unrecorded_copies(&self) -> bool {
+        let directory = self.manager.directory();
+        lock(&self.copies).keys().any(|key| !directory.placed.contains_key(key))
+    }
+
+    pub(crate) async fn entry_named(&self, name: &str) -> Result<DatabaseEntry> {
+        self.refresh().await;
+        let (key, _) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        self.entry_of(&key)
+    }
+
+    pub(super) fn entry_of(&self, key: &str) -> Result<DatabaseEntry> {
+        let placed = self
+            .manager
+            .directory()
+            .placed
+            .get(key)
+            .cloned()
+            .ok_or_else(|| unknown_database(key))?;
+        Ok(self.entry(key, &placed, &self.manager.presence.nodes()))
+    }
+
+    fn entry(&self, key: &str, placed: &PlacedRecord, nodes: &[Neighbour]) -> DatabaseEntry {
+        let placement = placed.placement();
+        let record = &placed.record;
+        let members = record.complete.iter().flat_map(|last| &last.members);
+        let mut entry = DatabaseEntry {
+            name: placement.name.clone(),
+            id: Some(placement.id.to_string()),
+            state: "dropped".into(),
+            copies: placement.copies,
+            nodes: placement.nodes.clone(),
+            members: members.map(|member| member.name.clone()).collect(),
+            pinned: placement.is_pinned,
+            prefer: record.prefer.clone(),
+            backup: self.options.backup_place(placement).map(|place| discreet(&place)),
+            ..DatabaseEntry::default()
+        };
+        if let Existence::Dropped(at) = placement.existence {
+            entry.dropped_at = Some(at.to_string());
+            entry.kept_until = Some((at + self.options.keep_dropped).to_string());
+        }
+        if placement.is_dropped() {
+            return entry;
+        }
+
+        let input = ElectionInput { database: key, record, nodes };
+        let described = describe(input, &Default::default());
+        let is_new = record.complete.is_none() && placement.adopted_at.is_none() && !self.is_alone;
+        let state = match () {
+            () if is_new || placement.existence == Existence::Filling => "creating",
+            () if described.leader.is_none() => "unavailable",
+            () if record.is_moving() => "moving",
+            () if described.closed => "closed",
+            () => "open",
+        };
+        entry.state = state.into();
+        entry.problem = problem_of(&described).filter(|_| state != "creating");
+        entry.leader = described.leader;
+        entry
+    }
+}

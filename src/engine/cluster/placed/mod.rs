@@ -1,0 +1,213 @@
+//! Databases that are created at run time, and *placed* on some of the nodes.
+//!
+//! ```text
+//!  operator, mover ──► placement in the register ──► each node's tender: makes, opens, closes and deletes its copy
+//!                                 └────────────────► the leader's duty: epochs with the placed nodes as members
+//! ```
+//!
+//! An open copy is a member like one of the configuration. A closed one is a folder and a few words of memory, which is
+//! what lets a node have thousands. All copies of a database are open while any node *wants* it, and opening takes a new
+//! epoch, as a restart does. So closing needs no agreement, and can lose nothing.
+//!
+//! # Invariants
+//!
+//! 1. **A database is its id.** Files, messages and backups have the key `NAME@ID`, so a name that is used again meets
+//!    nothing of the earlier database.
+//! 2. **A copy serves clients only while a leader of its epoch is confirmed.** A drop waits until that has ended
+//!    everywhere, so not even a node that was away serves the old rows.
+//! 3. **A copy without a record is neither served nor deleted.** A drop is a record that stays.
+//! 4. **A copy is deleted only** when its database is purged; or when no epoch counts on it, it has followed the
+//!    current leader, and it holds nothing.
+//! 5. **Each copy stores its record**, from which a register that was lost is rebuilt.
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `handle` | starts a manager of its own for a single node, when that is first needed |
+//! | `folder` | a copy's files |
+//! | `copy`, `tender` | what is next for one copy; the loop that does it |
+//! | `locate` | from a client's name to an open copy, here or at another node |
+//! | `operations`, `dropping`, `fill` | create, move and prefer; drop and undrop; starting from other rows |
+//! | `mover`, `adopt` | carries out `manager::plan`; rebuilds the register from copies |
+//! | `listing` | what operators see |
+//!
+//! Left out: presets other than one leader with followers, and reads of the last copy while there is no leader.
+
+mod adopt;
+mod copy;
+mod dropping;
+mod fill;
+mod folder;
+mod handle;
+mod listing;
+mod locate;
+mod mover;
+mod operations;
+mod tender;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+
+use super::hosted::HostedSet;
+use super::manager::Manager;
+use crate::backup::Place;
+use crate::codes;
+use crate::engine::options::{BackingPlace, DatabaseOptions, FormatUpgrade};
+use crate::error::{Error, Result};
+use crate::protocol::acknowledge::Level;
+use crate::protocol::order::placement::{Placement, name_in};
+use copy::LocalCopy;
+use folder::Folder;
+pub(crate) use handle::PlacedHandle;
+pub use listing::DatabaseEntry;
+pub(crate) use listing::{ListQuery, LocalCopies};
+pub(crate) use operations::CreateRequest;
+
+/// Creations that may be under way at one node.
+const MAX_CREATIONS: usize = 64;
+
+/// What a node's configuration says about placed databases.
+#[derive(Clone)]
+pub(crate) struct PlacedOptions {
+    /// What each is opened with. Its backup's place is the parent of theirs.
+    pub template: DatabaseOptions,
+    pub copies: usize,
+    pub close_after: Duration,
+    /// Beyond so many copies that clients have asked for here, those asked for longest ago close sooner.
+    pub keep_open: usize,
+    pub keep_dropped: Duration,
+    pub replace_after: Duration,
+    /// How many the cluster may have.
+    pub limit: usize,
+    pub zone: String,
+    pub takes_copies: bool,
+}
+
+impl PlacedOptions {
+    /// The defaults of the configuration.
+    pub fn around(template: DatabaseOptions) -> PlacedOptions {
+        PlacedOptions {
+            template: DatabaseOptions { acknowledge: Level::Quorum, ..template },
+            copies: 3,
+            close_after: Duration::from_secs(60),
+            keep_open: 200,
+            keep_dropped: Duration::from_secs(24 * 3600),
+            replace_after: Duration::from_secs(600),
+            limit: 10_000,
+            zone: String::new(),
+            takes_copies: true,
+        }
+    }
+
+    fn backup_place(&self, placement: &Placement) -> Option<String> {
+        let parent = &self.template.backup.as_ref()?.to;
+        // In a bucket's URL, `@` would mean credentials.
+        Some(Place::below(parent, &format!("{}.{}", placement.name, placement.id)))
+    }
+
+    fn database_options(&self, placement: &Placement) -> DatabaseOptions {
+        let mut options = self.template.clone();
+        options.name.clone_from(&placement.name);
+        options.placed_id = Some(placement.id.0);
+        options.backing = BackingPlace::File(options.data_file("db"));
+        // No older node can have a copy.
+        options.format_upgrade = FormatUpgrade::Now;
+        if let (Some(backup), Some(place)) = (&mut options.backup, self.backup_place(placement)) {
+            backup.to = place;
+            backup.restore_if_empty = false;
+        }
+        options
+    }
+}
+
+/// One node's part in the placed databases of its cluster.
+pub(crate) struct Placed {
+    manager: Arc<Manager>,
+    hosted: Arc<HostedSet>,
+    options: PlacedOptions,
+    /// The node is in no cluster. Its register is in memory, and is rebuilt from its copies at each start.
+    is_alone: bool,
+    /// By key. Never held while waiting for storage.
+    copies: Mutex<BTreeMap<String, LocalCopy>>,
+    /// The keys that the tender has to look at.
+    due: Mutex<BTreeSet<String>>,
+    has_due: Notify,
+    creations: Semaphore,
+    started: Instant,
+}
+
+impl Placed {
+    /// Reads which copies this node has, and opens none. Blocks on storage.
+    pub(super) fn load(
+        manager: Arc<Manager>,
+        hosted: Arc<HostedSet>,
+        options: PlacedOptions,
+        is_alone: bool,
+    ) -> Result<Placed> {
+        let mut copies = BTreeMap::new();
+        for (key, folder) in Folder::all_in(&options.template.data_dir)? {
+            let copy = LocalCopy::found(folder.read(&options));
+            // Before the first heartbeat, or the others would take this copy for lost.
+            manager.presence.report(&key, Some(copy.unrecorded_report()));
+            copies.insert(key, copy);
+        }
+        Ok(Placed {
+            manager,
+            hosted,
+            options,
+            is_alone,
+            copies: Mutex::new(copies),
+            due: Mutex::default(),
+            has_due: Notify::new(),
+            creations: Semaphore::new(MAX_CREATIONS),
+            started: Instant::now(),
+        })
+    }
+
+    pub(super) fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+        tasks.spawn(self.clone().tend());
+        tasks.spawn(self.clone().keep_moving());
+        tasks.spawn(self.clone().keep_adopting());
+    }
+
+    fn lease(&self) -> Duration {
+        self.manager.channels.lease
+    }
+
+    fn own_name(&self) -> &str {
+        &self.manager.contact.name
+    }
+}
+
+/// Waits for something that usually takes milliseconds, and sometimes a failover.
+struct Patience {
+    began: Instant,
+    within: Duration,
+}
+
+impl Patience {
+    fn of(within: Duration) -> Patience {
+        Patience { began: Instant::now(), within }
+    }
+
+    /// False once the time is over.
+    async fn pause(&self) -> bool {
+        let waited = self.began.elapsed();
+        if waited >= self.within {
+            return false;
+        }
+        tokio::time::sleep(
+            (waited / 16).clamp(Duration::from_millis(1), Duration::from_millis(50)),
+        )
+        .await;
+        true
+    }
+}
+
+fn unknown_database(name: &str) -> Error {
+    Error::invalid(codes::DATABASE_UNKNOWN, format!("there is no database {:?}", name_in(name)))
+        .hint("`syncline database list` shows those that exist, and with --dropped those that can be brought back")
+}

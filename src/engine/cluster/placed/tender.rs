@@ -1,0 +1,352 @@
+//! One loop for all placed copies of a node. It looks at a copy when its record or a report on it has changed, at the open
+//! ones once a lease, and at all of them now and then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::task::{JoinSet, spawn_blocking};
+
+use super::Placed;
+use super::copy::{LocalCopy, Step, Surroundings};
+use super::folder::{Folder, Found};
+use crate::background::{StopSignal, expect_databases};
+use crate::codes;
+use crate::engine::cluster::hosted::{Demand, Hosted};
+use crate::engine::cluster::idle;
+use crate::engine::cluster::manager::duty::ElectionInput;
+use crate::engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
+use crate::engine::state::lock;
+use crate::error::{Error, Result};
+use crate::wire_error::WireError;
+
+/// Steps that run at the same time, each on a thread. Those for a waiting client do not count.
+const MAX_STEPS: usize = 8;
+/// Copies that this node has open for work of its own.
+const MAX_AT_WORK: usize = 8;
+const LEASES_PER_SWEEP: u32 = 10;
+/// How long a copy that closes waits for its backup to store the last commits.
+const BACKUP_WAIT: Duration = Duration::from_secs(1);
+
+/// The loop's own state.
+#[derive(Default)]
+struct Tender {
+    /// The revision of the directory's changes that it has seen.
+    seen: Option<u64>,
+    steps: JoinSet<()>,
+    /// How long a request keeps a copy open at present.
+    close_after: Duration,
+    /// The copies that are open, or take a step.
+    active: BTreeSet<String>,
+    /// The copies that have work, and wait for others to finish theirs.
+    waiting: BTreeSet<String>,
+}
+
+impl Placed {
+    pub(super) fn make_due(&self, key: &str) {
+        lock(&self.due).insert(key.into());
+        self.has_due.notify_one();
+    }
+
+    /// Runs as long as the node.
+    pub(super) async fn tend(self: Arc<Self>) {
+        let mut register = self.manager.register.clone();
+        let mut news = self.manager.presence.watch_news();
+        let mut tick = tokio::time::interval(self.lease());
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = 0;
+        let mut tender = Tender { close_after: self.options.close_after, ..Tender::default() };
+        loop {
+            let mut due = BTreeSet::new();
+            tokio::select! {
+                _ = tick.tick() => {
+                    due.clone_from(&tender.active);
+                    tender.close_after = self.close_after(&tender.active);
+                    if ticks % LEASES_PER_SWEEP == 0 {
+                        due.extend(lock(&self.copies).keys().cloned());
+                    }
+                    ticks += 1;
+                }
+                Ok(()) = register.changed() => {}
+                Ok(()) = news.changed() => {}
+                () = self.has_due.notified() => {}
+                Some(_) = tender.steps.join_next() => {}
+            }
+            self.turn(&mut tender, due);
+        }
+    }
+
+    fn turn(self: &Arc<Self>, tender: &mut Tender, mut due: BTreeSet<String>) {
+        due.append(&mut lock(&self.due));
+        due.append(&mut self.manager.presence.take_news());
+        let directory = self.manager.directory();
+        match tender.seen.and_then(|seen| directory.changes.since(seen)) {
+            Some(changed) => due.extend(changed.cloned()),
+            None => due.extend(directory.placed.keys().cloned()),
+        }
+        tender.seen = Some(directory.changes.revision());
+        drop(directory);
+
+        let nodes = self.manager.presence.nodes();
+        while tender.steps.try_join_next().is_some() {}
+        let mut room = MAX_AT_WORK.saturating_sub(self.count_at_work(tender));
+        for key in due {
+            self.look_at(tender, key, &nodes, &mut room);
+        }
+        while room > 0
+            && tender.steps.len() < MAX_STEPS
+            && let Some(key) = tender.waiting.pop_first()
+        {
+            self.look_at(tender, key, &nodes, &mut room);
+        }
+    }
+
+    /// Shorter than configured while clients ask for more copies than are kept open. One in use never closes.
+    fn close_after(&self, active: &BTreeSet<String>) -> Duration {
+        let copies = lock(&self.copies);
+        let asked = active.iter().filter_map(|key| copies.get(key)?.asked);
+        let mut ages: Vec<Duration> = asked.map(|asked| asked.elapsed()).collect();
+        ages.sort_unstable();
+        let first_too_many = ages.get(self.options.keep_open).copied().unwrap_or(Duration::MAX);
+        first_too_many.max(2 * self.lease()).min(self.options.close_after)
+    }
+
+    fn count_at_work(&self, tender: &Tender) -> usize {
+        let copies = lock(&self.copies);
+        tender.active.iter().filter_map(|key| copies.get(key)).filter(|it| it.is_at_work()).count()
+    }
+
+    fn look_at(
+        self: &Arc<Self>,
+        tender: &mut Tender,
+        key: String,
+        nodes: &[Neighbour],
+        room: &mut usize,
+    ) {
+        let placed = self.manager.directory().placed.get(&key).cloned();
+        let mut copies = lock(&self.copies);
+        if !copies.contains_key(&key) {
+            tender.active.remove(&key);
+            let placement = placed.as_ref().map(|placed| placed.placement());
+            if !placement.is_some_and(|it| it.has(self.own_name()) && !it.is_dropped()) {
+                return;
+            }
+            copies.insert(key.clone(), LocalCopy::found(Found::default()));
+        }
+        let copy = copies.get_mut(&key).expect("it is there");
+        if copy.is_busy {
+            return;
+        }
+
+        let stored = copy.stored_placement();
+        let placed =
+            placed.filter(|it| stored.is_none_or(|stored| it.placement().supersedes(stored)));
+        let mut is_work = false;
+        let step = match &placed {
+            None => copy.open.as_ref().map(|_| Step::Close { is_finished: false }),
+            Some(placed) => {
+                let mut around = Surroundings {
+                    input: ElectionInput { database: &key, record: &placed.record, nodes },
+                    placement: placed.placement(),
+                    lease: self.lease(),
+                    close_after: tender.close_after,
+                    is_alone: self.is_alone,
+                    may_begin_work: false,
+                };
+                copy.next_step(&around).or_else(|| {
+                    is_work = copy.open.is_none();
+                    around.may_begin_work = true;
+                    is_work.then(|| copy.next_step(&around)).flatten()
+                })
+            }
+        };
+
+        let presence = &self.manager.presence;
+        match (&copy.open, &placed) {
+            (Some(open), _) => drop(open.hosted.publish(presence)),
+            (None, None) => presence.report(&key, Some(copy.unrecorded_report())),
+            (None, Some(_)) => presence.report(&key, copy.closed_report()),
+        }
+        if copy.open.is_none() {
+            tender.active.remove(&key);
+        }
+
+        let Some(step) = step else { return };
+        let is_awaited = matches!(step, Step::Store(_) | Step::Open(_))
+            && !is_work
+            && (copy.asked.is_some() || copy.stored.is_none() || matches!(step, Step::Open(_)));
+        if is_work && *room == 0 {
+            tender.waiting.insert(key);
+            return;
+        }
+        if !is_awaited && tender.steps.len() >= MAX_STEPS {
+            // The end of a step begins the next turn.
+            lock(&self.due).insert(key);
+            return;
+        }
+        *room -= usize::from(is_work);
+        copy.is_busy = true;
+        tender.active.insert(key.clone());
+        let this = self.clone();
+        tender.steps.spawn_blocking(move || this.take_step(&key, step));
+    }
+
+    /// Blocks on storage.
+    fn take_step(&self, key: &str, step: Step) {
+        let taken = self.folder(key).and_then(|folder| match step {
+            Step::Store(record) => {
+                let recounted = self.with_copy(key, |copy| copy.recounted);
+                folder.store(&record, recounted)?;
+                self.with_copy(key, |copy| copy.stored = Some(*record));
+                Ok(())
+            }
+            Step::Open(placement) => {
+                folder.mark_unfinished()?;
+                expect_databases(lock(&self.copies).len());
+                let demand = Demand { is_wanted: true, is_opening: true };
+                let hosted = self.hosted.open(self.options.database_options(&placement), demand)?;
+                self.with_copy(key, |copy| copy.opened(hosted));
+                Ok(())
+            }
+            Step::Recount => {
+                self.recount(key, &folder);
+                Ok(())
+            }
+            Step::Close { is_finished } => self.close(key, &folder, is_finished).map(drop),
+            Step::Retire { term } => self.retire(key, &folder, term),
+            Step::Purge => {
+                folder.delete_data()?;
+                self.with_copy(key, |copy| copy.has_data = false);
+                tracing::info!(database = key, "deleted the files of a dropped database");
+                Ok(())
+            }
+        });
+
+        if let Some(copy) = lock(&self.copies).get_mut(key) {
+            copy.is_busy = false;
+            copy.has_failed = taken.is_err() && copy.open.is_none();
+            match taken {
+                Ok(()) if copy.is_kept => {}
+                Ok(()) => copy.obstacle = None,
+                Err(error) => {
+                    tracing::warn!(database = key, %error, "a placed copy has failed; trying again later");
+                    copy.obstacle = Some(error);
+                    copy.put_off();
+                }
+            }
+        }
+        self.make_due(key);
+    }
+
+    fn folder(&self, key: &str) -> Result<Folder> {
+        Folder::of(&self.options.template.data_dir, key).ok_or_else(|| {
+            Error::invalid(
+                codes::DATABASE_NAME_INVALID,
+                format!("{key:?} cannot be a folder's name"),
+            )
+        })
+    }
+
+    fn with_copy<T>(&self, key: &str, work: impl FnOnce(&mut LocalCopy) -> T) -> T {
+        work(lock(&self.copies).get_mut(key).expect("only a copy's own step removes it"))
+    }
+
+    fn open_copy(&self, key: &str) -> Arc<Hosted> {
+        self.with_copy(key, |copy| {
+            copy.open.as_ref().expect("the step is for an open copy").hosted.clone()
+        })
+    }
+
+    fn recount(&self, key: &str, folder: &Folder) {
+        idle::recount(&self.open_copy(key).database, &StopSignal::default());
+        let now = SystemTime::now();
+        folder.note_recount(now);
+        self.with_copy(key, |copy| copy.recounted = now);
+    }
+
+    /// Returns the copy's last report. Fails, after closing it, if the copy had failed.
+    fn close(&self, key: &str, folder: &Folder, is_finished: bool) -> Result<CopyReport> {
+        let hosted = self.open_copy(key);
+        self.with_copy(key, |copy| copy.open = None);
+        hosted.database.finish_backup(Instant::now() + BACKUP_WAIT);
+        // A closed copy must go on saying that it holds something.
+        let known = self.with_copy(key, |copy| copy.held);
+        let held = hosted.database.held_commits().map_or(known, |held| held.len());
+        let is_finished = is_finished && (held == known || folder.note_held(held).is_ok());
+        self.hosted.close(&hosted);
+        if is_finished {
+            folder.mark_finished();
+        }
+        let last = hosted.report();
+        self.with_copy(key, |copy| {
+            copy.closed = CopyReport {
+                id: last.id,
+                term: last.term,
+                promised: last.promised,
+                activity: Activity::Closed,
+                closed_at: Some(hosted.database.position().version),
+                ..CopyReport::default()
+            };
+            copy.held = held;
+            copy.is_unfinished = !is_finished;
+            if !is_finished {
+                copy.put_off();
+            }
+        });
+        hosted.failure().map_or(Ok(last), Err)
+    }
+
+    fn retire(&self, key: &str, folder: &Folder, term: u64) -> Result<()> {
+        let held = self.open_copy(key).database.held_commits()?.len();
+        if held > 0 {
+            let message = format!("its copy is no longer needed, but has {held} held entries");
+            let obstacle = Error::diverged(codes::COPY_KEPT, message).hint(
+                "replay or discard them there with `syncline held --database`; then the copy is deleted",
+            );
+            self.with_copy(key, |copy| {
+                copy.is_kept = true;
+                copy.obstacle = Some(obstacle);
+            });
+            return Ok(());
+        }
+        // A candidate may have sealed it since the decision, for an epoch that this node has yet to learn of.
+        let last = self.close(key, folder, false)?;
+        if last.term.max(last.promised) != term {
+            return Ok(());
+        }
+        folder.delete()?;
+        lock(&self.copies).remove(key);
+        self.manager.presence.report(key, None);
+        tracing::info!(database = key, "deleted a copy that has moved to other nodes");
+        Ok(())
+    }
+
+    /// An operator may have dealt with the last entry that kept a copy from being deleted.
+    pub(crate) fn held_has_changed(&self, key: &str) {
+        if let Some(copy) = lock(&self.copies).get_mut(key) {
+            copy.is_kept = false;
+        }
+        self.make_due(key);
+    }
+
+    /// Why copies cannot be opened or deleted, by key.
+    pub(in crate::engine::cluster) fn obstacles(&self) -> BTreeMap<String, WireError> {
+        let copies = lock(&self.copies);
+        let obstacles = copies
+            .iter()
+            .filter_map(|(key, copy)| Some((key.clone(), copy.obstacle.as_ref()?.into())));
+        obstacles.collect()
+    }
+
+    /// Call it after the tender has stopped.
+    pub(in crate::engine::cluster) async fn close_all(self: Arc<Self>) {
+        let close = move || {
+            let deadline = Instant::now() + 5 * BACKUP_WAIT;
+            for hosted in self.hosted.placed() {
+                hosted.database.finish_backup(deadline);
+                self.hosted.close(&hosted);
+            }
+        };
+        let _ = spawn_blocking(close).await;
+    }
+}

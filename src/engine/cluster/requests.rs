@@ -1,0 +1,78 @@
+//! What one node of a cluster asks another, apart from the manager's and the databases' own messages.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::manager::{MANAGER, Manager, call_json, changes_voters, from_json};
+use crate::change::Timestamp;
+use crate::change::member::Contact;
+use crate::error::Result;
+use crate::wire_error::WireError;
+
+/// The node's address on a channel. No database can have this name.
+pub(super) const NODE: &str = "/node";
+
+/// What a new database gets its rows from.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum FillSource {
+    /// By name.
+    Database(String),
+    /// As the leader sees that place. Without a time, the newest moment.
+    Backup { place: String, at: Option<Timestamp> },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum NodeRequest {
+    Inspect,
+    Promote { database: String, accept_loss: bool },
+    PreparedParts,
+    Fill { key: String, source: FillSource },
+}
+
+impl NodeRequest {
+    pub async fn send<T: DeserializeOwned>(
+        self,
+        manager: &Manager,
+        to: &Contact,
+        within: Duration,
+    ) -> Result<T> {
+        call_json(&manager.channels, (&to.url, NODE), &self, within).await
+    }
+}
+
+/// A call on a channel that does what an operator's command does.
+pub(crate) enum ClusterCommand {
+    ChangeVoters,
+    Promote { database: String },
+}
+
+impl ClusterCommand {
+    pub fn of(recipient: &str, request: &[u8]) -> Option<ClusterCommand> {
+        match recipient {
+            MANAGER if changes_voters(request) => Some(ClusterCommand::ChangeVoters),
+            NODE => match from_json(request).ok()? {
+                NodeRequest::Promote { database, .. } => Some(ClusterCommand::Promote { database }),
+                NodeRequest::Inspect | NodeRequest::PreparedParts | NodeRequest::Fill { .. } => {
+                    None
+                }
+            },
+            _ => None,
+        }
+    }
+}
+
+/// What changes too often for a beat.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct CopyDetail {
+    pub version: u64,
+    /// Why it cannot begin an epoch.
+    pub obstacle: Option<WireError>,
+    /// Why a placed copy cannot be opened or deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trouble: Option<WireError>,
+}
+
+pub(super) type CopyDetails = BTreeMap<String, CopyDetail>;

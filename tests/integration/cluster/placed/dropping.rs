@@ -1,0 +1,74 @@
+use serde_json::{Value as Json, json};
+
+use super::assert_refused;
+use crate::support::client::run_on;
+use crate::support::tenants::{admin, folders_of, has_rows_of};
+use crate::support::voters::Voters;
+use crate::support::{retry, wait_until};
+
+#[test]
+fn a_node_that_was_away_never_serves_the_rows_of_a_dropped_database() {
+    let mut voters = Voters::configured(&[""; 4]).with_faults().started_empty();
+    voters.create(0, "shop", &[0, 1, 2]);
+    voters.write_to(0, "shop", "INSERT INTO t VALUES (1)");
+    let away = voters.group.nodes[0].listen;
+
+    // The leader is alive, and its clients still reach it.
+    voters.cut(|from, to| from == 0 || to == 0);
+    voters
+        .wait_entry(1, "shop", |entry| entry.leader.as_ref().is_some_and(|leader| leader != "n0"));
+    voters.manage(1, "DELETE", "shop", Json::Null).unwrap();
+    assert_refused(run_on(away, "shop", "SELECT n FROM t", &[]), "WRITER_UNAVAILABLE");
+    voters.create(1, "shop", &[1, 2, 3]);
+    voters.write_to(1, "shop", "INSERT INTO t VALUES (2)");
+
+    voters.kill(0);
+    voters.start(0);
+    assert!(run_on(away, "shop", "SELECT n FROM t", &[]).is_err());
+    voters.cut(|_, _| false);
+    assert_eq!(retry("it serves", || run_on(away, "shop", "SELECT n FROM t", &[])).numbers(), [2]);
+    assert!(has_rows_of(&voters.group.nodes[0], "shop"), "the dropped one is kept");
+}
+
+#[test]
+fn the_files_go_after_keep_dropped_also_at_a_node_that_was_down() {
+    let mut voters = Voters::for_tenants(3, "lease = '1s'\n[template]\nkeep_dropped = '1s'\n");
+    voters.create(0, "shop", &[]);
+    voters.kill(2);
+    retry("it is dropped", || voters.manage(0, "DELETE", "shop", Json::Null));
+    wait_until("the files are gone", || {
+        (0..2).all(|i| !has_rows_of(&voters.group.nodes[i], "shop"))
+    });
+    assert_refused(voters.manage(0, "POST", "shop/undrop", Json::Null), "DATABASE_UNKNOWN");
+
+    assert!(has_rows_of(&voters.group.nodes[2], "shop"));
+    voters.start(2);
+    wait_until("its files are gone, too", || !has_rows_of(&voters.group.nodes[2], "shop"));
+    assert_eq!(folders_of(&voters.group.nodes[2], "shop").len(), 1, "the tombstone stays");
+    assert_refused(
+        run_on(voters.group.nodes[2].listen, "shop", "SELECT 1", &[]),
+        "DATABASE_UNKNOWN",
+    );
+}
+
+#[test]
+fn of_two_creations_of_one_name_one_succeeds() {
+    let voters = Voters::for_tenants(3, "");
+    voters.create(0, "first", &[]);
+    for name in ["a", "b", "c", "d"] {
+        let path = format!("/v1/databases/{name}");
+        let results: Vec<_> = std::thread::scope(|scope| {
+            let addresses = voters.group.nodes.iter().map(|node| node.admin);
+            let path = &path;
+            let threads: Vec<_> = addresses
+                .map(|node| scope.spawn(move || admin(node, "PUT", path, &json!({}))))
+                .collect();
+            threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+        });
+        let refused = results
+            .iter()
+            .filter(|it| it.as_ref().is_err_and(|why| why.contains("DATABASE_EXISTS")));
+        assert_eq!(refused.count(), 2, "{results:?}");
+    }
+    assert_eq!(voters.settled(0).placed.databases, 5);
+}

@@ -1,0 +1,117 @@
+use std::collections::BTreeSet;
+
+use serde_json::{Value as Json, json};
+use syncline::engine::ClusterStatus;
+
+use super::BRIEF;
+use crate::support::client::run_on;
+use crate::support::tenants::{admin, folders_of, index_of};
+use crate::support::voters::Voters;
+use crate::support::{retry, wait_until};
+
+fn names(count: usize) -> Vec<String> {
+    (0..count).map(|n| format!("tenant_{n}")).collect()
+}
+
+fn create_all(voters: &Voters, names: &[String]) {
+    for (n, name) in names.iter().enumerate() {
+        voters.create(0, name, &[]);
+        voters.write_to(0, name, &format!("INSERT INTO t VALUES ({n})"));
+    }
+}
+
+fn assert_rows(voters: &Voters, i: usize, names: &[String]) {
+    for (n, name) in names.iter().enumerate() {
+        assert_eq!(voters.rows_of(i, name), [n as u64]);
+    }
+}
+
+#[test]
+fn six_nodes_have_five_voters_and_spread_each_database_over_the_zones() {
+    let mut voters = Voters::configured(&[BRIEF; 6]);
+    for i in voters.all().rev() {
+        voters.environment = vec![("SYNCLINE__NODE__ZONE", format!("z{}", i / 2))];
+        voters.start(i);
+    }
+    let count_voters =
+        |status: &ClusterStatus| status.nodes.iter().filter(|node| node.voter).count();
+    voters.wait(5, "five vote", |status| status.problems.is_empty() && count_voters(status) == 5);
+    let names = names(6);
+    create_all(&voters, &names);
+    for name in &names {
+        let members = voters.wait_entry(5, name, |_| true).members;
+        assert_eq!(members.iter().map(|node| index_of(node) / 2).collect::<BTreeSet<_>>().len(), 3);
+    }
+    assert!(voters.settled(5).nodes.iter().all(|node| node.placed == 3));
+    assert_rows(&voters, 5, &names);
+}
+
+#[test]
+fn a_new_node_gets_its_share_and_a_dead_one_is_replaced() {
+    let rest = format!("replace_after = '6s'\n{BRIEF}");
+    let mut voters = Voters::for_tenants(3, &rest);
+    let names = names(8);
+    create_all(&voters, &names);
+
+    let new = voters.join(0, &rest);
+    voters.wait(0, "it has its share", |status| {
+        status.nodes.get(new).is_some_and(|node| node.placed >= 5 && node.leads > 0)
+    });
+    voters.settled(0);
+    wait_until("the copies that have moved are deleted", || {
+        names.iter().all(|name| {
+            voters.group.nodes.iter().flat_map(|node| folders_of(node, name)).count() == 3
+        })
+    });
+
+    voters.kill(1);
+    for name in &names {
+        voters.wait_entry(0, name, |entry| entry.members == ["n0", "n2", "n3"]);
+    }
+    // Two of the three first nodes are gone now, so the new one has what is needed.
+    voters.kill(0);
+    voters.start(1);
+    assert_rows(&voters, new, &names);
+}
+
+#[test]
+fn a_copy_that_has_moved_away_is_kept_while_it_holds_something() {
+    let voters = Voters::configured(&[BRIEF; 4]).with_faults().started_empty();
+    voters.create(0, "shop", &[0, 1, 2]);
+    voters.cut(|from, to| from == 0 || to == 0);
+    let alone = ["Syncline-Timeout: 200ms"];
+    let unknown = run_on(
+        voters.group.nodes[0].listen,
+        "shop",
+        "INSERT INTO t (rowid, n) VALUES (100, 1)",
+        &alone,
+    )
+    .unwrap_err();
+    assert!(unknown.contains("UNKNOWN"), "{unknown}");
+    voters.write_to(1, "shop", "INSERT INTO t VALUES (2)");
+    voters.cut(|_, _| false);
+
+    let status = || admin(voters.group.nodes[0].admin, "GET", "/v1/status", &Json::Null).unwrap();
+    wait_until("the closed copy says what it holds", || {
+        status()["placed"]["holding"] == json!([{"name": "shop", "held": 1}])
+    });
+    assert!(voters.cli(0, "status URL").1.contains("shop: 1 held"));
+
+    retry("it moves", || voters.manage(1, "POST", "shop/move", json!({"to": ["n1", "n2", "n3"]})));
+    voters.wait_problem(1, "has 1 held entries");
+    let held = voters.operate(0, "held list URL --database shop --json");
+    let id = &serde_json::from_str::<Json>(&held).unwrap()["id"];
+    voters.operate(0, &format!("held replay URL {id} --database shop"));
+    wait_until("the copy is deleted", || folders_of(&voters.group.nodes[0], "shop").is_empty());
+    assert_eq!(voters.rows_of(0, "shop").len(), 2);
+}
+
+#[test]
+fn a_creation_does_without_a_node_that_has_just_failed() {
+    let mut voters = Voters::for_tenants(4, BRIEF);
+    // These three have a copy more, so the next database is placed on the fourth.
+    voters.create(0, "first", &[0, 1, 2]);
+    voters.kill(3);
+    let entry = voters.manage(0, "PUT", "second", Json::Null).unwrap();
+    assert_eq!(entry.members, ["n0", "n1", "n2"]);
+}

@@ -1,0 +1,103 @@
+use std::fs;
+
+use serde_json::{Value as Json, json};
+
+use super::{BRIEF, assert_refused};
+use crate::support::client::run_on;
+use crate::support::process::Node;
+use crate::support::program::exit_and_text;
+use crate::support::tenants::{admin, has_rows_of};
+use crate::support::voters::Voters;
+
+fn reset(voters: &mut Voters, i: usize) {
+    voters.kill(i);
+    let config = voters.group.nodes[i].folder().join("syncline.toml");
+    let (exit, printed) = exit_and_text(&["cluster", "reset", "-c", config.to_str().unwrap()]);
+    assert_eq!(exit, 0, "{printed}");
+}
+
+#[test]
+fn an_idle_database_closes_and_opens_without_its_last_leader() {
+    let mut voters = Voters::for_tenants(3, BRIEF);
+    voters.create(0, "shop", &[0, 1, 2]);
+    voters.write_to(0, "shop", "INSERT INTO t VALUES (1)");
+    voters.wait_entry(1, "shop", |entry| entry.state == "closed");
+    voters.kill(0);
+    voters.write_to(1, "shop", "INSERT INTO t VALUES (2)");
+
+    voters.all().for_each(|i| voters.kill(i));
+    [0, 2].into_iter().for_each(|i| voters.start(i));
+    assert_eq!(voters.rows_of(0, "shop"), [1, 2]);
+}
+
+#[test]
+fn a_cluster_that_is_formed_anew_finds_every_database_and_no_dropped_one() {
+    let mut voters = Voters::for_tenants(4, "");
+    voters.create(0, "kept", &[1, 2, 3]);
+    voters.create(0, "gone", &[0, 1, 2]);
+    voters.create(0, "again", &[0, 1, 2]);
+    voters.write_to(0, "again", "INSERT INTO t VALUES (1)");
+    voters.kill(2);
+    voters.write_to(0, "kept", "INSERT INTO t VALUES (1)");
+    for name in ["gone", "again"] {
+        voters.manage(0, "DELETE", name, Json::Null).unwrap();
+    }
+    voters.create(0, "again", &[0, 1, 3]);
+
+    voters.all().for_each(|i| reset(&mut voters, i));
+    let voters = voters.started_empty();
+    assert_eq!(voters.rows_of(2, "kept"), [1]);
+    assert_eq!(voters.rows_of(2, "again"), [0; 0]);
+    assert_refused(
+        run_on(voters.group.nodes[2].listen, "gone", "SELECT 1", &[]),
+        "DATABASE_UNKNOWN",
+    );
+    voters.manage(3, "POST", "gone/undrop", Json::Null).unwrap();
+    assert_eq!(voters.rows_of(2, "gone"), [0; 0]);
+}
+
+#[test]
+fn a_node_with_a_new_disk_gets_its_copies_back() {
+    let mut voters = Voters::for_tenants(3, BRIEF);
+    voters.create(0, "shop", &[0, 1, 2]);
+    voters.write_to(0, "shop", "INSERT INTO t VALUES (1)");
+    voters.kill(0);
+    fs::remove_dir_all(voters.group.nodes[0].folder().join("databases")).unwrap();
+    voters.take_files(0);
+    voters.start(0);
+    voters.settled(0);
+    voters.wait_entry(0, "shop", |entry| {
+        entry.state == "closed" && has_rows_of(&voters.group.nodes[0], "shop")
+    });
+    voters.kill(1);
+    assert_eq!(voters.rows_of(0, "shop"), [1]);
+}
+
+#[test]
+fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut single = Node::new(dir.path(), "n0", "");
+    single.start();
+    single.wait_ready();
+    admin(single.admin, "PUT", "/v1/databases/stray", &json!({})).unwrap();
+    run_on(single.listen, "stray", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
+    single.kill();
+    single.start();
+    single.wait_ready();
+    assert_eq!(run_on(single.listen, "stray", "SELECT n FROM t", &[]).unwrap().numbers(), [7]);
+    single.stop();
+
+    let mut voters = Voters::for_tenants(3, "");
+    voters.create(0, "shop", &[1, 2]);
+    voters.kill(0);
+    fs::rename(single.folder().join("databases"), voters.group.nodes[0].folder().join("databases"))
+        .unwrap();
+    voters.start(0);
+    voters.wait_problem(1, "neither served nor deleted");
+    assert!(run_on(voters.group.nodes[0].listen, "stray", "SELECT 1", &[]).is_err());
+    voters.manage(0, "POST", "stray/undrop", Json::Null).unwrap();
+    voters.manage(0, "POST", "stray/move", json!({"copies": 3})).unwrap();
+    voters.wait_entry(1, "stray", |entry| entry.members.len() == 3);
+    voters.kill(0);
+    assert_eq!(voters.rows_of(1, "stray"), [7]);
+}
