@@ -76,7 +76,7 @@ fn wait_backed_up(node: &Node) -> Result<()> {
 }
 
 /// The bytes of the files below `folder` whose paths are wanted.
-fn bytes_below(folder: &Path, is_wanted: fn(&str) -> bool) -> Result<u64> {
+pub fn bytes_below(folder: &Path, is_wanted: fn(&str) -> bool) -> Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();

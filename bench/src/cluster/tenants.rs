@@ -1,13 +1,13 @@
 //! Databases that are created at run time, with three copies each and every default.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::backup::bytes_below;
 use crate::node::{Node, exchange, free_address, get, wait_until};
 use crate::table::{Row, count, median};
 use crate::{Result, Settings};
@@ -211,13 +211,6 @@ pub fn thousands(settings: &Settings, tenants: usize) -> Result<()> {
     )
 }
 
-fn bytes_in(path: &Path) -> std::io::Result<u64> {
-    if !path.is_dir() {
-        return Ok(path.metadata()?.len());
-    }
-    path.read_dir()?.map(|entry| bytes_in(&entry?.path())).sum()
-}
-
 /// The mean processor seconds and MiB of placed databases of a node, under a load that does not depend on their number.
 fn cost_of_a_node(settings: &Settings, nodes: usize) -> Result<[f64; 2]> {
     const TENANTS: usize = 60;
@@ -233,8 +226,9 @@ fn cost_of_a_node(settings: &Settings, nodes: usize) -> Result<[f64; 2]> {
         fleet.write(turn / TENANTS + turn, turn % TENANTS, INSERT)
     };
     let used: f64 = fleet.processor_time(|| in_parallel(0..writes, paced))?.iter().sum();
-    let folders = (0..nodes).map(|i| bytes_in(&fleet.dir.path().join(format!("{i}/databases"))));
-    let stored = folders.sum::<std::io::Result<u64>>()? as f64 / f64::from(1 << 20);
+    let folders =
+        (0..nodes).map(|i| bytes_below(&fleet.dir.path().join(format!("{i}/databases")), |_| true));
+    let stored = folders.sum::<Result<u64>>()? as f64 / f64::from(1 << 20);
     Ok([used / nodes as f64, stored / nodes as f64])
 }
 

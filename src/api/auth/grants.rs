@@ -22,6 +22,7 @@ use std::fmt;
 
 use crate::api::names::check_name;
 use crate::engine::Rights;
+use crate::protocol::order::placement::name_in;
 
 /// A set of scopes; what one includes is in the set, too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -149,7 +150,7 @@ impl Grants {
 
     /// The scopes on `database`. Nodes address a placed database as `NAME@ID`, which counts as `NAME`.
     pub fn on(&self, database: &str) -> Scopes {
-        let name = database.split_once('@').map_or(database, |(name, _id)| name);
+        let name = name_in(database);
         let matching = self.databases.iter().filter(|(pattern, _)| covers(pattern, name));
         matching.fold(self.everywhere, |all, (_, scopes)| all.or(*scopes))
     }

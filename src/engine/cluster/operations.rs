@@ -10,10 +10,11 @@ use tokio::task::spawn_blocking;
 use super::manager::directory::ClusterSettings;
 use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
-use super::manager::{MANAGER, call_json, check_reachable, from_json, to_json, unknown_node};
+use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
 use super::node::Cluster;
 use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::change::Position;
+use crate::change::member::Contact;
 use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
@@ -97,8 +98,8 @@ impl Cluster {
         Ok(self.0.placed.key_of(database).await?.unwrap_or_else(|| database.into()))
     }
 
-    pub(super) async fn details_at(&self, url: &str) -> Result<CopyDetails> {
-        call_json(&self.0.manager.channels, (url, NODE), &NodeRequest::Inspect, self.lease()).await
+    pub(super) async fn details_at(&self, node: &Contact) -> Result<CopyDetails> {
+        NodeRequest::Inspect.send(&self.0.manager, node, self.lease()).await
     }
 
     /// Makes `node`, or else this one, the leader of `database`. Writes wait meanwhile.
@@ -127,14 +128,7 @@ impl Cluster {
             return self.promote_here(database, accept_loss).await;
         }
         let request = NodeRequest::Promote { database: database.into(), accept_loss };
-        match call_json::<Result<String, WireError>>(
-            &manager.channels,
-            (&voter.url, NODE),
-            &request,
-            PROMOTE_TIMEOUT,
-        )
-        .await?
-        {
+        match request.send::<Result<String, WireError>>(manager, voter, PROMOTE_TIMEOUT).await? {
             Ok(position) => position.parse(),
             Err(error) => Err(promotion_failed(name, error)),
         }

@@ -156,7 +156,8 @@ impl Cluster {
             .map(|node| node.contact.clone())
             .collect();
         let ask = |contact: Contact| async move {
-            Some((contact.name, self.details_at(&contact.url).await.ok()?))
+            let details = self.details_at(&contact).await.ok()?;
+            Some((contact.name, details))
         };
         let mut details: DetailsByNode =
             join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();

@@ -107,6 +107,11 @@ impl EpochRecord {
         is_placed || members.any(|member| member.name == node)
     }
 
+    /// Whether it is a placed database that was just created: it has had no epoch, and was not rebuilt from copies.
+    pub fn is_new(&self) -> bool {
+        self.complete.is_none() && self.placement.as_ref().is_some_and(|it| it.adopted_at.is_none())
+    }
+
     /// Whether the last epoch has other members than the placement asks for.
     pub fn is_moving(&self) -> bool {
         match (&self.placement, &self.complete) {

@@ -203,8 +203,7 @@ impl LocalCopy {
             return false;
         }
         // The client that has created it is waiting.
-        let is_new = input.record.complete.is_none() && around.placement.adopted_at.is_none();
-        if is_new && !around.is_alone {
+        if input.record.is_new() && !around.is_alone {
             return is_needed;
         }
         around.may_begin_work

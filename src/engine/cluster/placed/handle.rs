@@ -4,7 +4,7 @@
 //! register in memory. The records that the copies store are what lasts.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -18,7 +18,6 @@ use crate::engine::cluster::node::{Cluster, ClusterOptions, MANAGER_FILE};
 use crate::engine::coordination::spanning::{Location, PlacedFinder};
 use crate::engine::database::Database;
 use crate::engine::options::DatabaseOptions;
-use crate::engine::state::lock;
 use crate::error::{Error, Result};
 
 const LEASE_ALONE: Duration = Duration::from_secs(1);
@@ -30,7 +29,7 @@ pub(crate) struct PlacedHandle {
     /// Set for a single node.
     alone: Option<Arc<PlacedOptions>>,
     /// A single node's databases of the configuration, from which one may be copied.
-    configured: Arc<Mutex<Vec<Database>>>,
+    configured: Arc<[Database]>,
 }
 
 impl PlacedHandle {
@@ -46,7 +45,7 @@ impl PlacedHandle {
         let has_copies = Folder::exist_in(&options.template.data_dir);
         let handle = PlacedHandle {
             alone: Some(Arc::new(options)),
-            configured: Arc::new(Mutex::new(configured.to_vec())),
+            configured: configured.into(),
             ..PlacedHandle::default()
         };
         if has_copies {
@@ -97,7 +96,7 @@ impl PlacedHandle {
                 peers,
             };
             let cluster = Cluster::start_with(own, options.clone(), true).await?;
-            cluster.know_configured(&lock(&self.configured));
+            cluster.know_configured(&self.configured);
             Ok(cluster)
         };
         Ok(self.cluster.get_or_try_init(start).await?.placed())

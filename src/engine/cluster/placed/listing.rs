@@ -192,7 +192,7 @@ impl Placed {
 
         let input = ElectionInput { database: key, record, nodes };
         let described = describe(input, &Default::default());
-        let is_new = record.complete.is_none() && placement.adopted_at.is_none() && !self.is_alone;
+        let is_new = record.is_new() && !self.is_alone;
         let state = match () {
             () if is_new || placement.existence == Existence::Filling => "creating",
             () if described.leader.is_none() => "unavailable",

@@ -116,6 +116,13 @@ impl Placed {
         sites
     }
 
+    fn planner(&self) -> Planner {
+        // `sites` locks the directory, too.
+        let sites = self.sites();
+        let directory = self.manager.directory();
+        Planner::new(sites, directory.live().map(|(_, it)| &it.placement().nodes[..]))
+    }
+
     fn check_copies(&self, name: &str, copies: usize, level: Option<&str>) -> Result<()> {
         if !(1..=MAX_COPIES).contains(&copies) {
             let message = format!("a database cannot have {copies} copies");
@@ -175,11 +182,7 @@ impl Placed {
             self.check_nodes(&request.to, request.copies, &[])?;
             return Ok(request.to.clone());
         }
-        let sites = self.sites();
-        let directory = self.manager.directory();
-        let planner =
-            Planner::new(sites, directory.live().map(|(_, it)| &it.placement().nodes[..]));
-        let nodes = planner.place(id, copies);
+        let nodes = self.planner().place(id, copies);
         if nodes.len() < copies {
             let message =
                 format!("{copies} copies need as many nodes, and {} can take one", nodes.len());
@@ -447,11 +450,7 @@ impl Placed {
         self.check_copies(name, wanted, placed.record.acknowledge.as_deref())?;
         let mut nodes = to.clone();
         if to.is_empty() {
-            nodes = Planner::new(
-                self.sites(),
-                self.manager.directory().live().map(|(_, it)| &it.placement().nodes[..]),
-            )
-            .resize(present, wanted);
+            nodes = self.planner().resize(present, wanted);
             if nodes.len() < wanted {
                 let message =
                     format!("{wanted} copies need as many nodes, and {} can have one", nodes.len());

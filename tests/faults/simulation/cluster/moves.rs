@@ -3,7 +3,6 @@
 //! Each node decides by the library's `manager::duty`, from reports and a register of any age. A node deletes its copy by
 //! the library's rule, too. `SYNCLINE_SEED=N` replays one run.
 
-use std::panic::catch_unwind;
 use std::time::Duration;
 
 use syncline::acknowledge::Level;
@@ -14,10 +13,10 @@ use syncline::manager::report::{Activity, CopyReport, Neighbour};
 use syncline::order::grant::EpochRecord;
 use syncline::order::placement::{Existence, Placement};
 
-use super::schedule::{WORK, step};
+use super::schedule::{WORK, check_seeds, step};
 use super::world::{Twin, World};
 use crate::simulation::network::address_of;
-use crate::support::{Random, seed_asked_for, sized};
+use crate::support::{Random, sized};
 
 const NODES: usize = 5;
 const COPIES: usize = 3;
@@ -329,21 +328,8 @@ fn checked_run(seed: u64, has_stores: bool) -> [bool; 3] {
 
 #[test]
 fn moves_lose_no_write_keep_the_promised_copies_and_end() {
-    if let Some(seed) = seed_asked_for() {
-        return println!("{:?}", checked_run(seed, true));
-    }
     let (runs, stores_every) = sized((40, 20), (400, 20), (50_000, 99));
-    let mut reached = [0; 3];
-    for seed in 0..runs {
-        let run = catch_unwind(|| checked_run(seed, seed % stores_every == 0));
-        let run = run.unwrap_or_else(|_| panic!("replay with SYNCLINE_SEED={seed}"));
-        reached.iter_mut().zip(run).for_each(|(count, has)| *count += u64::from(has));
-    }
-    println!("of {runs} runs: {reached:?}");
-    assert!(
-        reached.iter().all(|count| *count > runs / 5),
-        "the runs reach too little: {reached:?}"
-    );
+    check_seeds(runs, stores_every, checked_run);
 }
 
 /// Each search begins at a seed that is known to catch its flaw.

@@ -121,13 +121,16 @@ fn checked_run(seed: u64, has_stores: bool) -> [bool; 6] {
     reached
 }
 
-#[test]
-fn acknowledged_writes_survive_changes_of_leader_members_and_w() {
+/// Checks so many runs, or the one in `SYNCLINE_SEED`. More than a fifth must reach each thing that `checked_run` reports.
+pub fn check_seeds<const N: usize>(
+    runs: u64,
+    stores_every: u64,
+    checked_run: fn(u64, bool) -> [bool; N],
+) {
     if let Some(seed) = seed_asked_for() {
         return println!("{:?}", checked_run(seed, true));
     }
-    let (runs, stores_every) = sized((200, 20), (2_000, 10), (200_000, 99));
-    let mut reached = [0; 6];
+    let mut reached = [0; N];
     for seed in 0..runs {
         let run = catch_unwind(|| checked_run(seed, seed % stores_every == 0));
         let run = run.unwrap_or_else(|_| panic!("replay with SYNCLINE_SEED={seed}"));
@@ -138,6 +141,12 @@ fn acknowledged_writes_survive_changes_of_leader_members_and_w() {
         reached.iter().all(|count| *count > runs / 5),
         "the runs reach too little: {reached:?}"
     );
+}
+
+#[test]
+fn acknowledged_writes_survive_changes_of_leader_members_and_w() {
+    let (runs, stores_every) = sized((200, 20), (2_000, 10), (200_000, 99));
+    check_seeds(runs, stores_every, checked_run);
 }
 
 /// Each search begins at a seed that is known to catch its twin.
