@@ -6,11 +6,16 @@ use super::value::Value;
 /// Stays empty. In a database that has it, hidden rowids are replicated: that is format 2.
 pub(crate) const ROWIDS_TABLE: &str = "syncline_rowids";
 
+/// The objects of a mirror's source that the copies lack, or have in a plainer form: `type`, `name`, `tbl_name`, `sql`
+/// and `reason`.
+pub(crate) const MIRROR_SCHEMA_TABLE: &str = "syncline_mirror_schema";
+
 /// Replicated like the user's tables, but hidden from the catalogue, and read-only for clients.
-pub(crate) const SYSTEM_TABLES: [&str; 13] = [
+pub(crate) const SYSTEM_TABLES: [&str; 14] = [
     "syncline_decisions",
     "syncline_discarded",
     "syncline_locks",
+    MIRROR_SCHEMA_TABLE,
     "syncline_origin",
     "syncline_outbox",
     "syncline_prepared",

@@ -62,6 +62,7 @@ mod database;
 mod follow;
 mod inspect;
 mod leader;
+mod mirror;
 mod options;
 mod read;
 mod readers;
@@ -101,9 +102,10 @@ pub use database::verify::VerifyMode;
 pub use database::{Database, Keep};
 pub use inspect::status::{PreparedTransaction, Status};
 pub use leader::status::{FollowerStatus, ReplicationStatus};
+pub use mirror::status::{InexactObject, MirrorStatus};
 pub use options::{
-    BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, OnRestore,
-    OnTimeout, Replication, Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
+    BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,
+    OnRestore, OnTimeout, Replication, Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::READ_FILES;

@@ -15,6 +15,7 @@ use crate::queue::{Broker, Topic, TopicKind};
 use crate::store::ServerPlace;
 use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::ResultQuota;
+use crate::sync::MaxDelete;
 
 /// In the data directory: the folders of the databases that were created at run time.
 pub(crate) const PLACED_FOLDER: &str = "databases";
@@ -165,6 +166,36 @@ pub struct Replication {
     pub trusted_nodes: Vec<String>,
     /// The preset `writers`: the queue carries the transactions of all writers instead.
     pub writers: Option<WritersOptions>,
+    /// The preset `mirror`: while this node leads, its commits come from an application's file. Needs `own_disk`.
+    pub mirror: Option<MirrorOptions>,
+}
+
+/// The mirror of a SQLite file that another process writes.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MirrorOptions {
+    /// The file, which must be in WAL mode. Nothing else in this process may open it.
+    pub source: PathBuf,
+    /// The tables to leave out.
+    pub exclude: Vec<String>,
+    /// The least time between two rounds.
+    pub every: Duration,
+    /// How long the file stays open after the last other process has closed it.
+    pub linger: Duration,
+    /// How much of all rows the first round after opening the file may delete without an operator's decision.
+    pub max_delete: MaxDelete,
+}
+
+impl MirrorOptions {
+    /// The mirror of all tables of `source`, with every default.
+    pub fn of(source: impl Into<PathBuf>) -> Self {
+        MirrorOptions {
+            source: source.into(),
+            exclude: Vec::new(),
+            every: Duration::from_millis(10),
+            linger: Duration::from_secs(1),
+            max_delete: MaxDelete::Percent(20.0),
+        }
+    }
 }
 
 /// One of many writers.

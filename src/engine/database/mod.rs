@@ -62,6 +62,8 @@ pub enum Keep {
     Backing,
     /// The history of the other node, among nodes with disks of their own.
     Peer,
+    /// What the application's file has now, at a mirror.
+    Source,
 }
 
 /// The threads of a writer.

@@ -10,6 +10,7 @@ use crate::engine::coordination::locks::Lock;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, STUCK_AFTER, Verdict};
 use crate::engine::leader::status::ReplicationStatus;
+use crate::engine::mirror::status::MirrorStatus;
 use crate::engine::options::Role;
 use crate::engine::relay::status::QueueStatus;
 use crate::engine::state::health::State;
@@ -79,6 +80,8 @@ pub struct Status {
     pub writers: Option<WritersStatus>,
     /// Its continuous backup, if this node leads.
     pub backup: Option<BackupStatus>,
+    /// Set if this node leads, and mirrors an application's file.
+    pub mirror: Option<MirrorStatus>,
     /// The locks that are held.
     pub locks: Vec<Lock>,
     /// The spanning transaction that waits for its decision.
@@ -166,6 +169,7 @@ impl Database {
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
             backup: self.backup_status(),
+            mirror: None,
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared,
         }

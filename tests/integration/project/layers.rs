@@ -268,7 +268,7 @@ const ENGINE: &[&[&str]] = &[
     &["read", "write", "follow"],
     &["database"],
     &["readers", "leader", "coordination"],
-    &["relay", "writers"],
+    &["relay", "writers", "mirror"],
     &["backup"],
     &["roles", "inspect"],
     &["cluster"],

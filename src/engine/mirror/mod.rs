@@ -1,0 +1,3 @@
+//! The preset `mirror`.
+
+pub(super) mod status;
