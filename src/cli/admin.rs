@@ -196,15 +196,15 @@ fn other_node(asked: &str, to: &str) -> Failure {
 
 /// Decides a restore, or a conflict with the history of another node.
 pub fn resolve(arguments: &ResolveArgs) -> Outcome {
-    let keep = match arguments.keep {
-        RestoreSide::Node => "node",
-        RestoreSide::Backing => "backing",
-        RestoreSide::Peer => "peer",
+    let (keep, next) = match arguments.keep {
+        RestoreSide::Node => ("node", "writing"),
+        RestoreSide::Backing => ("backing", "writing"),
+        RestoreSide::Peer => ("peer", "following"),
+        RestoreSide::Source => ("source", "mirroring"),
     };
     block_on(async {
         let (client, database, _) = connect(&arguments.target).await?;
         let position = client.resolve(&database, keep).await?;
-        let next = if arguments.keep == RestoreSide::Peer { "following" } else { "writing" };
         print_line(format_args!(
             "{database}: kept the {keep}'s side; {next} goes on from {position}"
         ))?;

@@ -62,6 +62,9 @@ pub struct ServeArgs {
     /// Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`.
     #[arg(long, value_name = "URL")]
     pub follow: Option<String>,
+    /// Mirrors this SQLite file, which an application goes on writing. With `--follow`: once this node is promoted.
+    #[arg(long, value_name = "FILE")]
+    pub mirror: Option<String>,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
@@ -294,6 +297,8 @@ pub enum RestoreSide {
     Backing,
     /// The history of the other node, which `status` names.
     Peer,
+    /// At a mirror: what the application's file has now.
+    Source,
 }
 
 #[derive(Debug, Args)]

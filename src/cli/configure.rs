@@ -47,6 +47,7 @@ fn summary(config: &Config) -> String {
 pub fn role_name(db: &Database) -> &'static str {
     match (db.replication().own_disk, db.role) {
         _ if db.managed => "member",
+        (true, Role::Writer) if db.mirror.is_some() => "mirror",
         (true, Role::Writer) => "leader",
         (true, Role::Reader) => "follower",
         (false, role) => role.as_str(),

@@ -74,6 +74,7 @@ fn flags(arguments: &ServeArgs) -> Vec<Flag> {
         ("--admin-listen", keys::ADMIN_LISTEN, arguments.admin_listen.clone()),
         ("--peer-listen", keys::PEER_LISTEN, arguments.peer_listen.clone()),
         ("--follow", keys::FOLLOW, arguments.follow.clone()),
+        ("--mirror", keys::MIRROR_SOURCE, arguments.mirror.clone()),
     ]
     .into_iter()
     .filter_map(|(flag, key, value)| Some(Flag { flag, key, value: value? }))

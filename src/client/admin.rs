@@ -10,8 +10,8 @@ use serde_json::json;
 use super::databases::encode;
 use super::{Client, Result, TablePosition};
 use crate::engine::{
-    BackupStatus, ClusterStatus, Grade, Lock, PreparedTransaction, QueueStatus, ReplicationStatus,
-    Verdict, WritersStatus,
+    BackupStatus, ClusterStatus, Grade, Lock, MirrorStatus, PreparedTransaction, QueueStatus,
+    ReplicationStatus, Verdict, WritersStatus,
 };
 
 /// `GET /v1/status`.
@@ -124,6 +124,8 @@ pub struct DatabaseStatus {
     pub writers_digest: Option<String>,
     /// Its continuous backup, if this node leads.
     pub backup: Option<BackupStatus>,
+    /// Set if this node leads, and mirrors an application's file.
+    pub mirror: Option<MirrorStatus>,
     /// The locks that are held.
     #[serde(default)]
     pub locks: Vec<Lock>,

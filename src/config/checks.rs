@@ -3,7 +3,7 @@
 use super::raw::{Origin, RawConfig};
 use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
-use super::{cluster, keys};
+use super::{cluster, keys, mirror};
 use crate::api::RESERVED;
 use crate::codes;
 use crate::engine::{Role, Ship, WorkingCopy};
@@ -97,10 +97,7 @@ fn policy_of(written: &RawConfig, name: &str) -> Vec<Error> {
     if !conflicts.is_empty() {
         return conflicts;
     }
-    let mut found: Vec<Error> = order_by_source(written, &key("order"))
-        .into_iter()
-        .chain(merge_without_writers(written, name))
-        .collect();
+    let mut found: Vec<Error> = merge_without_writers(written, name).into_iter().collect();
     if written.text(&key("role")) == Some("follower")
         && written.text(&key("preset")) == Some("readers")
     {
@@ -137,19 +134,6 @@ fn ineffective_keys(written: &RawConfig) -> impl Iterator<Item = Error> {
     })
 }
 
-fn order_by_source(written: &RawConfig, key: &str) -> Option<Error> {
-    let origin = &written.get(key).filter(|_| written.text(key) == Some("source"))?.origin;
-    Some(
-        Error::invalid(
-            codes::CONFIG_NOT_YET,
-            format!(
-                "{key} = \"source\" ({origin}): a node cannot take its order from another database"
-            ),
-        )
-        .hint("leave order out; `syncline sync --follow` keeps one database in step with another"),
-    )
-}
-
 /// What only the preset `writers` has.
 fn merge_without_writers(written: &RawConfig, name: &str) -> Option<Error> {
     let path = |key: &str| key.replace('*', name);
@@ -181,6 +165,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
     let mut found = check_exposed_addresses(config);
     found.extend(same_address(config));
     found.extend(cluster::check(config));
+    found.extend(mirror::check(config));
     found.extend(missing_advertise(config));
     found.extend(two_defaults(config));
     for (i, database) in config.databases.iter().enumerate() {

@@ -171,10 +171,11 @@ declare_keys! {
     } with { backup: read.node_backup() }
 
     fn database(read) -> Database {
-        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`."),
+        [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay", "mirror"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`; with `mirror.source` it is `mirror`."),
         [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`. In a cluster the manager decides it."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
         [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
+        [.copy_file COPY_FILE] key("databases.*.copy_file", Path, None, "Keeps this node's copy under this name, with mode 0640, for programs that read it with their own SQLite. Default: a file in `data_dir`, whose name changes at a rebuild."),
         [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
         [.default DEFAULT] key("databases.*.default", Bool, None, "Whether it is the one at the root of `listen`. Default: true for an only database."),
         [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: which write comes first?"),
@@ -206,6 +207,11 @@ declare_keys! {
         [MERGE_TOGETHER] key("databases.*.merge.together", List, None, "Under `writers`: columns that win or lose as one, as `TABLE.COLUMN,COLUMN`. `TABLE.*` is the whole row."),
         [SCHEMA_WRITER] key("databases.*.merge.schema_writer", Text, None, "Under `writers`: the only writer that may change the schema. Default: each may."),
         [WRITER_NAME] key("databases.*.merge.name", Text, None, "Under `writers`: this writer's name, which its followers share. Default: the `node.name` of its first leader."),
+        [MIRROR_SOURCE] key("databases.*.mirror.source", Path, None, "The application's SQLite file, which must be in WAL mode: `sqlite:PATH` or `PATH`. A follower leaves it alone until it is promoted."),
+        [MIRROR_EXCLUDE] key("databases.*.mirror.exclude", List, Some(""), "The tables to leave out."),
+        [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The least time between two rounds. The application's transactions between them become one commit."),
+        [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request."),
+        [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If the first round after opening the file would delete more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
         [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
@@ -219,6 +225,7 @@ declare_keys! {
         [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup."),
     } with {
         backup: read.get(BACKUP_TO),
+        mirror: read.get(MIRROR_SOURCE),
         name: read.database.into(),
         writers: (read.written.text(&PRESET.replace('*', read.database)) == Some("writers")).then(|| read.get(MERGE)),
         own_disk: read.get::<String>(PRESET) != "readers",

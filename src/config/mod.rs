@@ -15,6 +15,7 @@
 mod checks;
 mod cluster;
 pub mod keys;
+mod mirror;
 mod raw;
 mod resolved;
 mod sections;

@@ -244,9 +244,12 @@ impl RawConfig {
         let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
         let folder = file.parent().unwrap_or(&file);
         for (key, setting) in &mut self.settings {
-            if let Raw::Text(path) = &mut setting.raw
-                && is_path(key, path)
-            {
+            let Raw::Text(path) = &mut setting.raw else { continue };
+            if key.ends_with(".mirror.source") {
+                if let Some(source) = source_path(path) {
+                    *path = format!("sqlite:{}", folder.join(source).display());
+                }
+            } else if is_path(key, path) {
                 *path = folder.join(&path).display().to_string();
             }
         }
@@ -330,6 +333,12 @@ impl RawConfig {
             }
         }
     }
+}
+
+/// The file that `sqlite:PATH` or `PATH` names; none for the URL of a server.
+pub(super) fn source_path(text: &str) -> Option<&str> {
+    let plain = Some(text).filter(|text| !text.contains("://"));
+    text.strip_prefix("sqlite:").or(plain).filter(|path| !path.is_empty())
 }
 
 fn is_path(key: &str, value: &str) -> bool {

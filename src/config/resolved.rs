@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::raw::{Origin, Raw, RawConfig};
 use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Template, Tls};
 use super::typed::SettingReader;
-use super::{keys, units};
+use super::{keys, mirror, units};
 use crate::api::Jwt;
 use crate::backup::Place;
 use crate::engine::{ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship};
@@ -111,11 +111,13 @@ impl Database {
             heartbeat: self.heartbeat,
             trusted_nodes: origins(&self.trusted_nodes),
             writers: self.writers.clone(),
+            mirror: self.mirror.clone(),
             push_to: origins(&self.push_to),
             on_timeout: self.on_timeout,
             returns_to_readers: self.names_preset && !self.own_disk && self.role == Role::Writer,
             inherit_acknowledge: self.inherit_acknowledge
                 && self.own_disk
+                && self.mirror.is_none()
                 && self.role == Role::Reader,
         }
     }
@@ -130,6 +132,7 @@ impl Database {
             role: self.role,
             backing: self.backing.clone(),
             working_copy: self.working_copy,
+            copy_file: self.copy_file.clone(),
             writer: self.writer.clone(),
             acknowledge: self.acknowledge,
             flush_every: self.flush_every,
@@ -159,6 +162,7 @@ impl Database {
 pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
     let names = written.databases().to_vec();
     for name in &names {
+        mirror::fill_defaults(written, name);
         fill_writers_defaults(written, name);
         fill_leader_defaults(written, name, host);
         fill_backup_defaults(written, name);
@@ -179,6 +183,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         if let Some(default) = key.default.filter(|_| {
             key.path != keys::MERGE_DEFAULT
                 && !key.path.starts_with("databases.*.backup.")
+                && !mirror::SETTINGS.contains(&key.path)
                 && (!key.path.starts_with("cluster.") || written.has_cluster())
         }) {
             written.set_default(path, default.into());
@@ -268,8 +273,10 @@ fn fill_leader_defaults(written: &mut RawConfig, name: &str, host: &str) {
         written.set_default(path(keys::ACKNOWLEDGE), "disk".into());
         written.set_default(path(keys::READER_EXPIRY), "30d".into());
     }
-    if matches!(written.text(&path(keys::PRESET)), Some("leader" | "quorum" | "relay" | "writers"))
-    {
+    if matches!(
+        written.text(&path(keys::PRESET)),
+        Some("leader" | "quorum" | "relay" | "writers" | "mirror")
+    ) {
         written.set_default(path(keys::SHIP), "stream".into());
         written.set_default(path(keys::ACKNOWLEDGE), "followers(1)".into());
         written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));

@@ -187,6 +187,8 @@ pub struct Database {
     pub backing: BackingPlace,
     /// Where the copy that serves SQL lives.
     pub working_copy: WorkingCopy,
+    /// The fixed name of that copy, if configured.
+    pub copy_file: Option<PathBuf>,
     /// Where a reader forwards writes, if configured.
     pub writer: Option<String>,
     /// When a write is acknowledged.
@@ -235,6 +237,8 @@ pub struct Database {
     pub trusted_nodes: Vec<String>,
     /// `[merge]`, under the preset `writers`.
     pub writers: Option<engine::WritersOptions>,
+    /// `[mirror]`, if it names a source.
+    pub mirror: Option<engine::MirrorOptions>,
     /// When format 2 begins.
     pub format_upgrade: engine::FormatUpgrade,
     /// How interactive write transactions share the writer.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::keys::{self, Kind};
-use super::raw::{Raw, RawConfig, Setting};
+use super::raw::{Raw, RawConfig, Setting, source_path};
 use super::sections::Address;
 use super::server::server_place_from;
 use super::units;
@@ -14,8 +14,8 @@ use crate::backup::Place;
 use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{
-    BackingPlace, BackupOptions, FormatUpgrade, FullMode, OnRestore, OnTimeout, Role, Ship,
-    TransactionMode, WorkingCopy, WritersOptions,
+    BackingPlace, BackupOptions, FormatUpgrade, FullMode, MirrorOptions, OnRestore, OnTimeout,
+    Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
 };
 use crate::error::Error;
 use crate::net::discreet;
@@ -24,6 +24,7 @@ use crate::protocol::acknowledge::Level;
 use crate::protocol::merge::{Rule, Rules};
 use crate::queue::{self, Broker};
 use crate::store::sqlite::Evaluator;
+use crate::sync::MaxDelete;
 
 /// Reads typed values. It records an invalid value as a problem and continues with the default.
 pub(super) struct SettingReader<'a> {
@@ -150,6 +151,41 @@ impl FromSetting for Option<BackupOptions> {
         let keep_for = read.get(keys::BACKUP_KEEP_FOR);
         let restore_if_empty = read.get::<String>(keys::BACKUP_RESTORE) == "if-empty";
         Some(BackupOptions { to, every, keep_for, key_file, restore_if_empty })
+    }
+}
+
+impl FromSetting for Option<MirrorOptions> {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        let setting = read.written.get(key)?;
+        let text = read.written.text(key).unwrap_or_default();
+        if is_postgres(text) {
+            let message =
+                format!("{key} ({}): a PostgreSQL source is not supported", setting.origin);
+            let hint = "name a SQLite file; `syncline sync --follow` keeps a database in step with PostgreSQL";
+            read.problems.push(Error::invalid(codes::CONFIG_NOT_YET, message).hint(hint));
+            return None;
+        }
+        let Some(source) = source_path(text) else {
+            read.problems.push(bad_value(key, declared(key), setting, "write \"sqlite:PATH\""));
+            return None;
+        };
+        Some(MirrorOptions {
+            source: source.into(),
+            exclude: read.get(keys::MIRROR_EXCLUDE),
+            every: read.get(keys::MIRROR_EVERY),
+            linger: read.get(keys::MIRROR_LINGER),
+            max_delete: read.get(keys::MIRROR_MAX_DELETE),
+        })
+    }
+}
+
+impl FromSetting for MaxDelete {
+    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
+        read.value(key, "write a share such as \"20%\", or a number of rows", |raw| match raw {
+            Raw::Integer(rows) => u64::try_from(*rows).ok().map(MaxDelete::Rows),
+            Raw::Text(text) => text.parse().ok(),
+            _ => None,
+        })
     }
 }
 

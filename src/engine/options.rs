@@ -300,6 +300,8 @@ pub struct DatabaseOptions {
     pub backing: BackingPlace,
     /// Where the copy that serves SQL lives.
     pub working_copy: WorkingCopy,
+    /// A fixed name for that copy, under which other programs may read it. Needs [`Replication::own_disk`].
+    pub copy_file: Option<PathBuf>,
     /// Where a reader forwards writes; none: the live holder's advertised address.
     pub writer: Option<String>,
     /// When "done" is said.
@@ -364,6 +366,7 @@ impl DatabaseOptions {
             role: Role::Writer,
             backing: BackingPlace::File(backing),
             working_copy: WorkingCopy::Disk,
+            copy_file: None,
             writer: None,
             acknowledge: Level::Disk,
             transactions: TransactionMode::Serial,

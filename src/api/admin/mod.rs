@@ -9,7 +9,7 @@
 //! | `POST …/transactions/ID/end` | ends a prepared transaction; `{"commit": false}` applies if its decider is gone |
 //! | `POST …/verify` | recounts: `{"mode": "report" \| "adopt" \| "repair"}` |
 //! | `POST …/promote` | makes this node the writer: `{"accept_loss": false}` |
-//! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer"}` |
+//! | `POST …/resolve` | decides a restore: `{"keep": "node" \| "backing" \| "peer" \| "source"}` |
 //! | `POST …/followers/NAME/remove` | takes a follower, a destination or another writer off the list: `{"accept_loss": false}` |
 
 mod compare;
@@ -113,6 +113,7 @@ fn database_json(status: &Status) -> Value {
         "writers": status.writers,
         "writers_digest": status.writers_digest.map(|digest| digest.to_string()),
         "backup": status.backup,
+        "mirror": status.mirror,
         "locks": status.locks,
         "prepared": status.prepared,
         "healed": healed,
@@ -363,6 +364,7 @@ enum KeepOption {
     Node,
     Backing,
     Peer,
+    Source,
 }
 
 /// `POST …/resolve`.
@@ -371,12 +373,13 @@ pub(super) async fn resolve(node: &Node, database: &Database, call: ApiRequest) 
         Some(KeepOption::Node) => Keep::Node,
         Some(KeepOption::Backing) => Keep::Backing,
         Some(KeepOption::Peer) => Keep::Peer,
+        Some(KeepOption::Source) => Keep::Source,
         None => {
             return Err(Error::invalid(
                 codes::REQUEST_INVALID,
                 "the body does not say which side to keep",
             )
-            .hint("send {\"keep\": \"node\"} or {\"keep\": \"backing\"}"));
+            .hint("send {\"keep\": \"node\"}; the other sides are backing, peer and source"));
         }
     };
     position_response(on_database(database, move |db| db.resolve(keep)).await?)

@@ -74,7 +74,7 @@ impl BackedLeader {
             .hint("`syncline status` shows how it is doing"));
         }
         let position = match keep {
-            Keep::Peer => {
+            Keep::Peer | Keep::Source => {
                 return Err(Error::invalid(
                     codes::REQUEST_INVALID,
                     "the other side of this restore is the backing database",

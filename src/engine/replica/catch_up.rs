@@ -205,7 +205,7 @@ impl Replica {
     }
 
     /// An empty copy where the options want it.
-    fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
+    pub(super) fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
         if !shared.is_on_disk() {
             return Replica::open(shared, None, encoding);
         }
@@ -241,27 +241,42 @@ impl Replica {
     }
 
     fn replace(self, live: &mut Option<Replica>) -> Result<()> {
-        if let Location::DataDir(number) = self.location {
-            make_current(&self.shared.options, number)?;
+        if let Some(live) = live {
+            return live.replace_with(self);
         }
-        let old = live.take();
-        let fresh = live.insert(self);
-        fresh.serve()?;
-        if let Some(old) = old {
-            fresh.count_heal(if fresh.shared.source.sent_diff.load(Ordering::Relaxed) {
-                DIFF
-            } else {
-                FULL
-            });
-            old.remove_files();
+        self.make_current()?;
+        let first = live.insert(self);
+        first.serve()?;
+        first.record_fill()
+    }
+
+    /// Puts a newly built copy in the place of this one, which is being served. Afterwards it applies commits, as a
+    /// follower's copy does.
+    pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
+        fresh.make_current()?;
+        let old = std::mem::replace(self, fresh);
+        self.serve()?;
+        old.remove_files();
+        let by_diff = self.shared.source.sent_diff.load(Ordering::Relaxed);
+        self.count_heal(if by_diff { DIFF } else { FULL });
+        self.record_fill()
+    }
+
+    fn make_current(&self) -> Result<()> {
+        match self.location {
+            Location::DataDir(number) => make_current(&self.shared.options, number),
+            _ => Ok(()),
         }
-        // Filling has counted every row.
-        fresh.set_verified(fresh.store.position().version)?;
-        fresh.shared.record_recount(None);
+    }
+
+    /// Filling has counted every row.
+    fn record_fill(&mut self) -> Result<()> {
+        self.set_verified(self.store.position().version)?;
+        self.shared.record_recount(None);
         Ok(())
     }
 
-    fn remove_files(&self) {
+    pub(super) fn remove_files(&self) {
         if matches!(self.location, Location::DataDir(_))
             && self.store.path().starts_with(&self.shared.options.data_dir)
         {
