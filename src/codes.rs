@@ -297,6 +297,9 @@ codes! {
     COPY_FAILED, retry: Unknown,
         "this node's copy cannot be opened or replaced",
         "the process stops; a restart is safe";
+    COPY_FILE_REFUSED, retry: No,
+        "the copy cannot be kept at `copy_file`: another file is there, or the folder cannot be written",
+        "choose another path, or move that file away";
     COPY_KEPT, retry: No,
         "a copy that has moved away is not deleted, because it has held entries",
         "replay or discard them at that node with `syncline held --database`";

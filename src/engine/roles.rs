@@ -12,8 +12,8 @@ use super::follow::follower::no_copy;
 use super::follow::thread::FollowerThread;
 use super::options::{DatabaseOptions, Role, Ship};
 use super::relay;
-use super::replica::Replica;
 use super::replica::files::io_failed;
+use super::replica::{Replica, copy_file};
 use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
@@ -55,6 +55,7 @@ impl Database {
         let database = Database::lock(&options, channels, preset_of(&options, election))?
             .ok_or_else(|| readers::data_dir_in_use(&options))?;
         let shared = database.shared();
+        copy_file::prepare(&options).inspect_err(|_| database.close())?;
         if options.replication.returns_to_readers && leader::may_return_to_readers(shared) {
             let returned =
                 readers::forget_mark(&options).and_then(|()| leader::return_to_readers(shared));

@@ -92,6 +92,11 @@ impl Operator {
         self.nodes.push(Running(shell.stderr(log).spawn().unwrap()));
     }
 
+    /// Kills the oldest node that runs.
+    pub fn kill_first(&mut self) {
+        self.nodes.remove(0);
+    }
+
     /// Does what a reader does with a line of the manual.
     #[track_caller]
     pub fn follow(&mut self, line: &str) {

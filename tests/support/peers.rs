@@ -35,6 +35,11 @@ impl Site {
         Site(tempfile::tempdir().unwrap())
     }
 
+    /// A file outside the nodes' folders.
+    pub fn path(&self, name: &str) -> std::path::PathBuf {
+        self.0.path().join(name)
+    }
+
     /// With timeouts that a busy machine does not reach.
     pub fn node(&self, name: &str, database: &str) -> Peer {
         Peer(Node::new(
@@ -129,6 +134,14 @@ impl Peer {
             fs::read_to_string(&file).unwrap().replace("[limits]", &format!("{line}\n[limits]")),
         )
         .unwrap();
+    }
+
+    /// Replaces a part of its configuration.
+    pub fn reconfigure(&self, old: &str, new: &str) {
+        let file = self.folder().join("syncline.toml");
+        let text = fs::read_to_string(&file).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(&file, text.replace(old, new)).unwrap();
     }
 
     pub fn send(&self, statements: &[&str], headers: &str) -> Reply {

@@ -5,7 +5,7 @@ use super::report::{publish_file, with_progress};
 use crate::backup::Scratch;
 use crate::backup::origin::Origin;
 use crate::backup::restore::{ensure_free, folder_of};
-use crate::cli::exit::{Exit, Outcome};
+use crate::cli::exit::Outcome;
 use crate::store::sqlite::SqliteStore;
 
 pub(super) fn run(arguments: &ExportArgs) -> Outcome {
@@ -14,6 +14,5 @@ pub(super) fn run(arguments: &ExportArgs) -> Outcome {
     let scratch = Scratch::below(folder_of(&arguments.to))?;
     let path = scratch.file("export.db");
     with_progress(arguments.json, |progress| node.snapshot(&path, progress))?;
-    publish_file(SqliteStore::open_scratch(&path)?, &arguments.to, arguments.json)?;
-    Ok(Exit::Yes)
+    publish_file(SqliteStore::open_scratch(&path)?, &arguments.to, arguments.json)
 }

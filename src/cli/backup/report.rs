@@ -11,8 +11,8 @@ use crate::backup::origin::Progress as ShowProgress;
 use crate::backup::restore::{CommitSummary, publish};
 use crate::change::layout::is_system_table;
 use crate::cli::comparison::{Progress, counted, number};
-use crate::cli::exit::Failure;
-use crate::cli::output::{print_line, printable};
+use crate::cli::exit::{Exit, Outcome};
+use crate::cli::output::{note, print_data, print_line, printable};
 use crate::cli::runtime::stop_on_signals;
 use crate::codes;
 use crate::error::{Error, Result};
@@ -21,6 +21,9 @@ use crate::store::sqlite::SqliteStore;
 
 /// A line names no more changes of one commit.
 const MOST_CHANGES: usize = 4;
+
+const LEFT_OUT: &str = "the file lacks a part of the application's schema, which the mirror left out\n  \
+    hint: run the printed SQL on it, with the application's functions and collations loaded; excluded tables come back empty";
 
 static STOP: LazyLock<Option<Arc<AtomicBool>>> = LazyLock::new(|| stop_on_signals().ok());
 
@@ -95,36 +98,38 @@ pub(super) fn print_commit(commit: &CommitSummary, mark: char, json: bool) -> Re
 }
 
 /// Gives a recounted copy its name as a plain file, and says what is in it.
-pub(super) fn publish_file(
-    mut store: SqliteStore,
-    target: &Path,
-    json: bool,
-) -> Result<(), Failure> {
+pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) -> Outcome {
     let standing = store.standing()?;
     let digests = store.digests()?;
     let tables: Vec<_> = digests.tables().filter(|(name, _)| !is_system_table(name)).collect();
     let rows: u64 = tables.iter().map(|(_, table)| table.rows).sum();
+    let schema_sql = store.sql_for_left_out()?;
     publish(store, target)?;
 
     let position = standing.position;
     let at = (standing.at.0 > 0).then(|| standing.at.to_string());
-    if json {
-        return Ok(print_line(json!({
-            "type": "summary", "file": target.to_string_lossy(), "position": position.to_string(),
-            "version": position.version.0, "at": at, "digest": position.digest.to_string(),
-            "tables": tables.len(), "rows": rows,
-        }))?);
-    }
-    let at = at.map(|at| format!(" of {at}")).unwrap_or_default();
-    print_line(format_args!(
-        "wrote {}: version {}{at}, {} with {}",
+    let summary = format!(
+        "wrote {}: version {}{}, {} with {}\nrecounted: the rows give that version's digest, {}",
         target.display(),
         position.version,
+        at.as_ref().map(|at| format!(" of {at}")).unwrap_or_default(),
         counted(tables.len(), "table"),
         counted(rows as usize, "row"),
-    ))?;
-    Ok(print_line(format_args!(
-        "recounted: the rows give that version's digest, {}",
         position.digest
-    ))?)
+    );
+    if json {
+        print_line(json!({
+            "type": "summary", "file": target.to_string_lossy(), "position": position.to_string(),
+            "version": position.version.0, "at": at, "digest": position.digest.to_string(),
+            "tables": tables.len(), "rows": rows, "schema_sql": schema_sql,
+        }))?;
+    } else if let Some(sql) = &schema_sql {
+        // Standard output has only the SQL, so that it can go to a file.
+        print_data(sql)?;
+        note(summary);
+        note(LEFT_OUT);
+    } else {
+        print_line(summary)?;
+    }
+    Ok(if schema_sql.is_some() { Exit::Decision } else { Exit::Yes })
 }

@@ -82,12 +82,12 @@ fn build(found: Found<'_>, scratch: &Scratch, json: bool) -> Result<SqliteStore>
 fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
     ensure_free(target)?;
     let found = find(arguments)?;
-    if !arguments.dry_run {
-        let scratch = Scratch::below(folder_of(target))?;
-        let json = arguments.place.json;
-        publish_file(build(found, &scratch, json)?, target, json)?;
+    if arguments.dry_run {
+        return Ok(Exit::Yes);
     }
-    Ok(Exit::Yes)
+    let scratch = Scratch::below(folder_of(target))?;
+    let json = arguments.place.json;
+    publish_file(build(found, &scratch, json)?, target, json)
 }
 
 fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {

@@ -22,7 +22,7 @@ use crate::engine::leader::transitions::{HELLO_TIMEOUT, ask};
 use crate::engine::options::{BackupOptions, DatabaseOptions, Role};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
-    copy_failed, copy_path, highest_copy_found, make_current, random, remove_database,
+    copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
 };
 use crate::error::{Error, Result};
 use crate::store::Store;
@@ -49,6 +49,7 @@ pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let leads = if file.own_disk { file.record.leads } else { options.role == Role::Writer };
     let path = copy_path(options, 0);
     let has_copy = options.disk.identity(&path).map_err(copy_failed)?.is_some()
+        || current_copy(options)?.is_some()
         || highest_copy_found(options).is_some();
     if shared.membership.is_managed() || !leads || has_copy || !are_others_empty(database)? {
         return Ok(());

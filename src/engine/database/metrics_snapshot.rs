@@ -148,11 +148,16 @@ fn writing(shared: &Shared) -> OpenTransactions {
     }
 }
 
-/// The file systems of the data directory, and of a backing file.
+/// The file systems of the data directory, of a backing file and of a `copy_file`.
 fn disks(shared: &Shared) -> Vec<DiskSpace> {
     let options = &shared.options;
     let file = options.backing.file().and_then(Path::parent);
-    let places = [("data_dir", Some(options.data_dir.as_path())), ("backing", file)];
+    let copy_file = options.copy_file.as_deref().and_then(Path::parent);
+    let places = [
+        ("data_dir", Some(options.data_dir.as_path())),
+        ("backing", file),
+        ("copy_file", copy_file),
+    ];
     let rooms = places.into_iter().filter_map(|(place, path)| disk_space(place, path?));
     rooms.collect()
 }

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::files::{clear_next_copy, copy_failed, copy_path, make_current, remove_database};
+use super::files::{FIXED, clear_next_copy, copy_failed, copy_path, remove_database};
 use super::log_view::LogView;
 use super::{Location, Replica, held_store};
 use crate::change::Version;
@@ -244,8 +244,7 @@ impl Replica {
         if let Some(live) = live {
             return live.replace_with(self);
         }
-        self.make_current()?;
-        let first = live.insert(self);
+        let first = live.insert(self.into_current()?);
         first.serve()?;
         first.record_fill()
     }
@@ -253,20 +252,17 @@ impl Replica {
     /// Puts a newly built copy in the place of this one, which is being served. Afterwards it applies commits, as a
     /// follower's copy does.
     pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
-        fresh.make_current()?;
-        let old = std::mem::replace(self, fresh);
+        let old = std::mem::replace(self, fresh.into_current()?);
         self.serve()?;
         old.remove_files();
+        drop(old);
+        if self.location == Location::DataDir(FIXED) {
+            // The whole database has passed through the WAL. The copy is right even if that cannot shrink now.
+            let _ = self.truncate_wal();
+        }
         let by_diff = self.shared.source.sent_diff.load(Ordering::Relaxed);
         self.count_heal(if by_diff { DIFF } else { FULL });
         self.record_fill()
-    }
-
-    fn make_current(&self) -> Result<()> {
-        match self.location {
-            Location::DataDir(number) => make_current(&self.shared.options, number),
-            _ => Ok(()),
-        }
     }
 
     /// Filling has counted every row.
@@ -277,7 +273,7 @@ impl Replica {
     }
 
     pub(super) fn remove_files(&self) {
-        if matches!(self.location, Location::DataDir(_))
+        if matches!(self.location, Location::DataDir(number) if number != FIXED)
             && self.store.path().starts_with(&self.shared.options.data_dir)
         {
             remove_database(self.store.disk().as_ref(), self.store.path());

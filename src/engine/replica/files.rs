@@ -12,6 +12,9 @@ use crate::error::{Error, Result};
 use crate::store::disk::Disk;
 use crate::store::sqlite::{SqliteStore, Sync};
 
+/// In place of a copy's number: the one at `copy_file`.
+pub(super) const FIXED: u64 = u64::MAX;
+
 /// A file beside the database's main file: `-wal` or `-shm`.
 pub(crate) fn beside(file: &Path, suffix: &str) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
@@ -55,8 +58,12 @@ pub(crate) fn open_synced(options: &DatabaseOptions, path: &Path) -> Result<Sqli
 
 /// Copy 0 is the file with which a leader began.
 pub(crate) fn copy_path(options: &DatabaseOptions, number: u64) -> PathBuf {
-    let first = options.backing.file().filter(|_| number == 0).map(Path::to_owned);
-    first.unwrap_or_else(|| options.data_file(&format!("copy-{number}.db")))
+    let named = match number {
+        0 => options.backing.file(),
+        FIXED => options.copy_file.as_deref(),
+        _ => None,
+    };
+    named.map_or_else(|| options.data_file(&format!("copy-{number}.db")), Path::to_owned)
 }
 
 /// The number of the current copy; 0 if there never was one.
@@ -67,7 +74,10 @@ pub(crate) fn current_number(options: &DatabaseOptions) -> Result<u64> {
 
 /// The number for a new copy, whose files do not exist. A file that no build has left is renamed, never removed.
 pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
-    let number = current_number(options)? + 1;
+    let number = match current_number(options)? {
+        FIXED => 1,
+        current => current + 1,
+    };
     let disk = options.disk.as_ref();
     let path = copy_path(options, number);
     let marker = options.data_file("building");

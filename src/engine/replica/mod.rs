@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | `catch_up` | brings a replica into step with any [`Source`]: apply, rewind, or rebuild beside the live copy |
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
+//! | `copy_file` | keeps the copy under a fixed name, for other programs to read |
 //! | `files` | names in the data directory |
 //!
 //! A replica checkpoints by itself, unless the replica is [external](Location::External).
 
 pub(super) mod catch_up;
+pub(super) mod copy_file;
 pub(super) mod files;
 pub(super) mod held_store;
 mod log_view;
@@ -28,7 +30,7 @@ use crate::store::disk::Disk;
 use crate::store::sqlite::{CHECKPOINT_TRIES, SqliteStore, Sync};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Encoding, Source, Store};
-use files::{copy_path, current_copy, current_number};
+use files::{FIXED, copy_path, current_copy, current_number};
 
 /// The log of a copy in memory keeps no more than this; its source has the rest.
 const MEMORY_LOG: u64 = 64 << 20;
@@ -41,7 +43,7 @@ const KEEP_ON_FULL_DISK: Duration = Duration::from_secs(10);
 pub(crate) enum Location {
     /// On an in-memory disk of its own, which goes with its last connection.
     Memory,
-    /// In the data directory, under this number.
+    /// In the data directory, under this number; or at `copy_file`, if that is [`FIXED`].
     DataDir(u64),
     /// In a file that the caller opened, and that the caller syncs and checkpoints.
     External,
@@ -95,6 +97,9 @@ impl Replica {
     /// Opens or creates the copy with this number, and serves it.
     pub fn serve_copy(shared: &Arc<Shared>, number: u64) -> Result<Replica> {
         let mut replica = Replica::open(shared, Some(number), Encoding::Utf8)?;
+        if shared.options.copy_file.is_some() && number != FIXED {
+            replica = replica.into_current()?;
+        }
         replica.serve()?;
         // The copy was complete at the time of its last commit.
         shared.was_fresh(age_of(replica.store.standing()?.at, shared.now()));
@@ -196,6 +201,10 @@ impl Replica {
     pub fn vacuum(&mut self) -> Result<()> {
         assert_ne!(self.location, Location::External, "its owner checkpoints such a file");
         self.store.vacuum()?;
+        self.truncate_wal()
+    }
+
+    fn truncate_wal(&mut self) -> Result<()> {
         for _ in 0..CHECKPOINT_TRIES {
             if self.store.checkpoint_rest(true)? {
                 break;

@@ -143,6 +143,16 @@ pub(crate) fn open_nameless(disk: &dyn Disk, beside: &Path) -> Result<Connection
     Ok(connection)
 }
 
+/// A new file that is written once, and synced.
+pub(crate) fn open_without_journal(disk: &dyn Disk, path: &Path) -> Result<Connection> {
+    let connection =
+        open(disk, path, OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE)?;
+    let db = Db::of(&connection);
+    db.execute_batch("PRAGMA journal_mode = OFF")?;
+    set_sync(db, Sync::Full)?;
+    Ok(connection)
+}
+
 pub(crate) fn open_readonly(disk: &dyn Disk, path: &Path) -> Result<Connection> {
     let connection = open(disk, path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
     let db = Db::of(&connection);

@@ -105,12 +105,13 @@ impl SqliteStore {
         self.db.execute_batch("COMMIT")
     }
 
-    /// Drops all of Syncline's tables, and closes the file.
+    /// Drops all of Syncline's tables, and closes the file. A mirror's file comes out in WAL mode, as its source was.
     pub(crate) fn into_plain_file(self) -> Result<PathBuf> {
         let sql =
             "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name GLOB '_syncline_*'";
         let mut tables = self.db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))?;
         tables.extend(SYSTEM_TABLES.map(str::to_owned));
+        let came_from_mirror = self.came_from_mirror()?;
         let path = self.path.clone();
         self.close_without_log()?;
 
@@ -119,7 +120,10 @@ impl SqliteStore {
         for table in tables {
             sql += &format!("DROP TABLE IF EXISTS {};", quoted(&table));
         }
-        sql += "COMMIT";
+        sql += "COMMIT;";
+        if came_from_mirror {
+            sql += "PRAGMA journal_mode = WAL";
+        }
         Connection::open(&path).and_then(|file| file.execute_batch(&sql)).map_err(from_rusqlite)?;
         Ok(path)
     }

@@ -19,6 +19,7 @@
 //! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
+//! | [`page_copy`], [`left_out`] | writes a `copy_file`; restores the schema that a mirror's copies lack |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
@@ -36,8 +37,10 @@ mod codes;
 mod connection;
 mod export;
 mod expression;
+mod left_out;
 mod meta;
 mod open;
+mod page_copy;
 #[cfg(test)]
 mod power_loss;
 #[cfg(test)]
@@ -78,6 +81,7 @@ pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
 pub(crate) use connection::{in_memory, open_for_others, set_temporary_directory};
 pub(crate) use expression::Evaluator;
+pub(crate) use page_copy::is_foreign_file;
 pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;

@@ -58,7 +58,7 @@ impl SqliteStore {
         self.ensure_room_for_vacuum()?;
         let packed = connection::open_nameless(self.disk.as_ref(), &self.path)?;
         let db = Db::of(&packed);
-        attach(db, self.db, &self.path)?;
+        attach(db, self.db, self.db, &self.path)?;
         let data_version = || db.query_i64("PRAGMA old.data_version", &[]);
         let before = data_version()?;
         copy_everything(db)?;
@@ -78,13 +78,22 @@ impl SqliteStore {
         replace_pages(&packed, &mut self.connection, || Ok(data_version()? == before))?;
         self.load()
     }
+
+    /// A nameless copy with the page size of `layout`.
+    pub(super) fn repack_like(&self, layout: Db) -> Result<Connection> {
+        let packed = connection::open_nameless(self.disk.as_ref(), &self.path)?;
+        attach(Db::of(&packed), self.db, layout, &self.path)?;
+        copy_everything(Db::of(&packed))?;
+        Ok(packed)
+    }
 }
 
-/// Gives the new database the header of the `original`, and attaches that as `old`.
-fn attach(db: Db, original: Db, path: &Path) -> Result<()> {
+/// Gives the new database the header of the `original` with the page size of `layout`, and attaches the original as `old`.
+fn attach(db: Db, original: Db, layout: Db, path: &Path) -> Result<()> {
     connection::set_encoding(db, connection::encoding(original)?)?;
     for name in ["page_size", "auto_vacuum", "user_version", "application_id"] {
-        let value = original.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0);
+        let from = if name == "page_size" { layout } else { original };
+        let value = from.query_i64(&format!("PRAGMA main.{name}"), &[])?.unwrap_or(0);
         db.execute_batch(&format!("PRAGMA main.{name} = {value}"))?;
     }
     // A writable schema lets `sqlite_stat1` be created.

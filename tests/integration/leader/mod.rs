@@ -1,6 +1,7 @@
 //! A leader and its followers, as processes that are joined by hand.
 
 mod commands;
+mod copy_file;
 mod first_copy;
 mod health;
 mod proxy;

@@ -1,0 +1,176 @@
+//! The SQL that gives an export of a mirrored database the schema that the copies lack.
+//!
+//! The application's own SQLite must run it, since only that has the functions and collations. A table that the copies
+//! have in a plainer form is parked in a temporary table, created anew and refilled. Nothing is renamed, because SQLite
+//! would rewrite the foreign keys, views and triggers that name the table.
+//!
+//! The `sqlite3` shell goes on after an error. So the script checks its result before it commits, and rolls back otherwise.
+
+use super::raw::Db;
+use super::{SqliteStore, connection};
+use crate::change::layout::MIRROR_SCHEMA_TABLE;
+use crate::change::{ValueRef, quoted, rowid_name};
+use crate::error::Result;
+
+/// An object as the source has it.
+struct Original {
+    kind: String,
+    name: String,
+    sql: String,
+}
+
+#[derive(Default)]
+struct Script {
+    steps: Vec<String>,
+    /// Conditions that hold if every step has worked.
+    checks: Vec<String>,
+    /// The temporary tables with parked rows.
+    parked: Vec<String>,
+}
+
+impl SqliteStore {
+    /// Whether a mirror has made this database.
+    pub(super) fn came_from_mirror(&self) -> Result<bool> {
+        has_object(self.db, "table", MIRROR_SCHEMA_TABLE)
+    }
+
+    /// None if this copy lacks nothing of its source's schema.
+    pub(crate) fn sql_for_left_out(&self) -> Result<Option<String>> {
+        if !self.came_from_mirror()? {
+            return Ok(None);
+        }
+        let mut script = Script::default();
+        for original in originals(self.db)? {
+            if !has_object(self.db, &original.kind, &original.name)? {
+                // A virtual table has created its shadow tables by now.
+                let table = original.sql.strip_prefix("CREATE TABLE ");
+                let table = table.map(|rest| format!("CREATE TABLE IF NOT EXISTS {rest}"));
+                script.steps.push(table.unwrap_or(original.sql));
+            } else if original.kind == "table" {
+                script.rebuild_table(self.db, &original)?;
+            } else {
+                continue;
+            }
+            script
+                .checks
+                .push(format!("{} IN (SELECT name FROM sqlite_master)", literal(&original.name)));
+        }
+        Ok((!script.steps.is_empty()).then(|| script.into_text()))
+    }
+}
+
+impl Script {
+    fn rebuild_table(&mut self, db: Db, original: &Original) -> Result<()> {
+        let table = quoted(&original.name);
+        let parked = format!("temp.syncline_rows_{}", self.parked.len() + 1);
+        let columns = columns_to_keep(db, original)?;
+        // Columns without a type keep each value as it is.
+        let untyped: Vec<_> = (1..=columns.len()).map(|number| format!("c{number}")).collect();
+        let columns = columns.join(", ");
+        self.steps.extend([
+            format!("CREATE TABLE {parked} ({})", untyped.join(", ")),
+            format!("INSERT INTO {parked} SELECT {columns} FROM {table}"),
+            format!("DROP TABLE {table}"),
+            original.sql.clone(),
+            format!("INSERT INTO {table} ({columns}) SELECT * FROM {parked}"),
+        ]);
+        self.checks
+            .push(format!("(SELECT count(*) FROM {table}) = (SELECT count(*) FROM {parked})"));
+        self.parked.push(parked);
+        self.restore_counter(db, &original.name)?;
+
+        // These went with the table. They come after its rows, so that no trigger fires.
+        let sql = "SELECT sql FROM main.sqlite_schema WHERE tbl_name = ?1 COLLATE NOCASE \
+                   AND type IN ('index', 'trigger') AND sql NOT NULL ORDER BY rowid";
+        self.steps.extend(texts(db, sql, &original.name)?);
+        Ok(())
+    }
+
+    fn restore_counter(&mut self, db: Db, table: &str) -> Result<()> {
+        let sql = "SELECT seq FROM main.sqlite_sequence WHERE name = ?1";
+        if has_object(db, "table", "sqlite_sequence")?
+            && let Some(counter) = db.query_i64(sql, &[ValueRef::Text(table)])?
+        {
+            let name = literal(table);
+            self.steps.push(format!("DELETE FROM sqlite_sequence WHERE name = {name}"));
+            self.steps.push(format!("INSERT INTO sqlite_sequence VALUES ({name}, {counter})"));
+        }
+        Ok(())
+    }
+
+    fn into_text(self) -> String {
+        let mut text = String::from("PRAGMA foreign_keys = OFF;\nBEGIN;\n");
+        for step in &self.steps {
+            // The stored text of a view or an index can end in a comment.
+            let may_be_comment = step.lines().last().is_some_and(|line| line.contains("--"));
+            text += step;
+            text += if may_be_comment { "\n;\n" } else { ";\n" };
+        }
+        text += "-- Rolls back if a step has failed.\n";
+        text += "CREATE TABLE temp.syncline_check (every_step_worked NOT NULL);\n";
+        for check in &self.checks {
+            text +=
+                &format!("INSERT OR ROLLBACK INTO syncline_check VALUES (nullif({check}, 0));\n");
+        }
+        for table in &self.parked {
+            text += &format!("DROP TABLE {table};\n");
+        }
+        text + "DROP TABLE temp.syncline_check;\nCOMMIT;\n"
+    }
+}
+
+/// What the copy does not have in these words, in an order in which it can be created.
+fn originals(db: Db) -> Result<Vec<Original>> {
+    let sql = format!(
+        "SELECT type, name, sql FROM main.{MIRROR_SCHEMA_TABLE} \
+         WHERE sql <> '' AND sql NOT IN (SELECT sql FROM main.sqlite_schema WHERE sql NOT NULL) \
+         ORDER BY type <> 'table', type = 'trigger', sql NOT GLOB 'CREATE VIRTUAL *', name"
+    );
+    db.query_all(&sql, &[], |row| {
+        Ok(Original {
+            kind: row.text(0)?.into(),
+            name: row.text(1)?.into(),
+            sql: row.text(2)?.into(),
+        })
+    })
+}
+
+/// The rowid and the quoted columns of the copy's table, without those that the original generates.
+fn columns_to_keep(db: Db, original: &Original) -> Result<Vec<String>> {
+    let stored = texts(db, "SELECT name FROM pragma_table_info(?1, 'main')", &original.name)?;
+    let generated = generated_columns(original)?;
+    let sql = "SELECT NOT wr FROM pragma_table_list(?1) WHERE schema = 'main'";
+    let has_rowid = db.query_i64(sql, &[ValueRef::Text(&original.name)])? == Some(1);
+
+    // Naming the rowid beside an INTEGER PRIMARY KEY does no harm: both have the same value.
+    let names: Vec<&String> = stored.iter().chain(&generated).collect();
+    let rowid = rowid_name(&names).filter(|_| has_rowid).map(str::to_owned);
+    let given = stored.iter().filter(|name| !generated.contains(name)).map(|name| quoted(name));
+    Ok(rowid.into_iter().chain(given).collect())
+}
+
+/// SQLite refuses to create a table with an unknown function or collation, but reads it from a schema.
+fn generated_columns(original: &Original) -> Result<Vec<String>> {
+    let scratch = connection::in_memory()?;
+    let db = Db::of(&scratch);
+    db.execute_batch("CREATE TABLE stand_in (x); PRAGMA writable_schema = ON")?;
+    db.execute(
+        "UPDATE sqlite_schema SET name = ?1, tbl_name = ?1, sql = ?2",
+        &[ValueRef::Text(&original.name), ValueRef::Text(&original.sql)],
+    )?;
+    db.execute_batch("PRAGMA writable_schema = RESET")?;
+    texts(db, "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden > 0", &original.name)
+}
+
+fn has_object(db: Db, kind: &str, name: &str) -> Result<bool> {
+    let sql = "SELECT 1 FROM main.sqlite_schema WHERE type = ?1 AND name = ?2";
+    Ok(db.query_i64(sql, &[ValueRef::Text(kind), ValueRef::Text(name)])?.is_some())
+}
+
+fn texts(db: Db, sql: &str, table: &str) -> Result<Vec<String>> {
+    db.query_all(sql, &[ValueRef::Text(table)], |row| Ok(row.text(0)?.to_owned()))
+}
+
+fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
