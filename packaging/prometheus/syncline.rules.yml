@@ -78,7 +78,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The rows of {{ $labels.database }} are not those of its digest, says {{ $labels.instance }}"
-          description: "Another program wrote to the database, or the storage is corrupt. `syncline verify` at the writer says which rows; adopt or repair them."
+          description: "Another program wrote to the database, or the storage is corrupt. `syncline verify` at the writer says which rows; adopt or repair them. At a mirror, `syncline status` says what is wrong with the application's file."
           runbook: docs/runbook.md#external-writes
       - alert: SynclineNotProvedEqual
         expr: |
@@ -234,6 +234,22 @@ groups:
           summary: "The backup of {{ $labels.database }} is behind, or fails"
           description: "The leader keeps its log for it, up to log.keep_size. `syncline status` there has the cause."
           runbook: docs/backups.md#watch-it
+      - alert: SynclineMirrorBehind
+        expr: syncline_mirror_lag_seconds > 60 or (syncline_mirror_wal_bytes unless syncline_mirror_lag_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror of {{ $labels.database }} is behind the application's file"
+          description: "The application goes on, but its commits reach no copy and no backup. `syncline status` there has the cause."
+          runbook: docs/mirror.md#when-the-mirror-stops
+      - alert: SynclineMirrorWalLarge
+        expr: syncline_mirror_wal_bytes > 1073741824
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The application's WAL of {{ $labels.database }} is larger than 1 GiB"
+          description: "The mirror runs no checkpoints. See whether the application has turned its own off, or keeps a transaction open."
+          runbook: docs/mirror.md#beside-the-application
       - alert: SynclineQueueDown
         expr: syncline_queue_up == 0
         for: 2m

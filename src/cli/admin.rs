@@ -86,20 +86,33 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         _ => "report",
     };
     block_on(async {
-        let (client, database, _) = connect(&arguments.target).await?;
+        let (client, database, status) = connect(&arguments.target).await?;
+        let mirror = status.database(&database).and_then(|db| db.mirror.as_ref());
         let answer = client.verify(&database, mode).await?;
         for finding in &answer.findings {
             print_line(printable(finding))?;
         }
         let position = &answer.position;
         if answer.equal {
-            print_line(format_args!("{database}: every row agrees at {position}"))?;
+            let inexact = mirror.iter().flat_map(|mirror| &mirror.inexact);
+            let names: Vec<_> = inexact.map(|object| printable(&object.name)).collect();
+            if names.is_empty() {
+                print_line(format_args!("{database}: every row agrees at {position}"))?;
+            } else {
+                let names = names.join(", ");
+                print_line(format_args!(
+                    "{database}: what is mirrored agrees at {position}; not mirrored exactly: {names}"
+                ))?;
+            }
             return Ok(Exit::Yes);
         }
         print_line(format_args!("{database}: rows do not give the digest at {position}"))?;
-        note(
-            "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back",
-        );
+        note(match mirror {
+            Some(_) => "  hint: `--repair` builds the copy anew from the application's file",
+            None => {
+                "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back"
+            }
+        });
         Ok(Exit::No)
     })
 }

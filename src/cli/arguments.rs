@@ -39,6 +39,8 @@ pub enum DemoPreset {
     Relay,
     /// Three writers; the stream is cut, they write against each other, and all end equal.
     Writers,
+    /// An application on plain SQLite, its mirror and two followers; the mirror is killed and catches up.
+    Mirror,
 }
 
 #[derive(Debug, Args, Default)]

@@ -31,6 +31,7 @@ mod import;
 mod init;
 mod lock;
 mod log;
+mod mirror;
 mod output;
 mod queues;
 mod reference;

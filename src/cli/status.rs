@@ -253,10 +253,12 @@ pub fn notes(database: &DatabaseStatus) -> String {
     if !database.note.is_empty() {
         out.push_str(&format!("\n{}: {}\n", database.name, printable(&database.note)));
     }
-    if let Some(step) = next_step(&database.state) {
+    // At a mirror these states are about the application's file, and the node names the step.
+    if let Some(step) = next_step(&database.state).filter(|_| database.mirror.is_none()) {
         out.push_str(&format!("  hint: {step}\n"));
     }
     out.push_str(&findings(database));
+    out.push_str(&super::mirror::describe(database));
     out.push_str(&followers::describe(database));
     out.push_str(&super::queues::describe(database));
     out.push_str(&super::end::describe(database));

@@ -182,7 +182,7 @@ impl WatchState {
                 database.behind(),
                 stale(database),
                 database.held,
-                followers::summary(database),
+                super::mirror::summary(database) + &followers::summary(database),
             );
         }
         out

@@ -229,6 +229,7 @@ declare_keys! {
         name: read.database.into(),
         writers: (read.written.text(&PRESET.replace('*', read.database)) == Some("writers")).then(|| read.get(MERGE)),
         own_disk: read.get::<String>(PRESET) != "readers",
+        mirrored: read.written.text(&PRESET.replace('*', read.database)) == Some("mirror"),
         managed: read.written.is_managed(read.database),
         names_preset: read.written.is_explicit(&PRESET.replace('*', read.database)),
         inherit_acknowledge: !read.written.is_explicit(&ACKNOWLEDGE.replace('*', read.database)),

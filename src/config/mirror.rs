@@ -53,8 +53,7 @@ pub(super) fn check(config: &Config) -> Vec<Error> {
 fn missing_source(config: &Config, database: &Database) -> Option<Error> {
     let written = &config.written;
     let path = |key: &str| key.replace('*', &database.name);
-    let leads_mirror =
-        written.text(&path(keys::PRESET)) == Some("mirror") && database.role == Role::Writer;
+    let leads_mirror = database.mirrored && database.role == Role::Writer;
     let has_settings = SETTINGS.iter().any(|key| written.is_explicit(&path(key)));
     let key = path(keys::MIRROR_SOURCE);
     ((leads_mirror || has_settings) && written.get(&key).is_none()).then(|| {
@@ -65,14 +64,13 @@ fn missing_source(config: &Config, database: &Database) -> Option<Error> {
 
 fn check_preset(config: &Config, database: &Database) -> Option<Conflict> {
     let text = |key: &str| config.written.text(&key.replace('*', &database.name));
-    let has_preset = text(keys::PRESET) == Some("mirror");
     let has_order = text(keys::ORDER) == Some("source");
     Some(match () {
-        () if !has_preset && (has_order || database.mirror.is_some()) => (
+        () if !database.mirrored && (has_order || database.mirror.is_some()) => (
             "only the preset `mirror` takes its commits from a source",
             "write preset = \"mirror\"; it can have followers, a `queue` and a backup",
         ),
-        () if !has_preset => return None,
+        () if !database.mirrored => return None,
         () if !has_order => ("the application orders the writes of a mirror", "leave order out"),
         () if text(keys::SHIP) == Some("shared") => {
             ("a mirror and its followers share no database", "leave ship out")

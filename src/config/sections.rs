@@ -217,6 +217,8 @@ pub struct Database {
     pub own_disk: bool,
     /// Whether a cluster chooses its leader.
     pub managed: bool,
+    /// Whether its preset is `mirror`. A follower may have that without a source.
+    pub mirrored: bool,
     /// Whether `preset` is more than the default.
     pub names_preset: bool,
     /// The nodes to follow.

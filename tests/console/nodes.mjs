@@ -119,6 +119,13 @@ export async function startSingle(program, folder) {
   return node;
 }
 
+/** A mirror of the SQLite file `source`. */
+export async function startMirror(program, folder, source) {
+  const node = await new Node(program, folder, "mirror", `mirror.source = ${JSON.stringify(source)}`).prepare();
+  await node.start();
+  return node;
+}
+
 /** Two of many writers, whose stream is on the node `queue`. */
 export function startWriters(program, folder, queue) {
   return Promise.all(["east", "west"].map(async (name) => {

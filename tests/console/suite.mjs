@@ -4,11 +4,12 @@
 //
 // Prints "ok" or "FAIL" for each test, and leaves pictures in FOLDER.
 
+import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync } from "node:fs";
 import { join } from "node:path";
 import { Chromium } from "./chromium.mjs";
 import { contrast, names, overflow } from "./looks.mjs";
-import { Pair, startCluster, startSingle, startWriters, door, traffic, until } from "./nodes.mjs";
+import { Pair, startCluster, startMirror, startSingle, startWriters, door, traffic, until } from "./nodes.mjs";
 
 const [program, chromium, folder] = process.argv.slice(2);
 const NARROW = { width: 360, height: 740 };
@@ -394,6 +395,38 @@ async function ofWriters(browser, { folder, writer: queue }) {
   }
 }
 
+/** An application with a collation of its own. */
+const APPLICATION = `import sqlite3, sys
+db = sqlite3.connect(sys.argv[1])
+db.create_collation("own", lambda a, b: (a > b) - (a < b))
+db.executescript(sys.argv[2])
+db.close()`;
+
+async function ofAMirror(browser, { folder }) {
+  const source = join(folder, "app.db");
+  const write = (sql) => execFileSync("python3", ["-c", APPLICATION, source, sql]);
+  write(`PRAGMA journal_mode = WAL; CREATE TABLE t (v); INSERT INTO t VALUES (1), (2), (3); CREATE INDEX "${EVIL}" ON t (v COLLATE own)`);
+  const mirror = await startMirror(program, folder, source);
+  try {
+    await test("a mirror names what its copies lack", { browser, url: mirror.admin }, async (page) => {
+      await page.until(shows("#inexact", EVIL));
+      await page.until(shows("#verdict-title", "not everything exactly"));
+      await wellMade(page);
+      await picture(page, "mirror", WIDE, false);
+    });
+    await mirror.stop();
+    write("DELETE FROM t");
+    await mirror.start();
+    await test("a mirror of an emptied file names the decision", { browser, url: mirror.admin, size: NARROW }, async (page) => {
+      await page.until(shows("#verdict-do", "--keep source"));
+      await wellMade(page);
+      await picture(page, "mirror-restored", NARROW, false);
+    });
+  } finally {
+    await mirror.stop("SIGKILL");
+  }
+}
+
 const pair = await Pair.start(program);
 const browser = new Chromium(chromium);
 try {
@@ -413,6 +446,7 @@ try {
   await ofPlacedDatabases(browser, pair);
   await ofLocks(browser, pair);
   await ofWriters(browser, pair);
+  await ofAMirror(browser, pair);
 } catch (error) {
   failed += 1;
   console.log(`FAIL the console in a browser: ${error.stack}`);

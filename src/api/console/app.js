@@ -9,6 +9,7 @@ import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
 import { HeldPanel } from "./held.js";
 import { showLocks } from "./locks.js";
 import { showBackup } from "./backup.js";
+import { showMirror } from "./mirror.js";
 import { showQueue } from "./queue.js";
 import { lookAtConflicts, showWriters } from "./writers.js";
 import { queryBox } from "./query.js";
@@ -202,6 +203,7 @@ function showAll() {
   document.title = `${current.name} at ${status.node}: ${verdict(current, now(), comparison).title}`;
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
+  showMirror(current);
   showQueue(current);
   showBackup(current);
   showWriters(current);

@@ -24,6 +24,7 @@ function showFacts(database, now) {
   say(by("version-more"), `epoch ${number(epoch)} · chain ${chain.slice(0, 8)}… · acknowledged at ${database.acknowledge}`);
   const proved = database.verified !== "0";
   const since = BigInt(version) - BigInt(database.verified);
+  say(by("proved-title"), database.mirror?.inexact.length ? "Recounted at" : "Proved equal at");
   say(by("proved"), proved ? number(database.verified) : "–");
   const when = database.verified_at ? `recounted ${ago(database.verified_at, now)} (${time(database.verified_at)})` : "recounted before this start";
   say(by("proved-more"), proved

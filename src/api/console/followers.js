@@ -28,6 +28,10 @@ export function replicationVerdict(database, awayMs) {
     const own = ofLeader(database, awayMs);
     return own.level === "good" || !replication.followers.length ? ofWriters(database.writers) : own;
   }
+  if (database.mirror && state === "ok") {
+    const own = ofLeader(database, awayMs);
+    return own.level === "good" ? ofMirror(database.mirror) : own;
+  }
   // Its destinations are judged as readers are.
   if (database.queue && replication.role === "leader" && needed(database) === 0 && !replication.followers.length) return null;
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
@@ -37,6 +41,12 @@ export function replicationVerdict(database, awayMs) {
   }
   const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
   return state === "ok" ? { level: "good", title: "In step", text } : null;
+}
+
+function ofMirror({ source, inexact }) {
+  const text = `This node mirrors ${source}. The application does not wait for it, and clients cannot write.`;
+  return inexact.length ? { level: "warn", title: "Mirroring, but not everything exactly", text, todo: "See below what the copies lack." }
+    : { level: "good", title: "Mirroring", text };
 }
 
 function ofWriters({ problem, others, equal, conflicts }) {

@@ -7,7 +7,7 @@
 //!           ├─ dom.js                elements whose text is never parsed as markup
 //!           ├─ words.js followers.js states, positions, times in words
 //!           ├─ picture.js chart.js   drawn as SVG
-//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js query.js queue.js writers.js locks.js
+//!           └─ panels: backup.js cluster.js copies.js databases.js tables.js held.js query.js queue.js writers.js locks.js mirror.js
 //! ```
 //!
 //! The files are compiled in and hold no data of the node, so they need no token. The page uses the same routes as
@@ -58,6 +58,7 @@ const FILES: &[File] = &[
     ("held.js", SCRIPT, include_bytes!("held.js")),
     ("locks.js", SCRIPT, include_bytes!("locks.js")),
     ("backup.js", SCRIPT, include_bytes!("backup.js")),
+    ("mirror.js", SCRIPT, include_bytes!("mirror.js")),
     ("queue.js", SCRIPT, include_bytes!("queue.js")),
     ("writers.js", SCRIPT, include_bytes!("writers.js")),
     ("picture.js", SCRIPT, include_bytes!("picture.js")),

@@ -58,6 +58,20 @@ const STATES = {
     "See to the disk, then start the node again: that is safe."],
 };
 
+/** At a mirror, these states are about the application's file. */
+const MIRROR_STATES = {
+  loading: ["busy", "Waiting for the first copy", "This mirror reads the application's whole file once, and answers from then on.",
+    "Wait. If the file is missing, start the application, or check mirror.source."],
+  stale: ["warn", "The application's file cannot be read", "Reads are answered from the last state that was mirrored.",
+    "Remove the cause. The mirror goes on by itself."],
+  restored: ["bad", "The application's file has lost many rows", "It may have been replaced. The copies keep the earlier state, and get no commits.",
+    "If the file is right: syncline resolve URL --database DB --keep source. If not, syncline export gives the earlier state back."],
+  "source-damaged": ["bad", "The application's file cannot be mirrored", "The copies keep the last state that was mirrored.",
+    "Check the file with PRAGMA integrity_check. If it is lost, syncline export gives that state back."],
+  "disk-full": ["bad", "No space left", "The mirror falls behind the application's file; reads go on.",
+    "Make space on this node's disks. It goes on by itself."],
+};
+
 const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
 
 /** Findings of the node's verdict that have no words of their own here. */
@@ -92,7 +106,7 @@ function inWords(database, now, comparison) {
     return { level: "bad", title: "Writes wait for a transaction", text: `${database.prepared.decider} has to decide it, and gives no answer.`,
       todo: "Bring that database back, or end the transaction, below." };
   }
-  const known = STATES[database.state];
+  const known = (database.mirror && MIRROR_STATES[database.state]) || STATES[database.state];
   const replicated = database.replication && replicationVerdict(database, AWAY_MS);
   if (known && !replicated) {
     const [level, title, text, todo] = known;

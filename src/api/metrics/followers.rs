@@ -45,5 +45,6 @@ fn led(status: &ReplicationStatus) -> impl Iterator<Item = &FollowerStatus> {
 }
 
 pub(super) fn head(text: &mut String, name: &str) {
-    let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} gauge", help(name));
+    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+    let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", help(name));
 }

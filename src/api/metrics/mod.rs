@@ -21,6 +21,7 @@ mod certificates;
 mod cluster;
 mod followers;
 mod http;
+mod mirrors;
 mod queues;
 mod table;
 
@@ -135,6 +136,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
     let statuses: Vec<_> = seen.iter().map(|(status, _)| status).collect();
     queues::render(&mut text, &statuses);
     backups::render(&mut text, &statuses);
+    mirrors::render(&mut text, &statuses);
     if let Some(cluster) = node.placed.cluster().cloned() {
         let status = blocking(move || Ok(cluster.known_status())).await?;
         if node.cluster.is_some() {

@@ -81,9 +81,30 @@ pub async fn load(stream: &mut Stream) -> Result<usize, Failure> {
     Ok(total)
 }
 
+/// The same in a plain SQLite database.
+pub fn load_into(sqlite: &rusqlite::Connection) -> Result<usize, Failure> {
+    let mut total = 0;
+    for table in TABLES {
+        let create = format!("CREATE TABLE {} ({})", table.name, table.columns);
+        sqlite.execute_batch(&create).map_err(sqlite_failed)?;
+        let json = serde_json::Value::from(table.rows()?).to_string();
+        total += sqlite.execute(&table.insert(), [json]).map_err(sqlite_failed)?;
+    }
+    sqlite.execute_batch(SIGHTINGS).map_err(sqlite_failed)?;
+    Ok(total)
+}
+
+pub fn sqlite_failed(error: rusqlite::Error) -> Failure {
+    Failure::new(Exit::No, crate::codes::DEMO_FAILED, &error.to_string(), "")
+}
+
+pub fn trickle_sql(n: usize) -> &'static str {
+    TRICKLE[n % TRICKLE.len()]
+}
+
 /// Runs the `n`-th write of the trickle. Returns false if another client kept the writer busy.
 pub async fn trickle(stream: &mut Stream, n: usize) -> Result<bool, Failure> {
-    let sql = TRICKLE[n % TRICKLE.len()];
+    let sql = trickle_sql(n);
     written(sql, stream.execute(sql, &[]).await?)
 }
 

@@ -149,7 +149,7 @@ impl LeaderDemo {
     }
 }
 
-fn render(nodes: &[DemoNode], seen: &[Option<DatabaseStatus>]) -> String {
+pub fn render(nodes: &[DemoNode], seen: &[Option<DatabaseStatus>]) -> String {
     let row = |(node, database): (&DemoNode, &Option<DatabaseStatus>)| {
         let cells = database.as_ref().map_or(["down", "-", "-", "-", "-"], |db| {
             let source = db.replication.as_ref().and_then(|it| it.source.as_ref());

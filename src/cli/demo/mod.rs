@@ -12,6 +12,7 @@
 
 mod flights;
 mod leader;
+mod mirror;
 mod nodes;
 mod quorum;
 mod relay;
@@ -71,6 +72,7 @@ async fn show(arguments: &DemoArgs) -> Outcome {
         DemoPreset::Quorum => return quorum::show(arguments).await,
         DemoPreset::Relay => return relay::show(arguments).await,
         DemoPreset::Writers => return writers::show(arguments).await,
+        DemoPreset::Mirror => return mirror::show(arguments).await,
         DemoPreset::Readers => {}
     }
     let nodes = Nodes::start(arguments.port, arguments.preset).await?;

@@ -15,6 +15,11 @@ use super::super::exit::{Exit, Failure};
 use crate::client::{Client, DatabaseStatus, Endpoint};
 use crate::codes;
 
+/// In the demo's folder: the backing file, or the application's own.
+pub const DATABASE_FILE: &str = "flights.db";
+/// Beside it: the `copy_file` of a mirror's follower.
+pub const REPLICA_FILE: &str = "replica.db";
+
 /// Administration is this many ports above SQL.
 const ADMIN: u16 = 10;
 const START: Duration = Duration::from_secs(20);
@@ -45,8 +50,16 @@ impl Nodes {
     /// Finds six free ports, writes three configurations, starts three processes, and waits until
     /// they answer.
     pub async fn start(port: u16, preset: DemoPreset) -> Result<Nodes, Failure> {
+        Nodes::start_in(new_folder()?, port, preset).await
+    }
+
+    /// The same in a folder that may have a [`DATABASE_FILE`] already.
+    pub async fn start_in(
+        folder: tempfile::TempDir,
+        port: u16,
+        preset: DemoPreset,
+    ) -> Result<Nodes, Failure> {
         check_ports(port)?;
-        let folder = tempfile::Builder::new().prefix("syncline-demo-").tempdir()?;
         let names = match preset {
             DemoPreset::Readers => {
                 [("writer", "writer"), ("reader-1", "reader"), ("reader-2", "reader")]
@@ -54,13 +67,14 @@ impl Nodes {
             DemoPreset::Leader => [("a", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Quorum => [("a", "member"), ("b", "member"), ("c", "member")],
             DemoPreset::Relay => [("east", "leader"), ("west", "follower"), ("queue", "leader")],
+            DemoPreset::Mirror => [("mirror", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Writers => [("a", "writer"), ("b", "writer"), ("c", "writer")],
         };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
             .map(|(own, (name, role))| {
                 let source =
-                    source_settings(preset, (name, role), &folder.path().join("flights.db"), port);
+                    source_settings(preset, (name, role), &folder.path().join(DATABASE_FILE), port);
                 DemoNode::prepare(folder.path(), name, role, own, &source)
             })
             .collect();
@@ -113,6 +127,10 @@ impl Drop for Nodes {
     fn drop(&mut self) {
         self.all.iter_mut().rev().for_each(DemoNode::stop);
     }
+}
+
+pub fn new_folder() -> io::Result<tempfile::TempDir> {
+    tempfile::Builder::new().prefix("syncline-demo-").tempdir()
 }
 
 /// Checks all ports before any process starts.
@@ -218,6 +236,7 @@ fn source_settings(
     backing: &Path,
     first_port: u16,
 ) -> String {
+    let replica = toml::Value::from(backing.with_file_name(REPLICA_FILE).display().to_string());
     let backing = toml::Value::from(format!("sqlite:{}", backing.display()));
     let relay = format!("preset = \"relay\"\nqueue = \"http://127.0.0.1:{}\"", first_port + 2);
     match role {
@@ -229,6 +248,10 @@ fn source_settings(
         "leader" if preset == DemoPreset::Relay && name != "queue" => relay,
         "follower" if preset == DemoPreset::Relay => {
             format!("{relay}\nfollow = [\"http://127.0.0.1:{first_port}\"]")
+        }
+        "leader" if preset == DemoPreset::Mirror => format!("mirror.source = {backing}"),
+        "follower" if preset == DemoPreset::Mirror && name == "b" => {
+            format!("copy_file = {replica}\nfollow = [\"http://127.0.0.1:{first_port}\"]")
         }
         "member" => {
             let members = (first_port..)

@@ -19,6 +19,9 @@ fn sentences(explanation: &Explanation) -> Vec<String> {
 
 fn steps(before: &Database, after: &Database) -> String {
     match ((before.managed, after.managed), (before.own_disk, after.own_disk)) {
+        _ if before.mirrored && !after.mirrored && after.managed => "stop the application, wait until `syncline diff` finds no difference, and restart every node with [cluster]; clients write over HTTP from then on",
+        _ if before.mirrored && !after.mirrored => "stop the application, wait until `syncline diff` finds no difference, and restart the node; clients write over HTTP from then on",
+        _ if after.mirror.is_some() && !before.mirrored && !before.managed => "restart the node; once it leads, the file's rows replace the database's, so `syncline export` to that file first",
         ((true, true), _) if before.acknowledge != after.acknowledge => {
             return format!(
                 "`syncline cluster set URL --database {} --acknowledge '{}'` changes the level while the cluster runs; or restart one node at a time",

@@ -7,6 +7,7 @@ mod cluster;
 mod explanation;
 mod file;
 mod leader;
+mod mirror;
 mod relay;
 mod writers;
 
@@ -72,7 +73,13 @@ fn chosen<'a>(config: &'a Config, name: Option<&str>) -> Result<Vec<&'a Database
 }
 
 fn explain(db: &Database) -> Explanation {
-    let local = explain_without_queue(db);
+    let mut local = explain_without_queue(db);
+    if let Some(file) = &db.copy_file {
+        local.promises.push(format!(
+            "Programs that read {} with SQLite see whole commits, also across a rebuild. They must not write it.",
+            file.display()
+        ));
+    }
     match (db.queue.as_ref().map(ToString::to_string), &db.writers) {
         (Some(queue), Some(options)) => writers::explain(local, db, options, &queue),
         (Some(queue), None) => relay::extend(local, db, &queue),
@@ -81,6 +88,9 @@ fn explain(db: &Database) -> Explanation {
 }
 
 fn explain_without_queue(db: &Database) -> Explanation {
+    if db.mirrored {
+        return mirror::explain(db);
+    }
     if db.managed {
         return cluster::explain(db);
     }

@@ -6,7 +6,7 @@ use crate::config::units::show_size;
 use crate::engine::Ship;
 
 pub fn extend(mut explanation: Explanation, db: &Database, queue: &str) -> Explanation {
-    if db.ship == Ship::Queue {
+    if db.ship == Ship::Queue && !db.mirrored {
         explanation.preset = "relay";
     }
     explanation.promises.extend([

@@ -111,7 +111,8 @@ fn something_else_at_the_address_is_not_taken_for_a_node() {
 
 #[test]
 fn config_check_reports_everything_and_exits_with_2() {
-    let file = File::new("[node]\nlistn = 'x'\n[databases.main]\norder = 'source'\n");
+    let file =
+        File::new("[node]\nlistn = 'x'\n[databases.main]\nmirror.source = 'postgres://h/d'\n");
     let output = syncline(&["config", "check", "-c", file.name()]);
     assert_eq!(code(&output), 2);
     for word in ["syncline.toml:2", "did you mean node.listen?", "CONFIG_NOT_YET", "sync --follow"]

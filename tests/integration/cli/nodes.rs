@@ -355,6 +355,15 @@ fn the_relay_and_writers_demos_end_equal() {
     }
 }
 
+#[test]
+fn the_mirror_demo_ships_a_migration_that_it_missed() {
+    let ports = Ports::reserve(DEMO_PORTS);
+    let out = ok(&["demo", "mirror", "--port", &ports.port(0).to_string(), "--for", "1s"]);
+    let replica: Vec<_> = out.lines().filter(|line| line.starts_with("replica.db: ")).collect();
+    assert!(replica[1].contains("4 columns") && replica[2].contains("5 columns"), "{out}");
+    assert!(out.ends_with("are equal\n"), "{out}");
+}
+
 /// However the demo dies, its nodes end with it.
 #[test]
 fn the_demos_nodes_end_when_the_demo_is_killed() {

@@ -170,8 +170,22 @@ fn what_nodes_answer_is_what_the_reference_lists() {
     met.extend(
         with_queues(dir.path(), &writer).iter().flat_map(|scrape| described(scrape, &table)),
     );
+    met.extend(described(&of_mirror(dir.path()), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
+}
+
+fn of_mirror(dir: &Path) -> Scrape {
+    let file = dir.join("app.db");
+    let application = rusqlite::Connection::open(&file).unwrap();
+    application.execute_batch("PRAGMA journal_mode = WAL; CREATE TABLE t (x)").unwrap();
+    let mut node = Node::new(dir, "mirror", &format!("mirror.source = {file:?}"));
+    node.start();
+    node.wait_ready();
+    wait_until("a round has ended", || {
+        Scrape::of(&node).text.contains("syncline_mirror_lag_seconds{")
+    });
+    Scrape::of(&node)
 }
 
 /// Of a leader with a destination and a backup, and of one of many writers.

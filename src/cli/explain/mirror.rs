@@ -1,0 +1,101 @@
+//! The preset `mirror`. `docs/mirror.md` backs these sentences.
+
+use super::super::configure::role_name;
+use super::explanation::{Explanation, FailureCost, PolicyAnswer, cost};
+use super::leader;
+use crate::config::Database;
+use crate::engine::Role;
+
+const PROMISES: [&str; 5] = [
+    "Syncline writes no row, table or trigger in the application's file, and clients cannot write.",
+    "Every commit equals a state that the application committed, in the application's order.",
+    "Replication is asynchronous: the application's last commits may be on its machine alone.",
+    "A commit may join several transactions. A row that is inserted and deleted between two rounds never appears.",
+    "`syncline status` at the mirror names what is not mirrored exactly.",
+];
+
+pub fn explain(db: &Database) -> Explanation {
+    Explanation {
+        database: db.name.clone(),
+        preset: "mirror",
+        role: role_name(db),
+        answers: answers(db),
+        promises: promises(db),
+        failures: failures(db),
+    }
+}
+
+fn answers(db: &Database) -> Vec<PolicyAnswer> {
+    let mut answers = leader::answers(db);
+    for it in &mut answers {
+        let means = match it.question {
+            "ORDER" => {
+                it.answer = "source".into();
+                "the application's own SQLite orders all writes"
+            }
+            "ACKNOWLEDGE" => {
+                "a write is done when the application's COMMIT returns; the mirror syncs it afterwards"
+            }
+            "HEAL" => {
+                "the mirror recounts the application's file at most this often, and a follower its own rows"
+            }
+            _ => continue,
+        };
+        it.means = means.into();
+    }
+    answers
+}
+
+fn promises(db: &Database) -> Vec<String> {
+    let mut promises = PROMISES.map(String::from).to_vec();
+    let Some(mirror) = &db.mirror else {
+        promises.push("This node has no source: if it is promoted, clients write to it.".into());
+        return promises;
+    };
+    let source = mirror.source.display();
+    promises.push(match db.role {
+        Role::Writer => format!("This node mirrors {source} while it leads."),
+        Role::Reader => format!("This node leaves {source} alone until it is promoted."),
+    });
+    if !mirror.exclude.is_empty() {
+        promises
+            .push(format!("No copy and no backup has the rows of {}.", mirror.exclude.join(", ")));
+    }
+    promises
+}
+
+fn failures(db: &Database) -> Vec<FailureCost> {
+    let limit = db.mirror.as_ref().map_or("max_delete".into(), |it| it.max_delete.to_string());
+    vec![
+        cost(
+            "loss of the mirror's process",
+            "no row; the transactions of that time become one commit",
+            "the application goes on; followers serve what they have",
+            "restart it: it compares the whole file, and ships the difference",
+        ),
+        cost(
+            "loss of the application's machine",
+            "commits that no follower or backup has yet",
+            "followers serve reads; nothing fences the old application",
+            "`syncline export` at a follower, start the application on that file, and `syncline promote --accept-loss` the follower with mirror.source set",
+        ),
+        cost(
+            "loss of a follower",
+            "nothing",
+            "the application and the mirror go on",
+            "restart it: it reads the log, or else the ranges that differ",
+        ),
+        cost(
+            "loss of power",
+            "what the application's own `synchronous` setting allows",
+            "followers may show commits that the file has lost",
+            "start both in any order: the next commit follows the file back",
+        ),
+        cost(
+            "the file is replaced or emptied",
+            &format!("nothing if that deletes more than {limit}; a smaller change is mirrored"),
+            "the mirror stops with `restored`, and the copies keep the earlier state",
+            "`syncline resolve --keep source` goes on; `syncline export` gives the earlier state back",
+        ),
+    ]
+}

@@ -1,0 +1,53 @@
+//! Renders a mirror's source for `status`.
+
+use super::comparison::counted;
+use super::output::printable;
+use crate::client::DatabaseStatus;
+use crate::engine::{InexactObject, MirrorStatus};
+
+/// The source, the work so far, and what the copies lack.
+pub fn describe(database: &DatabaseStatus) -> String {
+    let Some(mirror) = &database.mirror else { return String::new() };
+    let mut lines = vec![source(mirror), work(mirror)];
+    for InexactObject { name, reason } in &mirror.inexact {
+        lines.push(format!("{name} is not mirrored exactly: {reason}"));
+    }
+    if !mirror.excluded.is_empty() {
+        lines.push(format!("excluded: {}", mirror.excluded.join(", ")));
+    }
+    let mut out = String::from("\n");
+    for line in lines {
+        out += &format!("{}: {}\n", database.name, printable(&line));
+    }
+    out
+}
+
+/// The same in short, to append to a line of `status --watch`.
+pub fn summary(database: &DatabaseStatus) -> String {
+    let Some(mirror) = &database.mirror else { return String::new() };
+    let mut out = format!("; {}", printable(&source(mirror)));
+    if !mirror.inexact.is_empty() {
+        out += &format!("; {}", counted(mirror.inexact.len(), "inexact object"));
+    }
+    out
+}
+
+fn source(MirrorStatus { source, lag_ms, .. }: &MirrorStatus) -> String {
+    match lag_ms {
+        Some(ms) => format!("mirrors {source}, at most {ms} ms behind"),
+        None => format!("mirrors {source}, and has not caught up since its start"),
+    }
+}
+
+fn work(mirror: &MirrorStatus) -> String {
+    let scans = mirror.scans.iter().filter(|(_, count)| **count > 0);
+    let scans: Vec<_> = scans.map(|(cause, count)| format!("{count} {cause}")).collect();
+    format!(
+        "{}, {}; scans: {}; the file is {} here, and its WAL has {:.1} MiB",
+        counted(mirror.rounds as usize, "round"),
+        counted(mirror.fills as usize, "fill"),
+        if scans.is_empty() { "none".into() } else { scans.join(", ") },
+        if mirror.is_open { "open" } else { "closed" },
+        mirror.wal_bytes as f64 / f64::from(1 << 20),
+    )
+}
