@@ -9,6 +9,7 @@ mod engine;
 mod http;
 mod init;
 mod leader;
+mod mirror;
 mod monitoring;
 #[cfg(feature = "postgres")]
 mod postgres;

@@ -1,0 +1,66 @@
+//! Types the commands of `docs/mirror.md`.
+
+use std::fs;
+
+use crate::support::init::{Operator, commands_in};
+use crate::support::ports::Ports;
+use crate::support::repository;
+
+struct Walkthrough {
+    operator: Operator,
+    page: String,
+    ports: Ports,
+}
+
+impl Walkthrough {
+    /// None without the programs that the page uses.
+    fn new() -> Option<Walkthrough> {
+        let operator = Operator::new();
+        if operator.run("command -v sqlite3 && command -v curl").0 != 0 {
+            eprintln!("skipped: the sqlite3 shell or curl is not installed");
+            return None;
+        }
+        let ports = Ports::reserve(4);
+        let mut page = fs::read_to_string(repository("docs/mirror.md")).unwrap();
+        for (index, port) in (0..).zip([8080, 8079, 8180, 8179]) {
+            page = page.replace(&format!("127.0.0.1:{port}"), &ports.address(index).to_string());
+        }
+        let follower = page.split("```toml\n").find(|block| block.starts_with("# b.toml")).unwrap();
+        fs::write(operator.path("b.toml"), follower.split("```").next().unwrap()).unwrap();
+        let flags = format!("--listen {} --admin-listen {}", ports.address(0), ports.address(1));
+        page = page.replace("serve --mirror app.db", &format!("serve --mirror app.db {flags}"));
+        Some(Walkthrough { operator, page, ports })
+    }
+
+    /// Repeats each command until it succeeds, and prints what its comment says. A person types more slowly.
+    fn follow(&mut self, heading: &str) {
+        let (_, section) = self.page.split_once(&format!("# {heading}\n")).expect(heading);
+        let lines = commands_in(section.split("\n##").next().unwrap());
+        assert!(!lines.is_empty(), "{heading}");
+        for line in lines {
+            if line.starts_with("syncline serve") {
+                self.operator.serve(&line);
+            } else {
+                let expected = line.split_once("# prints ").map_or("", |(_, text)| text);
+                self.operator.waits_for(&line, expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_recipes_lead_from_a_file_to_a_failover() {
+    let Some(mut walk) = Walkthrough::new() else { return };
+    for heading in ["Start", "A read replica", "Replacing Litestream", "A change feed"] {
+        walk.follow(heading);
+    }
+    walk.operator.kill_first();
+    walk.follow("Failing over by hand");
+
+    let Walkthrough { operator, ports, .. } = &walk;
+    operator.waits_for("sqlite3 standby.db \"INSERT INTO notes (text) VALUES ('third')\"", "");
+    operator
+        .waits_for("sqlite3 -readonly replica.db 'SELECT text FROM notes'", "first\nsecond\nthird");
+    // The export equals the copy, so the new mirror has built nothing anew.
+    operator.waits_for(&format!("syncline status http://{}", ports.address(3)), "0 fills");
+}
