@@ -667,6 +667,9 @@ codes! {
     METRICS_ELSEWHERE, retry: Yes,
         "the program that embeds Syncline records the metrics itself",
         "read them from that program";
+    MIRROR_READ_ONLY, retry: No,
+        "the database is the mirror of an application's file, and takes no writes",
+        "write through the application";
     MISSING_TABLE, retry: No,
         "one side lacks a table",
         "name tables that A has; --create makes one that B lacks, and --exclude leaves it out";
@@ -683,7 +686,7 @@ codes! {
         "SQLite or the backing database cannot hold this name",
         "choose another name";
     NETWORK_FILE_SYSTEM, retry: No,
-        "the SQLite backing file lies on a network file system",
+        "the SQLite backing file, or a mirror's source, lies on a network file system",
         "put it on a local disk, or use a PostgreSQL backing database";
     NODE_NAME_INVALID, retry: No,
         "a node's name is missing, malformed or too long",
@@ -871,8 +874,8 @@ codes! {
         "the answer is too large; what the request ran may have taken effect",
         "ask for fewer rows at a time, with LIMIT and a key to go on from";
     RESTORED, retry: No,
-        "the backing database was restored or replaced, and writing has stopped",
-        "decide with `syncline resolve --keep node` or `--keep backing`; reads go on";
+        "the backing database or a mirror's source was restored or replaced, and writing has stopped",
+        "decide with `syncline resolve --keep node` or `--keep backing`, at a mirror `--keep source`; reads go on";
     RESTORE_REFUSED, retry: No,
         "the restore was not confirmed, names an unknown table, or would break a foreign key",
         "nothing was restored; the message has the way on";
@@ -945,6 +948,30 @@ codes! {
     SOURCE_DAMAGED, retry: No,
         "the source's rows or tables are not what it claims",
         "run `syncline verify` on the writer: rows were changed behind its back, or rotted";
+    SOURCE_LOCKED, retry: Yes,
+        "another process has locked a mirror's source",
+        "the mirror tries again; the application must not use locking_mode = EXCLUSIVE";
+    SOURCE_MISSING, retry: Yes,
+        "a mirror's source does not exist, or is empty",
+        "check mirror.source; the mirror waits for the file";
+    SOURCE_NOT_SQLITE, retry: No,
+        "a mirror's source is not a SQLite database, or is encrypted",
+        "check mirror.source";
+    SOURCE_NOT_WAL, retry: No,
+        "a mirror's source is not in WAL mode",
+        "run `PRAGMA journal_mode = WAL` on it once";
+    SOURCE_OWNER, retry: No,
+        "a mirror's source belongs to another user",
+        "run the node as the file's owner";
+    SOURCE_REPLACED, retry: Yes,
+        "a mirror's source was replaced while it was open",
+        "if it is another database, stop the application and move the old -wal and -shm files away";
+    SOURCE_UNLOCKED, retry: Yes,
+        "the application has lost its locks on a mirror's source, so the mirror stays out",
+        "restart the application";
+    SOURCE_UNREADABLE, retry: Yes,
+        "a mirror cannot open or read its source",
+        "let the node read and write the file and its directory";
     SPILL_FAILED, retry: Yes,
         "a large transaction could not be kept in a temporary file",
         "make room in the temporary directory (TMPDIR), or write less in one transaction";

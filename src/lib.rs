@@ -10,6 +10,7 @@
 //! | `quorum` | a cluster that replaces a failed leader | `engine::cluster` |
 //! | `relay` | datacenters joined by a queue | `engine::relay` |
 //! | `writers` | many writers with conflict resolution | `engine::writers` |
+//! | `mirror` | the copies of a SQLite file that an unchanged application writes | `engine::mirror` |
 //!
 //! Each preset answers five questions: which write comes first ([`order`]), when is it done ([`acknowledge`]), how does
 //! it travel ([`transport`]), what if two disagree ([`merge`]), and how is a difference found and mended ([`heal`]).
@@ -66,7 +67,7 @@
 //!           backup                    snapshots and commits in a folder or a bucket; restores
 //!  protocol   transport   sync        the presets' decisions, pure; messages between nodes; diff and sync
 //!   store   endpoint   queue          rows, log and position; any database, for diff and sync; message brokers
-//!      net   functions                reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions
+//! net   functions   sqlite_format     reaching a server: HTTP, TLS, PostgreSQL, MySQL, AWS; SQL functions; SQLite's pages
 //!           change                    values, commits, positions, digests: pure
 //! buffers  background  reloading      memory that all large things share; threads; secrets whose files change
 //!  codes   quantity   backoff         error codes; durations as text; pauses between retries
@@ -74,7 +75,7 @@
 //! ```
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
-//! [`endpoint`], [`queue`], [`net`], [`functions`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
+//! [`endpoint`], [`queue`], [`net`], [`functions`], [`sqlite_format`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
 //! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose nouns all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
@@ -101,6 +102,7 @@ mod protocol;
 mod quantity;
 pub mod queue;
 mod reloading;
+mod sqlite_format;
 pub mod store;
 pub mod sync;
 mod transport;

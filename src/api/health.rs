@@ -189,6 +189,7 @@ mod tests {
     fn status(role: Role, is_usable: bool) -> Status {
         Status {
             backup: None,
+            mirror: None,
             replication: None,
             queue: None,
             writers: None,

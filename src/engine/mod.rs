@@ -6,8 +6,8 @@
 //!            cluster               `quorum`: the manager, elections, and all databases of a node
 //!       roles     inspect          put the presets together: opening and changing roles; health and status
 //!            backup                the leader's side of backups and restores, under every preset
-//!       relay     writers          `relay`; `writers`
-//! readers   leader   coordination  `readers`; `leader`, on which the three above build; locks, spanning transactions
+//!   relay   writers   mirror       `relay`; `writers`; `mirror`
+//! readers   leader   coordination  `readers`; `leader`, on which the four above build; locks, spanning transactions
 //! ───────────────────────────────
 //!            database              the handle: sessions, waiting for followers, history
 //!     read    write   follow       the read pool; group commit; polling an upstream
@@ -23,7 +23,7 @@
 //! | `write::leader::Leader` | whether this node may write, and how a commit becomes durable |
 //! | `follow::follower::Upstream` | where a follower gets its commits |
 //! | `database::preset::Election` | when a write is on enough nodes, by `protocol::acknowledge::decision` |
-//! | `database::preset::WriteOrder`, `state::write_rules::WriteRules` | what many writers add to a write |
+//! | `database::preset::WriteOrder`, `state::write_rules::WriteRules` | what many writers add to a write; what a mirror has in its place |
 //!
 //! # Threads and tasks
 //!
@@ -42,6 +42,7 @@
 //! | `introduce` | a node with a queue and a token | learns the addresses that it may dial | `leader/introductions.rs` |
 //! | `forward`, `reports` | a node of a relay | publishes the log; reads or sends reports | `relay/threads.rs` |
 //! | `collect`, `publish`, `merge` | one of many writers | fills, sends and reads the shared log | `writers/mod.rs` |
+//! | `mirror` | a mirror | watches the application's file, and starts rounds | `mirror/thread.rs` |
 //! | `backup`, `snapshot` | a leader with a backup | stores new commits; takes snapshots, merges and expires | `backup/thread.rs`, `crate::backup` |
 //! | `idle` | a cluster's node, once | lets idle databases sleep | `cluster/node.rs` |
 //!

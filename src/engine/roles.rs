@@ -1,11 +1,11 @@
 //! Opens a database in its role, and changes that role while the process runs.
 //!
 //! It passes each of these requests to the preset that the database runs under: `readers`, `leader`, `cluster`,
-//! `relay` or `writers`.
+//! `relay`, `writers` or `mirror`.
 
 use std::time::Duration;
 
-use super::database::preset::{Election, Preset};
+use super::database::preset::{Election, Preset, WriteOrder};
 use super::database::verify::VerifyMode;
 use super::database::{Database, Keep, WriterRole};
 use super::follow::follower::no_copy;
@@ -18,7 +18,7 @@ use super::state::health::State;
 use super::state::lock;
 use super::state::task::closing;
 use super::state::write_rules::OneWriter;
-use super::{backup, leader, readers, writers};
+use super::{backup, leader, mirror, readers, writers};
 use crate::change::Position;
 use crate::engine::state::registry::Registry;
 use crate::error::Result;
@@ -28,9 +28,14 @@ use crate::transport::channel::Channels;
 fn preset_of(options: &DatabaseOptions, election: &'static dyn Election) -> Preset {
     let replication = &options.replication;
     let follows_queue = replication.queue.is_some() && replication.ship == Ship::Queue;
+    let order: &'static dyn WriteOrder = match (&replication.writers, &replication.mirror) {
+        (Some(_), _) => &writers::ManyWriters,
+        (None, Some(_)) => &mirror::BySource,
+        (None, None) => &OneWriter,
+    };
     Preset {
         election,
-        order: if replication.writers.is_some() { &writers::ManyWriters } else { &OneWriter },
+        order,
         upstream: if follows_queue { relay::follow_queue } else { leader::follow_node },
     }
 }
@@ -52,6 +57,7 @@ impl Database {
         let created = options.disk.create_dir_all(&options.data_dir);
         created.map_err(io_failed("the data directory cannot be made"))?;
         readers::check_file_system(&options)?;
+        mirror::check_options(&options, channels.is_some())?;
         let database = Database::lock(&options, channels, preset_of(&options, election))?
             .ok_or_else(|| readers::data_dir_in_use(&options))?;
         let shared = database.shared();
@@ -79,6 +85,7 @@ impl Database {
     }
 
     fn start_threads(&self) -> Result<()> {
+        mirror::wait_for_first_round(self)?;
         leader::start_threads(self)?;
         if let Some(options) = &self.options().backup {
             backup::start(self, options)?;
@@ -149,6 +156,9 @@ impl Database {
 
     /// Decides a restore, or between two histories that were promoted separately. Blocks on storage.
     pub fn resolve(&self, keep: Keep) -> Result<Position> {
+        if keep == Keep::Source {
+            return mirror::keep_source(self).map(|()| self.position());
+        }
         let _one_change_at_a_time = lock(&self.0.directory_lock);
         if keep == Keep::Peer
             && self.role() == Role::Writer
@@ -166,7 +176,7 @@ impl Database {
 
     /// Recounts every stored row and compares. Blocks on storage, long.
     pub fn verify(&self, mode: VerifyMode) -> Result<VerifyReport> {
-        readers::verify(self, mode)
+        mirror::verify(self, mode).unwrap_or_else(|| readers::verify(self, mode))
     }
 
     fn follow(&self, replica: Option<Replica>) -> Result<()> {

@@ -18,7 +18,7 @@
 
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, fs};
 
@@ -243,6 +243,31 @@ fn directory_of(path: &Path) -> &Path {
 /// A name is durable only once its directory is: a synced file may otherwise be lost by name.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     fs::File::open(directory_of(path))?.sync_all()
+}
+
+/// A file beside the database's main file: `-wal` or `-shm`.
+pub(crate) fn beside(file: &Path, suffix: &str) -> PathBuf {
+    let mut name = file.as_os_str().to_owned();
+    name.push(suffix);
+    PathBuf::from(name)
+}
+
+/// The kind of network file system that holds `path`, if one does.
+pub(crate) fn network_file_system(path: &Path) -> Option<&'static str> {
+    const NETWORK: [(u32, &str); 4] =
+        [(0x6969, "NFS"), (0xff53_4d42, "CIFS"), (0xfe53_4d42, "SMB"), (0x0102_1997, "9p")];
+    let kind = file_system(path)?;
+    NETWORK.iter().find(|(known, _)| *known == kind).map(|(_, name)| *name)
+}
+
+#[cfg(target_os = "linux")]
+fn file_system(path: &Path) -> Option<u32> {
+    rustix::fs::statfs(path).ok().map(|stat| stat.f_type as u32)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn file_system(_path: &Path) -> Option<u32> {
+    None
 }
 
 #[cfg(test)]

@@ -275,6 +275,7 @@ mod tests {
         };
         let status = Status {
             backup: None,
+            mirror: None,
             replication: None,
             queue: None,
             writers: None,

@@ -17,6 +17,7 @@ use crate::endpoint::table::list;
 use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
 use crate::error::Result;
+use crate::sqlite_format::text;
 
 pub(super) struct Bound<'a>(pub &'a Value);
 
@@ -107,14 +108,6 @@ pub(super) fn value(sql: Sql<'_>) -> ValueRef<'_> {
         Sql::Real(r) => ValueRef::Real(r),
         Sql::Text(bytes) => text(bytes),
         Sql::Blob(blob) => ValueRef::Blob(blob),
-    }
-}
-
-/// Text that is not UTF-8 counts as the bytes that it is.
-pub(super) fn text(bytes: &[u8]) -> ValueRef<'_> {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => ValueRef::Text(text),
-        Err(_) => ValueRef::Blob(bytes),
     }
 }
 

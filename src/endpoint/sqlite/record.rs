@@ -1,25 +1,20 @@
 //! Rows as they are stored: a table's records, column by column.
 //!
-//! ```text
-//! record   length of the header ‖ serial type ‖ … ‖ value ‖ …
-//! ```
-//!
-//! What SQL adds to that when it reads a row is done here, too: the rowid stands in for the column that is another
+//! What SQL adds to a record when it reads a row is done here, too: the rowid stands in for the column that is another
 //! name for it, a column with REAL affinity gives reals although integers are stored, NaN is NULL, and columns
 //! that were added later have their default where a record ends before them.
-//!
-//! The format is <https://www.sqlite.org/fileformat2.html>, chapter 2.
 
 use rusqlite::{Connection, OptionalExtension};
 
 use super::failure::failed;
-use super::pages::{Pages, Rowids, damaged, varint};
+use super::pages::{Pages, Rowids};
 use super::read::{self, SqliteRenderer};
 use crate::change::affinity::Affinity;
 use crate::change::{Value, ValueRef, quoted};
 use crate::endpoint::chunk::Range;
 use crate::endpoint::{Plan, Sink, Type, canon};
 use crate::error::Result;
+use crate::sqlite_format::{damaged, split};
 
 /// The name for the rowid that a column takes least often.
 const ROWID: &str = "_rowid_";
@@ -178,76 +173,6 @@ fn learn(
         }
     }
     Ok(())
-}
-
-/// A value's serial type, and where it stands.
-struct Field {
-    serial: u64,
-    start: usize,
-    end: usize,
-}
-
-fn split(record: &[u8], fields: &mut Vec<Field>) -> Result<()> {
-    fields.clear();
-    let mut rest = record;
-    let header = usize::try_from(varint(&mut rest)?).map_err(|_| damaged())?;
-    let begin = record.len() - rest.len();
-    let mut types = record.get(begin..header).ok_or_else(damaged)?;
-    let mut start = header;
-    while !types.is_empty() {
-        let serial = varint(&mut types)?;
-        let end = start.checked_add(size(serial)?).filter(|end| *end <= record.len());
-        let end = end.ok_or_else(damaged)?;
-        fields.push(Field { serial, start, end });
-        start = end;
-    }
-    Ok(())
-}
-
-fn size(serial: u64) -> Result<usize> {
-    Ok(match serial {
-        0 | 8 | 9 => 0,
-        1..=4 => serial as usize,
-        5 => 6,
-        6 | 7 => 8,
-        10 | 11 => return Err(damaged()),
-        _ => usize::try_from((serial - 12) / 2).map_err(|_| damaged())?,
-    })
-}
-
-impl Field {
-    #[inline(always)]
-    fn value<'r>(&self, record: &'r [u8], is_real: bool) -> Result<ValueRef<'r>> {
-        let bytes = record.get(self.start..self.end).ok_or_else(damaged)?;
-        Ok(match self.serial {
-            0 => ValueRef::Null,
-            7 => match f64::from_bits(bits(bytes)) {
-                real if real.is_nan() => ValueRef::Null,
-                real => ValueRef::Real(real),
-            },
-            1..=9 => {
-                let integer = match self.serial {
-                    8 => 0,
-                    9 => 1,
-                    _ => signed(bytes),
-                };
-                if is_real { ValueRef::Real(integer as f64) } else { ValueRef::Integer(integer) }
-            }
-            odd if odd % 2 == 1 => read::text(bytes),
-            _ => ValueRef::Blob(bytes),
-        })
-    }
-}
-
-/// Up to eight bytes, big-endian.
-fn bits(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0, |n, byte| n << 8 | u64::from(*byte))
-}
-
-/// The same with its sign.
-fn signed(bytes: &[u8]) -> i64 {
-    let unused = 64 - 8 * bytes.len() as u32;
-    (bits(bytes) << unused) as i64 >> unused
 }
 
 #[cfg(test)]

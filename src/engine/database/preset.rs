@@ -6,6 +6,7 @@
 //! | `quorum` | `cluster::ByManager` | [`OneWriter`] | a node |
 //! | `relay` | `leader::ByHand` | [`OneWriter`] | a queue |
 //! | `writers` | either | `writers::ManyWriters` | a node |
+//! | `mirror` | `leader::ByHand` | `mirror::BySource` | a node or a queue |
 //!
 //! A reader of a backing database has that as its upstream. A database can change between `readers` and `leader` while
 //! it runs, so whether its disk is its own is part of its state.
@@ -17,6 +18,7 @@ use futures_util::future::BoxFuture;
 
 use super::Database;
 use super::verdict::Verdict;
+use crate::background::Background;
 use crate::change::Position;
 use crate::engine::follow::follower::Upstream;
 use crate::engine::sql::program::ClassifiedProgram;
@@ -87,6 +89,27 @@ pub(crate) trait WriteOrder: Sync {
 
     /// Called before a new leader's first client.
     fn begin_leading(&self, _shared: &Shared, _queue: &WriteQueue) {}
+
+    /// Starts the thread that reads an application's database, for as long as this node leads.
+    fn start_source(
+        &self,
+        _shared: &Arc<Shared>,
+        _queue: &WriteQueue,
+    ) -> Result<Option<Background>> {
+        Ok(None)
+    }
+
+    /// Resolves once the copy has all that the application has committed by now.
+    fn catch_up_with_source<'a>(
+        &self,
+        _shared: &'a Shared,
+        _within: Duration,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    /// Adds what is wrong with the application's database.
+    fn judge_source(&self, _shared: &Shared, _verdict: &mut Verdict) {}
 
     /// What a request waits for before it is admitted.
     fn wait_until_started<'a>(&self, _shared: &'a Shared) -> Option<BoxFuture<'a, ()>> {

@@ -372,6 +372,11 @@ impl Session {
             self.database.ensure_fresh(limit, options.timeout).await?;
         }
         if asked.linearizable {
+            let within = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
+            let order = self.database.preset().order;
+            if let Some(caught_up) = order.catch_up_with_source(self.database.shared(), within) {
+                caught_up.await?;
+            }
             Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
             if self.database.policy() <= Level::Disk {
                 Box::pin(self.database.confirm_for_read(self.database.write_queue()?)).await?;

@@ -128,7 +128,7 @@ impl Verdict {
         let state_of = |finding: &Finding| match finding.code.as_str() {
             Finding::NO_QUORUM | Finding::NO_LEADER | Finding::DISK_STALLED => Some(State::Stale),
             Finding::DISK_LOW if finding.grade == Grade::ReadOnly => Some(State::DiskFull),
-            _ => None,
+            code => State::ALL.into_iter().find(|state| state.as_str() == code),
         };
         let found = self.findings.iter().find_map(|finding| Some((state_of(finding)?, finding)));
         match found {

@@ -23,6 +23,7 @@ impl Database {
             self.preset().election.judge(&state, &mut verdict);
             judge_source(&state, &mut verdict);
         }
+        self.preset().order.judge_source(self.shared(), &mut verdict);
         self.judge_queue(&mut verdict);
         self.judge_writers(&mut verdict);
         self.judge_backup(&mut verdict);

@@ -169,7 +169,7 @@ impl Database {
             queue: self.queue_status(),
             writers: self.writers_status(conflicts),
             backup: self.backup_status(),
-            mirror: None,
+            mirror: self.mirror_status(),
             locks: if locks > 1 { self.locks().unwrap_or_default() } else { Vec::new() },
             prepared,
         }

@@ -16,6 +16,7 @@ impl Database {
         let mut verdict = Verdict::default();
         judge_disk(self.shared(), state, &mut verdict);
         self.judge_followers(state, led, &mut verdict);
+        self.preset().order.judge_source(self.shared(), &mut verdict);
         verdict.grade >= Grade::ReadOnly
     }
 

@@ -15,6 +15,7 @@
 //! - A leader by hand begins its next epoch itself, within its term. In a cluster only the manager grants one.
 //! - The writer's thread never waits for followers. The client's task does.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -22,6 +23,7 @@ use crate::change::member::{EPOCHS_PER_TERM, Promotion, Roster, term_of};
 use crate::change::{Captured, Epoch, Position, Tag, Version};
 use crate::codes;
 use crate::engine::replica::files::{beside, copy_failed, random};
+use crate::engine::replica::refill::Refill;
 use crate::engine::replica::{Replica, retention_cutoff};
 use crate::engine::state::health::State;
 use crate::engine::state::tail::Tail;
@@ -127,6 +129,23 @@ impl OwnDiskLeader {
             trimmed: None,
             was_disk_low: false,
         })
+    }
+
+    pub fn of<'a>(leader: &'a mut (dyn Leader + 'static)) -> &'a mut OwnDiskLeader {
+        let leader: &mut dyn Any = leader;
+        leader.downcast_mut().expect("the node has a disk of its own")
+    }
+
+    /// Goes on with a copy that was filled anew. No commit leads to it, so it begins an epoch, and followers heal to it.
+    pub fn switch_to(&mut self, refill: Refill) -> Result<()> {
+        self.ensure_leader()?;
+        self.epoch_state = EpochState::InDoubt;
+        self.begin_epoch(None)?;
+        self.shared().membership.state().tail = Tail::default();
+        refill.replace(&mut self.replica)?;
+        self.files = files_of(&self.replica)?;
+        self.shared().membership.wake_held_fetches();
+        Ok(())
     }
 
     fn begin_epoch(&mut self, promotion: Option<(Promotion, Roster)>) -> Result<()> {

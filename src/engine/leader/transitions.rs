@@ -118,6 +118,7 @@ pub(in crate::engine) fn start_writer(database: &Database, leader: OwnDiskLeader
     let mut writer = WriterRole::start(Box::new(leader))?;
     shared.set_health(State::Ok, "");
     shared.source.unreachable.store(false, Ordering::Relaxed);
+    writer.maintenance.extend(database.preset().order.start_source(&shared, &writer.queue)?);
     let recounter = Recounter { shared, queue: writer.queue.clone(), mirror: None };
     writer.maintenance.push(recounter.start()?);
     database.lead(writer);

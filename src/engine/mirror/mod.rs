@@ -1,3 +1,33 @@
-//! The preset `mirror`.
+//! The preset `mirror`: a leader whose commits come from a SQLite file that an unchanged application writes.
+//!
+//! ```text
+//! application ─► its file ─► thread: is there news? ─► round, on the writer's thread ─► an ordinary commit
+//! ```
+//!
+//! `store::sqlite::watch` finds the rows. Followers, queues, the feed and backups see a leader like any other.
+//!
+//! # Invariants
+//!
+//! 1. **Every commit is a state that the application has committed**, over all mirrored tables, in its order.
+//! 2. **The source's faults never reach the copy.** The mirror closes the file and reports them, and reads go on.
+//! 3. **A file that may be another one deletes no more than `max_delete`**, until an operator decides.
+//! 4. **Only a recount of the source moves `verified`.**
+//!
+//! | file | subject |
+//! | --- | --- |
+//! | `thread` | when a round or a recount runs, and what follows a failure |
+//! | `round` | one commit, or a fill under a new epoch |
+//! | `state`, `status` | what other threads ask of the mirror; what they see of it |
+//! | `preset`, `operations` | how it differs from other leaders; its start, `verify` and `resolve` |
+//!
+//! Left out: waiting for anything. The application has its answer before the mirror has the commit.
 
+mod operations;
+mod preset;
+mod round;
+mod state;
 pub(super) mod status;
+mod thread;
+
+pub(super) use operations::{check_options, keep_source, verify, wait_for_first_round};
+pub(super) use preset::BySource;

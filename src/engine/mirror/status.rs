@@ -1,8 +1,25 @@
 //! What a mirror says of its source.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use super::state::MirrorState;
+use crate::change::Version;
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::database::verdict::{Grade, Verdict};
+use crate::engine::state::health::State;
+use crate::engine::state::{Shared, lock};
+use crate::store::sqlite::watch::ScanCause;
+
+/// A copy may be so much further behind than `every`, before that is a finding.
+const LAG_TOLERANCE: Duration = Duration::from_secs(10);
+
+/// Sixteen times the size at which SQLite checkpoints by default.
+const LARGE_WAL: u64 = 64 << 20;
 
 /// A mirror, as its node sees it. The counters begin with the process.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -40,4 +57,78 @@ pub struct InexactObject {
     pub name: String,
     /// What the copies have instead, and why.
     pub reason: String,
+}
+
+impl Database {
+    /// None unless this node mirrors a source now. Never waits for storage.
+    pub(crate) fn mirror_status(&self) -> Option<MirrorStatus> {
+        let state = MirrorState::if_leading(self.shared())?;
+        let options = self.options().replication.mirror.as_ref()?;
+        let view = lock(&state.view);
+        let scans_of =
+            |cause: &str| (cause.to_owned(), view.scans.get(cause).copied().unwrap_or(0));
+        let inexact =
+            view.inexact.iter().cloned().map(|(name, reason)| InexactObject { name, reason });
+        let lag = state.freshness.age(self.shared().now());
+        Some(MirrorStatus {
+            source: options.source.display().to_string(),
+            is_open: view.is_open,
+            lag_ms: (view.rounds > 0).then_some(lag.as_millis() as u64),
+            rounds: view.rounds,
+            fills: view.fills,
+            scans: ScanCause::ALL.map(ScanCause::as_str).map(scans_of).into(),
+            read_bytes: state.progress.read_bytes.load(Ordering::Relaxed),
+            busy_ms: view.busy.as_millis() as u64,
+            wal_bytes: view.wal_bytes,
+            inexact: inexact.collect(),
+            excluded: view.excluded.clone(),
+        })
+    }
+}
+
+pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
+    let Some(state) = MirrorState::if_leading(shared) else { return };
+    let every = shared.options.replication.mirror.as_ref().map_or(Duration::ZERO, |it| it.every);
+    let has_copy = shared.position().version > Version(0);
+    let lag = state.freshness.age(shared.now());
+    let view = lock(&state.view);
+
+    if let Some(problem) = &view.problem {
+        let state = match problem.code() {
+            codes::RESTORED => State::Restored,
+            codes::SOURCE_DAMAGED => State::SourceDamaged,
+            codes::DISK_FULL => State::DiskFull,
+            _ => State::Stale,
+        };
+        verdict.needs_decision |= state == State::Restored;
+        let grade = if has_copy { Grade::ReadOnly } else { Grade::Unavailable };
+        verdict.add(state.as_str(), grade, problem.to_string(), "");
+    } else if view.rounds == 0 {
+        let read = state.progress.read_bytes.load(Ordering::Relaxed) >> 20;
+        let what = format!("reading the whole source: {read} MiB so far");
+        match has_copy {
+            true => verdict.add(State::Stale.as_str(), Grade::Degraded, what, ""),
+            false => verdict.add(State::Loading.as_str(), Grade::Unavailable, what, ""),
+        }
+    } else if lag > every.saturating_add(LAG_TOLERANCE) {
+        let what = format!("the copy is {} s behind its source", lag.as_secs());
+        let hint =
+            "a migration or a VACUUM of a large file takes a while; else check this node's disk";
+        verdict.add(State::Stale.as_str(), Grade::Degraded, what, hint);
+    }
+
+    if !view.differences.is_empty() {
+        let what = format!(
+            "a recount of the source has found a difference: {}",
+            view.differences.join("; ")
+        );
+        let hint = "the copies follow the source; run PRAGMA integrity_check on it, since no commit explains this";
+        verdict.add("source-differs", Grade::Degraded, what, hint);
+    }
+    if view.wal_backlog >= LARGE_WAL {
+        let what =
+            format!("{} MiB of the source's WAL wait for a checkpoint", view.wal_backlog >> 20);
+        let hint = "the mirror runs none: remove wal_autocheckpoint = 0 from the application, and end its long reads";
+        verdict.add("wal-grows", Grade::Degraded, what, hint);
+    }
 }

@@ -7,17 +7,15 @@ use crate::codes;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, io_failed, remove_database};
 use crate::error::{Error, Result};
+use crate::store::disk::network_file_system;
 use crate::store::sqlite::copy_without_log;
 
 /// WAL needs memory that processes share; network file systems have none.
 pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
-    const NETWORK: [(u32, &str); 4] =
-        [(0x6969, "NFS"), (0xff53_4d42, "CIFS"), (0xfe53_4d42, "SMB"), (0x0102_1997, "9p")];
     let Some(path) = options.backing.file() else { return Ok(()) };
     let directory = path.parent().unwrap_or(Path::new("."));
-    let found = file_system(directory).and_then(|kind| NETWORK.iter().find(|(n, _)| *n == kind));
-    match found {
-        Some((_, name)) => Err(Error::invalid(
+    match network_file_system(directory) {
+        Some(name) => Err(Error::invalid(
             codes::NETWORK_FILE_SYSTEM,
             format!(
                 "{} lies on {name}; a SQLite backing file is for the processes of one machine",
@@ -27,16 +25,6 @@ pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
         .hint("put it on a local disk, or use a PostgreSQL backing database")),
         None => Ok(()),
     }
-}
-
-#[cfg(target_os = "linux")]
-fn file_system(directory: &Path) -> Option<u32> {
-    rustix::fs::statfs(directory).ok().map(|stat| stat.f_type as u32)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn file_system(_directory: &Path) -> Option<u32> {
-    None
 }
 
 /// What SQLite cannot read stays so, however often it is tried: names the file, and the way back.

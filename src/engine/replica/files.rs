@@ -10,14 +10,8 @@ use crate::codes;
 use crate::engine::options::{DatabaseOptions, WorkingCopy};
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
+pub(crate) use crate::store::disk::beside;
 use crate::store::sqlite::{SqliteStore, Sync};
-
-/// A file beside the database's main file: `-wal` or `-shm`.
-pub(crate) fn beside(file: &Path, suffix: &str) -> PathBuf {
-    let mut name = file.as_os_str().to_owned();
-    name.push(suffix);
-    PathBuf::from(name)
-}
 
 /// Removes a database's files; those that are not there are no error.
 pub(crate) fn remove_database(disk: &dyn Disk, path: &Path) {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `catch_up` | brings a replica into step with any [`Source`]: apply, rewind, or rebuild beside the live copy |
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
+//! | `refill` | builds a leader's copy anew, from a mirror's source |
 //! | `files` | names in the data directory |
 //!
 //! A replica checkpoints by itself, unless the replica is [external](Location::External).
@@ -12,6 +13,7 @@ pub(super) mod catch_up;
 pub(super) mod files;
 pub(super) mod held_store;
 mod log_view;
+pub(super) mod refill;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -201,7 +201,7 @@ impl Shared {
         let holds_fence =
             self.role() == Role::Writer && !matches!(self.state(), State::Stale | State::Fenced);
         if holds_fence && !self.membership.relies_on_followers() {
-            return Duration::ZERO;
+            return self.write_rules.source_lag(self.now());
         }
         self.source.freshness.age(self.now())
     }

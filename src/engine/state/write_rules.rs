@@ -1,13 +1,14 @@
 //! What a preset demands of each transaction. The writer's thread and the read pool follow these rules.
 
 use std::any::Any;
+use std::time::Duration;
 
 use super::Shared;
 use crate::change::Timestamp;
 use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
 
-/// [`OneWriter`], or `writers::MergeState`, which is also where many writers keep their state.
+/// [`OneWriter`], `writers::MergeState` or `mirror::MirrorState`. The last two also hold their preset's state.
 pub(crate) trait WriteRules: Any + Send + Sync {
     /// Prepares a client's open unit for its commit, and returns its time. After an error the unit must be undone.
     fn stamp_unit(&self, shared: &Shared, _store: &mut SqliteStore) -> Result<Timestamp> {
@@ -40,13 +41,28 @@ pub(crate) trait WriteRules: Any + Send + Sync {
         false
     }
 
+    /// Whether a leader's commits come from a database that an application writes.
+    fn has_source(&self) -> bool {
+        false
+    }
+
+    /// How far a leader may be behind that database.
+    fn source_lag(&self, _now: Timestamp) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Fails if clients and operators may not write at all.
+    fn ensure_writable(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Whether another writer may still run release 0.2.0.
     fn has_older_writers(&self) -> bool {
         false
     }
 }
 
-/// The rules of all presets but `writers`.
+/// The rules of all presets but `writers` and `mirror`.
 pub(crate) struct OneWriter;
 
 impl WriteRules for OneWriter {}

@@ -79,7 +79,8 @@ impl Recounter {
         if is_whole || difference.is_some() {
             self.shared.record_recount(difference);
         }
-        if report.equal {
+        // A mirror is verified against its source.
+        if report.equal && !self.shared.write_rules.has_source() {
             self.queue.deferred_task(move |leader| {
                 leader.ensure_leader()?;
                 leader.replica().set_verified(report.position.version)

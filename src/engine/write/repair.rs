@@ -26,6 +26,7 @@ impl dyn Leader {
         &mut self,
         commit: impl FnOnce(&mut Self) -> Result<Position>,
     ) -> Result<Position> {
+        self.shared().write_rules.ensure_writable()?;
         if is_prepared(self.store()) {
             return Err(busy(true));
         }

@@ -41,7 +41,7 @@ impl SqliteStore {
         SqliteStore::open_scratch_for(Encoding::Utf8, path)
     }
 
-    fn open_scratch_for(encoding: Encoding, path: &Path) -> Result<SqliteStore> {
+    pub(crate) fn open_scratch_for(encoding: Encoding, path: &Path) -> Result<SqliteStore> {
         let store =
             SqliteStore::open_for(encoding, Arc::new(NativeDisk), path, Sync::Off, u64::MAX)?;
         store.follow()?;

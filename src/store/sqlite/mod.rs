@@ -19,6 +19,7 @@
 //! | [`statistics`] | keeps the query planner's statistics current |
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
+//! | [`watch`], [`mirror`] | reads what an application writes to its own file; writes that to a copy |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
@@ -37,6 +38,7 @@ mod connection;
 mod export;
 mod expression;
 mod meta;
+mod mirror;
 mod open;
 #[cfg(test)]
 mod power_loss;
@@ -52,6 +54,7 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod vacuum;
+pub(crate) mod watch;
 mod write;
 
 use std::collections::{BTreeSet, HashMap};

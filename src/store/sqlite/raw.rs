@@ -11,9 +11,15 @@ use rusqlite::ffi;
 use super::codes;
 use crate::change::ValueRef;
 use crate::error::{Error, Result};
+use crate::store::Encoding;
 
 /// Characters of an error's message.
 const LONGEST_MESSAGE: usize = 1_000;
+
+// The bindings leave out the functions for UTF-16.
+unsafe extern "C" {
+    fn sqlite3_value_bytes16(value: *mut ffi::sqlite3_value) -> c_int;
+}
 
 /// A connection's handle. Copies are as valid as the `rusqlite::Connection` they came from.
 #[derive(Debug, Clone, Copy)]
@@ -330,6 +336,22 @@ impl RawStatement {
     pub fn value(&self, column: usize) -> Result<ValueRef<'_>> {
         // SAFETY: the pointer is valid until the next step, reset or conversion; `&self` holds those off.
         unsafe { value_of(ffi::sqlite3_column_value(self.stmt, column as c_int)) }
+    }
+
+    /// The bytes of a text in the database's `encoding`, valid or not. None for any other value.
+    pub fn stored_text(&self, column: usize, encoding: Encoding) -> Option<&[u8]> {
+        // SAFETY: as in `value`. Asking for the length in the text's own encoding converts nothing.
+        unsafe {
+            let value = ffi::sqlite3_column_value(self.stmt, column as c_int);
+            if ffi::sqlite3_value_type(value) != ffi::SQLITE_TEXT {
+                return None;
+            }
+            let length = match encoding {
+                Encoding::Utf8 => ffi::sqlite3_value_bytes(value),
+                Encoding::Utf16Le | Encoding::Utf16Be => sqlite3_value_bytes16(value),
+            };
+            Some(slice(ffi::sqlite3_value_blob(value).cast(), length as usize))
+        }
     }
 
     pub fn i64(&self, column: usize) -> i64 {

@@ -21,7 +21,7 @@ const LAYERS: &[&[&str]] = &[
     &["codes", "quantity", "backoff"],
     &["buffers", "background", "reloading", "wire_error"],
     &["change"],
-    &["net", "functions"],
+    &["net", "functions", "sqlite_format"],
     &["store", "endpoint", "queue"],
     &["protocol", "transport", "sync"],
     &["backup"],

@@ -44,6 +44,7 @@ impl Session {
                 self.refuse_lost(&program, writer_demoted).map(Routed::Done)
             };
         };
+        self.database.shared().write_rules.ensure_writable()?;
         check_request(&program, options)?;
         let has_barrier = program.kinds.contains(&StatementKind::Schema)
             && self.database.preset().order.prepare_migration(&self.database, &program).await?;

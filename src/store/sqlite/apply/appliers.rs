@@ -126,13 +126,26 @@ impl TableStatements {
         self.insert_with_hidden_rowid.insert(db.prepare(&sql)?).execute(row)
     }
 
+    pub fn has_same_key(&self, one: &[ValueRef<'_>], other: &[ValueRef<'_>]) -> bool {
+        self.keys.iter().all(|place| one[*place] == other[*place])
+    }
+
+    /// A row that is NULL but for its key.
+    pub fn row_with_key<'a>(&self, key: &[ValueRef<'a>]) -> Vec<ValueRef<'a>> {
+        let mut row = vec![ValueRef::Null; self.update_text.names.len()];
+        for (place, value) in self.keys.iter().zip(key) {
+            row[*place] = *value;
+        }
+        row
+    }
+
     pub fn run_delete(&mut self, old: &[ValueRef<'_>]) -> Result<()> {
         let key: Vec<ValueRef<'_>> = self.keys.iter().map(|k| old[*k]).collect();
         self.delete.execute(&key)
     }
 
     pub fn run_update<'a>(&mut self, old: &[ValueRef<'a>], new: Vec<ValueRef<'a>>) -> Result<()> {
-        let same_key = self.keys.iter().all(|k| old[*k] == new[*k]);
+        let same_key = self.has_same_key(old, &new);
         let mut args = new;
         args.extend(self.keys.iter().map(|k| old[*k]));
         match self.update.as_mut().filter(|_| same_key) {

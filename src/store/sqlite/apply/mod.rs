@@ -258,8 +258,9 @@ impl SqliteStore {
         if step.begins_format_2() {
             state::require_layout_2(self.db)?;
         }
-        let before = std::mem::take(&mut self.schema);
-        self.reload_schema()?;
+        let after = self.schema.load_again(self.db)?;
+        let before = std::mem::replace(&mut self.schema, after);
+        self.schema_changed();
         apply_schema::check_outcome(step, &before, &self.schema)?;
         self.update_digests(std::slice::from_ref(step), &before)?;
         self.capture.mode = mode;

@@ -23,7 +23,7 @@ use crate::change::{Object, ObjectKind, SchemaStep, ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::client::authorizer::{Authorizer, is_module};
-use crate::store::sqlite::client::text::{is_single, names};
+use crate::store::sqlite::client::text::{has_prefix, is_single, names};
 use crate::store::sqlite::connection::in_memory;
 use crate::store::sqlite::raw::{Db, RawStatement};
 
@@ -37,7 +37,7 @@ fn refused(object: &Object, why: &str) -> Error {
 pub(crate) fn apply(db: Db, authorizer: &Authorizer, step: &SchemaStep) -> Result<()> {
     match step {
         SchemaStep::Create(object) => {
-            check(object)?;
+            check(db, object)?;
             if is_virtual_sql(object) {
                 insert_entry(db, object)
             } else {
@@ -49,7 +49,7 @@ pub(crate) fn apply(db: Db, authorizer: &Authorizer, step: &SchemaStep) -> Resul
             if is_virtual_sql(object) { delete_entry(db, object) } else { drop_object(db, object) }
         }
         SchemaStep::Alter { objects, dropped_column } => {
-            objects.iter().try_for_each(|(was, is)| check_alteration(was, is))?;
+            objects.iter().try_for_each(|(was, is)| check_alteration(db, was, is))?;
             alter(db, objects, dropped_column.as_deref())
         }
     }
@@ -63,13 +63,13 @@ fn check_names(object: &Object) -> Result<()> {
 }
 
 /// Whether its text is one statement that makes an object of its kind, as SQLite stores it.
-fn check(object: &Object) -> Result<()> {
+fn check(db: Db, object: &Object) -> Result<()> {
     check_names(object)?;
     let words = names(&object.sql, 6);
     let word = |i: usize, is: &str| words.get(i).is_some_and(|w| w.eq_ignore_ascii_case(is));
     let fits = match object.kind {
         ObjectKind::Table if is_virtual_sql(object) => {
-            let module = words.get(5).is_some_and(|module| is_module(module));
+            let module = words.get(5).map_or(Ok(false), |module| is_harmless(db, module))?;
             word(2, "TABLE") && word(4, "USING") && module
         }
         ObjectKind::Index => word(1, "INDEX") || word(1, "UNIQUE") && word(2, "INDEX"),
@@ -82,9 +82,23 @@ fn check(object: &Object) -> Result<()> {
     }
 }
 
-fn check_alteration(was: &Object, is: &Object) -> Result<()> {
+/// Whether clients may use the module, or this SQLite lacks it. A mirror copies a table of the latter kind, which is inert.
+fn is_harmless(db: Db, module: &str) -> Result<bool> {
+    if is_module(module) {
+        return Ok(true);
+    }
+    // SQLite registers the modules of its table-valued functions on first use.
+    let is_plain = module.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    let is_function = has_prefix(module, "pragma_") || has_prefix(module, "json");
+    let known = db.query_all("PRAGMA module_list", &[], |row| {
+        Ok(row.text(0)?.eq_ignore_ascii_case(module))
+    })?;
+    Ok(is_plain && !is_function && !known.contains(&true))
+}
+
+fn check_alteration(db: Db, was: &Object, is: &Object) -> Result<()> {
     check_names(was)?;
-    check(is)?;
+    check(db, is)?;
     match was.kind == is.kind && is_virtual_sql(was) == is_virtual_sql(is) {
         true => Ok(()),
         false => Err(refused(was, "changes the object's kind")),

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use super::keys::unique_keys;
 use super::{Schema, apply_schema, keeps_values};
-use crate::change::{Object, SchemaStep, TableShape, Value, ValueRef, quoted};
+use crate::change::{Object, SchemaStep, TableShape, Value, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::client::authorizer::Authorizer;
 use crate::store::sqlite::connection::in_memory;
@@ -66,25 +66,32 @@ impl Catalogue {
 
     /// The value of an added column in existing rows. NULL for a default that SQLite allows only on an empty table.
     pub fn default_of(&self, shape: &TableShape, column: usize) -> Result<Value> {
-        let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
-        let args = [ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)];
-        let default = self.db.query_text(sql, &args)?;
+        let default = declared_default(self.db, shape, column)?;
         if default.is_empty() {
             return Ok(Value::Null);
         }
         // A double-quoted word is a string only outside parentheses. The newline ends a trailing comment.
         let default = if default.starts_with('"') { default } else { format!("({default}\n)") };
-        let aside = in_memory()?;
-        let db = Db::of(&aside);
-        db.execute_batch("CREATE TABLE t (a); INSERT INTO t VALUES (0)")?;
-        let (name, decltype) = (quoted("b"), &shape.columns[column].decltype);
-        let added = format!("ALTER TABLE t ADD COLUMN {name} {decltype} DEFAULT {default}");
-        if db.execute_batch(&added).is_err() {
-            return Ok(Value::Null);
-        }
-        let value = db.query_row("SELECT b FROM t", &[], |row| Ok(row.value(0)?.to_owned()))?;
-        Ok(value.unwrap_or(Value::Null))
+        Ok(added_column_value(&shape.columns[column].decltype, &default)?.unwrap_or(Value::Null))
     }
+}
+
+/// The text of a column's default; empty if it has none.
+pub(crate) fn declared_default(db: Db, shape: &TableShape, column: usize) -> Result<String> {
+    let sql = "SELECT dflt_value FROM pragma_table_xinfo(?1, 'main') WHERE cid = ?2";
+    db.query_text(sql, &[ValueRef::Text(&shape.name), ValueRef::Integer(column as i64)])
+}
+
+/// What an existing row gets when such a column is added. None if SQLite refuses to add it.
+pub(crate) fn added_column_value(decltype: &str, default: &str) -> Result<Option<Value>> {
+    let aside = in_memory()?;
+    let db = Db::of(&aside);
+    db.execute_batch("CREATE TABLE t (a); INSERT INTO t VALUES (0)")?;
+    let added = format!("ALTER TABLE t ADD COLUMN b {decltype} DEFAULT {default}");
+    if db.execute_batch(&added).is_err() {
+        return Ok(None);
+    }
+    db.query_row("SELECT b FROM t", &[], |row| Ok(row.value(0)?.to_owned()))
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ fn check_kept((old, new): (Option<&TableShape>, Option<&TableShape>), table: &st
         .hint("make a new table with the key that you want, copy the rows, drop this one, and rename the new one"))
 }
 
-fn check_repeated(db: Db, table: &str) -> Result<()> {
+pub(crate) fn check_repeated(db: Db, table: &str) -> Result<()> {
     let sql = "SELECT 1 FROM pragma_index_list(?1, 'main') AS i, pragma_index_xinfo(i.name, 'main') AS c \
                WHERE i.origin = 'pk' AND c.key AND c.cid >= 0 GROUP BY c.cid HAVING count(*) > 1";
     if db.query_i64(sql, &[ValueRef::Text(table)])?.is_none() {

@@ -248,6 +248,7 @@ impl SqliteStore {
         self.statistics.believed = None;
         self.appliers.clear();
         self.rows.tables.clear();
+        self.rows.mirrored.clear();
         self.rows.has_foreign_keys = None;
         self.statements.sequences = None;
         let counted = self.schema.shapes.values().filter(|shape| shape.autoincrement);
@@ -369,7 +370,7 @@ impl SqliteStore {
         Ok(commit)
     }
 
-    pub(super) fn read_sequences(&mut self) -> Result<Sequences> {
+    pub(crate) fn read_sequences(&mut self) -> Result<Sequences> {
         Sequences::read_by(&mut self.statements.sequences, self.db)
     }
 

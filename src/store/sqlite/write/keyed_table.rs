@@ -9,6 +9,7 @@ use crate::change::{ObjectKind, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Evaluator;
 use crate::store::sqlite::apply::appliers::TableStatements;
+use crate::store::sqlite::apply::difference::KeyLookup;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
 use crate::store::sqlite::schema::constraints::{foreign_keys, places};
@@ -17,6 +18,8 @@ use crate::store::sqlite::schema::layout::{layout, merge_key};
 #[derive(Default)]
 pub(crate) struct RowAccess {
     pub tables: BTreeMap<String, KeyedTable>,
+    /// The tables that a mirror writes.
+    pub mirrored: BTreeMap<String, (KeyLookup, TableStatements)>,
     /// None if the schema must be searched again.
     pub has_foreign_keys: Option<bool>,
     /// Set while triggers and foreign keys are off: whether the keys were on before.

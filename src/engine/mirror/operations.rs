@@ -1,0 +1,102 @@
+//! What a start, `verify` and `resolve` do at a mirror. All of them block.
+
+use std::time::Duration;
+
+use super::state::{Command, MirrorState};
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::database::verify::VerifyMode;
+use crate::engine::options::DatabaseOptions;
+use crate::engine::state::lock;
+use crate::error::{Error, Kind, Result};
+use crate::net::{run_blocking, wait};
+use crate::protocol::heal::recount::VerifyReport;
+
+/// A small file is loaded before the first client arrives.
+const FIRST_ROUND: Duration = Duration::from_secs(2);
+
+/// Runs before any file is opened. The node would write its own tables into a source that is also its copy.
+pub(crate) fn check_options(options: &DatabaseOptions, is_in_cluster: bool) -> Result<()> {
+    let replication = &options.replication;
+    let Some(mirror) = &replication.mirror else { return Ok(()) };
+    if is_in_cluster || !replication.own_disk || replication.writers.is_some() {
+        let message = "a mirror is the one leader of its database, with a disk of its own";
+        return Err(Error::invalid(codes::CONFIG_CONFLICT, message)
+            .hint("use the preset `mirror`, outside a cluster"));
+    }
+    let identity = |path| options.disk.identity(path).ok().flatten();
+    let source = identity(&mirror.source);
+    for own in options.backing.file().into_iter().chain(options.copy_file.as_deref()) {
+        if own == mirror.source || (source.is_some() && identity(own) == source) {
+            let message =
+                format!("{} would be both the source and this node's copy", own.display());
+            return Err(Error::invalid(codes::CONFIG_CONFLICT, message)
+                .hint("give the node a data directory of its own, and keep copy_file apart from the source"));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the source cannot be mirrored. But a node that has a copy starts all the same, since that may be the last one.
+pub(crate) fn wait_for_first_round(database: &Database) -> Result<()> {
+    let shared = database.shared();
+    let Some(state) = MirrorState::if_leading(shared) else { return Ok(()) };
+    match wait(FIRST_ROUND, state.ask(Command::CatchUp)) {
+        Some(Err(error)) if error.kind() == Kind::Invalid && shared.own_view().is_empty() => {
+            Err(error)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Goes on after a round that would have deleted too much.
+pub(crate) fn keep_source(database: &Database) -> Result<()> {
+    let has_stopped = |state: &&MirrorState| {
+        lock(&state.view).problem.as_ref().is_some_and(|error| error.code() == codes::RESTORED)
+    };
+    let Some(state) = MirrorState::if_leading(database.shared()).filter(has_stopped) else {
+        return Err(Error::invalid(
+            codes::NOTHING_TO_RESOLVE,
+            "no mirror at this node waits for a decision",
+        )
+        .hint("`syncline status` shows how it is doing"));
+    };
+    run_blocking(state.ask(Command::KeepSource)).map(drop)
+}
+
+/// Recounts the source and the copy. None unless this node mirrors a source now.
+pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Option<Result<VerifyReport>> {
+    let state = MirrorState::if_leading(database.shared())?;
+    Some(verify_and_mend(database, state, mode))
+}
+
+fn verify_and_mend(
+    database: &Database,
+    state: &MirrorState,
+    mode: VerifyMode,
+) -> Result<VerifyReport> {
+    if mode == VerifyMode::Adopt {
+        let message = "a mirror adopts no rows, because only its source counts";
+        return Err(Error::invalid(codes::MIRROR_READ_ONLY, message)
+            .hint("`syncline verify --repair` builds the copy anew from the source"));
+    }
+    let mut report = recount_both(database, state)?;
+    if !report.equal && mode == VerifyMode::Repair {
+        run_blocking(state.ask(Command::Fill))?;
+        report = VerifyReport { findings: report.findings, ..recount_both(database, state)? };
+    }
+    for (name, reason) in &lock(&state.view).inexact {
+        report.equal = false;
+        report.findings.push(format!("{name} is not mirrored exactly: {reason}"));
+    }
+    Ok(report)
+}
+
+fn recount_both(database: &Database, state: &MirrorState) -> Result<VerifyReport> {
+    let differences = run_blocking(state.ask(Command::Recount))?;
+    let mut report = VerifyReport::of(database.with_reader(|reader| reader.recount())?);
+    database.shared().record_recount(report.difference());
+    report.equal &= differences.is_empty();
+    report.findings.extend(differences);
+    Ok(report)
+}

@@ -1,0 +1,52 @@
+//! How a mirror differs from other leaders, as the shared code sees it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::state::{Command, MirrorState};
+use super::{status, thread};
+use crate::background::Background;
+use crate::codes;
+use crate::engine::database::preset::WriteOrder;
+use crate::engine::database::verdict::Verdict;
+use crate::engine::state::Shared;
+use crate::engine::state::write_rules::WriteRules;
+use crate::engine::write::write_queue::WriteQueue;
+use crate::error::{Error, Kind, Result};
+use crate::net::timer;
+
+/// The application's own commits give the order.
+pub(in crate::engine) struct BySource;
+
+impl WriteOrder for BySource {
+    fn new_rules(&self) -> Box<dyn WriteRules> {
+        Box::<MirrorState>::default()
+    }
+
+    fn start_source(&self, shared: &Arc<Shared>, queue: &WriteQueue) -> Result<Option<Background>> {
+        thread::start(shared.clone(), queue.clone()).map(Some)
+    }
+
+    fn catch_up_with_source<'a>(
+        &self,
+        shared: &'a Shared,
+        within: Duration,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        let behind = || {
+            Error::new(Kind::Behind, codes::STALE, "the mirror is still reading its source")
+                .hint("try again; `syncline status` shows how far it is")
+        };
+        Some(Box::pin(async move {
+            tokio::select! {
+                answer = MirrorState::of(shared).ask(Command::CatchUp) => answer.map(drop),
+                () = timer(within) => Err(behind()),
+            }
+        }))
+    }
+
+    fn judge_source(&self, shared: &Shared, verdict: &mut Verdict) {
+        status::judge(shared, verdict);
+    }
+}

@@ -1,0 +1,108 @@
+//! What the mirror's thread shares with the other threads of its database.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::change::Timestamp;
+use crate::codes;
+use crate::engine::options::Role;
+use crate::engine::state::freshness::Freshness;
+use crate::engine::state::task::closing;
+use crate::engine::state::write_rules::WriteRules;
+use crate::engine::state::{Shared, lock};
+use crate::error::{Error, Result};
+use crate::store::sqlite::watch::Progress;
+
+/// Each of these also brings the copy up to date.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Command {
+    CatchUp,
+    Recount,
+    /// Lets one round delete any number of rows.
+    KeepSource,
+    /// Builds the copy anew.
+    Fill,
+}
+
+pub(super) struct Request {
+    pub command: Command,
+    /// Gets a line for each table that a recount has found to differ.
+    pub reply: oneshot::Sender<Result<Vec<String>>>,
+}
+
+#[derive(Default)]
+pub(super) struct MirrorView {
+    pub is_open: bool,
+    pub rounds: u64,
+    pub fills: u64,
+    pub scans: BTreeMap<&'static str, u64>,
+    pub busy: Duration,
+    pub wal_bytes: u64,
+    /// The part of them that waits for a checkpoint.
+    pub wal_backlog: u64,
+    /// Names with reasons.
+    pub inexact: Vec<(String, String)>,
+    pub excluded: Vec<String>,
+    /// Why the last round failed.
+    pub problem: Option<Error>,
+    /// What the last recount found.
+    pub differences: Vec<String>,
+}
+
+#[derive(Default)]
+pub(super) struct MirrorState {
+    pub view: Mutex<MirrorView>,
+    /// None while no thread would answer them.
+    pub requests: Mutex<Option<Vec<Request>>>,
+    /// When the copy last equalled the source.
+    pub freshness: Freshness,
+    pub progress: Arc<Progress>,
+}
+
+impl MirrorState {
+    pub fn of(shared: &Shared) -> &MirrorState {
+        let rules: &dyn Any = &*shared.write_rules;
+        rules.downcast_ref().expect("the database has a source")
+    }
+
+    /// None unless this node mirrors a source now. A follower keeps its source for a promotion.
+    pub fn if_leading(shared: &Shared) -> Option<&MirrorState> {
+        let mirrors = shared.write_rules.has_source() && shared.role() == Role::Writer;
+        mirrors.then(|| MirrorState::of(shared))
+    }
+
+    pub async fn ask(&self, command: Command) -> Result<Vec<String>> {
+        let (reply, answer) = oneshot::channel();
+        match lock(&self.requests).as_mut() {
+            Some(requests) => {
+                // During a long round, only the callers that still wait take up room.
+                requests.retain(|request| !request.reply.is_closed());
+                requests.push(Request { command, reply });
+            }
+            None => return Err(closing()),
+        }
+        answer.await.map_err(|_| closing())?
+    }
+}
+
+impl WriteRules for MirrorState {
+    fn has_source(&self) -> bool {
+        true
+    }
+
+    fn source_lag(&self, now: Timestamp) -> Duration {
+        self.freshness.age(now)
+    }
+
+    fn ensure_writable(&self) -> Result<()> {
+        Err(Error::invalid(
+            codes::MIRROR_READ_ONLY,
+            "this database is the mirror of an application's file, and takes no writes",
+        )
+        .hint("write through the application"))
+    }
+}

@@ -1,0 +1,304 @@
+//! The mirror's thread: looks at the source at each tick, and decides when a round or a recount runs.
+//!
+//! After a round it pauses for as long as that held its snapshot, so that the application's checkpoints can finish. It
+//! reads the WAL's frame headers all the time, also while the writer's thread runs a round or waits for its disk.
+
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use super::round::{Round, RoundSummary};
+use super::state::{Command, MirrorState, Request};
+use crate::background::{Background, StopSignal};
+use crate::backoff::Backoff;
+use crate::change::Version;
+use crate::codes;
+use crate::engine::options::MirrorOptions;
+use crate::engine::state::freshness::age_of;
+use crate::engine::state::health::State;
+use crate::engine::state::task::{closing, no_thread};
+use crate::engine::state::{Shared, lock};
+use crate::engine::write::write_queue::WriteQueue;
+use crate::error::{Error, Result};
+use crate::store::Source;
+use crate::store::sqlite::watch::{RoundOptions, SourceStamp, SourceWatch};
+
+/// The source is looked at as often as `every` says, within these bounds.
+const SHORTEST_TICK: Duration = Duration::from_millis(1);
+const LONGEST_TICK: Duration = Duration::from_millis(10);
+
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// A node that stops or hands over waits so long for its last round.
+const LAST_ROUND: Duration = Duration::from_secs(2);
+
+/// The pause after a recount, and after a failed round, is at least so many times as long as they took.
+const RECOUNT_PAUSES: u32 = 49;
+const FAILURE_PAUSES: u32 = 4;
+
+pub(super) fn start(shared: Arc<Shared>, queue: WriteQueue) -> Result<Background> {
+    let state = MirrorState::of(&shared);
+    *lock(&state.requests) = Some(Vec::new());
+    state.progress.is_interrupted.store(false, Ordering::Relaxed);
+    let last_commit = shared.serving.snapshot()?.standing()?.at;
+    state.freshness.observe(age_of(last_commit, shared.now()), shared.now());
+
+    let work = move |stop: StopSignal| {
+        shared.stop_on_panic("mirror", || Mirror::new(&shared, queue, stop).run());
+        lock(&MirrorState::of(&shared).requests).take();
+    };
+    Background::spawn("syncline-mirror", work).map_err(no_thread)
+}
+
+/// The last round has failed.
+struct Failure {
+    error: Error,
+    source: SourceStamp,
+    retry_at: Instant,
+}
+
+struct RunningRecount {
+    /// The version that its snapshot has become.
+    version: Version,
+    began: Instant,
+    requests: Vec<Request>,
+}
+
+struct Mirror<'a> {
+    shared: &'a Shared,
+    state: &'a MirrorState,
+    options: &'a MirrorOptions,
+    queue: WriteQueue,
+    stop: StopSignal,
+    /// The writer's thread has it during a round.
+    watch: Arc<Mutex<SourceWatch>>,
+    requests: Vec<Request>,
+    round_due: Instant,
+    recount_due: Instant,
+    recount: Option<RunningRecount>,
+    failure: Option<Failure>,
+    backoff: Backoff,
+}
+
+impl<'a> Mirror<'a> {
+    fn new(shared: &'a Shared, queue: WriteQueue, stop: StopSignal) -> Mirror<'a> {
+        let state = MirrorState::of(shared);
+        let options =
+            shared.options.replication.mirror.as_ref().expect("the database has a source");
+        let watch = SourceWatch::new(&options.source, &options.exclude, state.progress.clone());
+        Mirror {
+            shared,
+            state,
+            options,
+            queue,
+            stop,
+            watch: Arc::new(Mutex::new(watch)),
+            requests: Vec::new(),
+            round_due: Instant::now(),
+            recount_due: Instant::now(),
+            recount: None,
+            failure: None,
+            backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
+        }
+    }
+
+    fn run(mut self) {
+        let tick = self.options.every.clamp(SHORTEST_TICK, LONGEST_TICK);
+        loop {
+            let is_last = self.stop.is_set();
+            self.turn();
+            if is_last {
+                return lock(&self.watch).close();
+            }
+            let until_due = self.round_due.checked_duration_since(Instant::now());
+            self.stop.sleep(until_due.map_or(tick, |pause| pause.min(tick)));
+        }
+    }
+
+    fn turn(&mut self) {
+        // The requests come before the look at the source, which therefore shows all that their callers have committed.
+        self.requests.append(lock(&self.state.requests).as_mut().expect("this thread runs"));
+        let began = Instant::now();
+        if let Err(error) = self.conclude_recount().and_then(|()| self.catch_up(began)) {
+            self.fail(error, began);
+        }
+        self.publish();
+        for request in std::mem::take(&mut self.requests) {
+            match &self.failure {
+                Some(failure) => drop(request.reply.send(Err(failure.error.duplicate()))),
+                // An older recount is still running.
+                None if request.command == Command::Recount => self.requests.push(request),
+                None => drop(request.reply.send(Ok(Vec::new()))),
+            }
+        }
+    }
+
+    fn is_asked(&self, command: Command) -> bool {
+        self.requests.iter().any(|request| request.command == command)
+    }
+
+    fn catch_up(&mut self, now: Instant) -> Result<()> {
+        if !self.may_try(now) {
+            return Ok(());
+        }
+        let has_news = lock(&self.watch).has_news() || self.failure.is_some();
+        let is_recount_due = now >= self.recount_due || self.is_asked(Command::Recount);
+        let options = RoundOptions {
+            fills: self.is_asked(Command::Fill),
+            recounts: is_recount_due && self.recount.is_none() && !self.stop.is_set(),
+        };
+        let is_awaited = self.is_asked(Command::CatchUp) || self.is_asked(Command::KeepSource);
+        let is_round_due = now >= self.round_due || is_awaited || self.stop.is_set();
+        let is_leaving = lock(&self.watch).has_lingered(self.options.linger);
+
+        if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
+            let round = self.run_round(options)?;
+            self.record_round(&round);
+            if options.recounts {
+                let requests =
+                    self.requests.extract_if(.., |it| it.command == Command::Recount).collect();
+                self.recount = Some(RunningRecount {
+                    version: round.version,
+                    began: Instant::now(),
+                    requests,
+                });
+            }
+        } else if !has_news {
+            self.state.freshness.observe(now.elapsed(), self.shared.now());
+            if is_leaving {
+                lock(&self.watch).close();
+            }
+        }
+        Ok(())
+    }
+
+    fn may_try(&self, now: Instant) -> bool {
+        let Some(failure) = &self.failure else { return true };
+        let source = || SourceStamp::at(&self.options.source);
+        let is_due = now >= failure.retry_at || !self.requests.is_empty();
+        match failure.error.code() {
+            // New rows in an emptied file must not make the decision for the operator.
+            codes::RESTORED => {
+                self.is_asked(Command::KeepSource) || !source().is_same_file(&failure.source)
+            }
+            codes::SOURCE_DAMAGED => {
+                self.is_asked(Command::Recount) || (is_due && source() != failure.source)
+            }
+            _ => is_due,
+        }
+    }
+
+    fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
+        let tail = lock(&self.watch).open()?;
+        lock(&self.state.view).is_open = true;
+        let is_guarded = lock(&self.watch).is_in_doubt() && !self.is_asked(Command::KeepSource);
+        let round = Round { options, max_delete: is_guarded.then_some(self.options.max_delete) };
+
+        let watch = self.watch.clone();
+        let (reply, answer) = channel();
+        self.queue.task(move |leader| {
+            let summary = round.run(leader, &mut lock(&watch));
+            reply.send(summary).map_err(|_| closing())
+        });
+        let began = Instant::now();
+        loop {
+            match answer.recv_timeout(LONGEST_TICK) {
+                Ok(summary) => return summary,
+                Err(RecvTimeoutError::Disconnected) => return Err(closing()),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+            if let Some(tail) = tail.upgrade() {
+                lock(&tail).poll();
+            }
+            if self.stop.is_set() && began.elapsed() >= LAST_ROUND {
+                self.state.progress.is_interrupted.store(true, Ordering::Relaxed);
+            }
+        }
+    }
+
+    fn record_round(&mut self, round: &RoundSummary) {
+        let database = &self.shared.options.name;
+        let pause = round.held_snapshot.min(LONGEST_PAUSE);
+        self.round_due = round.began + self.options.every.max(round.held_snapshot + pause);
+        self.state.freshness.observe(round.began.elapsed(), self.shared.now());
+        self.backoff.reset();
+        if self.failure.take().is_some() {
+            tracing::info!(%database, "the mirror goes on");
+            // After a full disk, no commit may come that would say so.
+            self.shared.set_health(State::Ok, "");
+        }
+
+        let watch = lock(&self.watch);
+        let mut view = lock(&self.state.view);
+        view.rounds += 1;
+        view.fills += u64::from(round.was_fill);
+        view.busy += round.held_snapshot;
+        if let Some(cause) = round.scan {
+            *view.scans.entry(cause.as_str()).or_default() += 1;
+        }
+        let inexact = watch.inexact_objects();
+        for (object, reason) in &inexact {
+            if view.inexact.iter().all(|(known, _)| known != object) {
+                tracing::warn!(%database, object, reason, "not mirrored exactly");
+            }
+        }
+        view.inexact = inexact;
+        view.excluded = watch.excluded_tables();
+    }
+
+    fn conclude_recount(&mut self) -> Result<()> {
+        let finished = lock(&self.watch).finished_recount();
+        if lock(&self.watch).is_recounting() {
+            return Ok(());
+        }
+        let Some(mut recount) = self.recount.take() else { return Ok(()) };
+        let Some(Ok(differences)) = finished else {
+            // It has failed, or its file was closed. The requests get that error, or the next recount.
+            self.requests.append(&mut recount.requests);
+            return finished.transpose().map(drop);
+        };
+
+        let mut pause = recount.began.elapsed() * RECOUNT_PAUSES;
+        if differences.is_empty() {
+            let version = recount.version;
+            self.queue.task(move |leader| leader.replica().set_verified(version)).wait()?;
+        } else {
+            tracing::warn!(database = %self.shared.options.name, ?differences, "the source differs from its copy");
+            self.shared.count_mismatch();
+        }
+        // Only a new difference is counted again soon, to show that it is mended.
+        let former =
+            std::mem::replace(&mut lock(&self.state.view).differences, differences.clone());
+        if differences.is_empty() || !former.is_empty() {
+            pause = pause.max(self.shared.options.full_every);
+        }
+        self.recount_due = Instant::now() + pause;
+        for request in recount.requests {
+            let _ = request.reply.send(Ok(differences.clone()));
+        }
+        Ok(())
+    }
+
+    /// The file stays closed until the next try, so that an operator can replace it.
+    fn fail(&mut self, error: Error, began: Instant) {
+        lock(&self.watch).close();
+        let source = lock(&self.watch).opened_as;
+        let is_new = self.failure.as_ref().is_none_or(|known| known.error.code() != error.code());
+        if is_new && error.code() != codes::CLOSING {
+            tracing::warn!(database = %self.shared.options.name, "{error}");
+        }
+        let pause = self.backoff.next_pause().max(began.elapsed() * FAILURE_PAUSES);
+        self.failure = Some(Failure { error, source, retry_at: Instant::now() + pause });
+    }
+
+    fn publish(&self) {
+        let watch = lock(&self.watch);
+        let (wal_bytes, wal_backlog) = watch.wal_sizes();
+        let mut view = lock(&self.state.view);
+        view.is_open = watch.is_open();
+        view.wal_bytes = wal_bytes;
+        view.wal_backlog = wal_backlog;
+        view.problem = self.failure.as_ref().map(|failure| failure.error.duplicate());
+    }
+}

@@ -1,0 +1,17 @@
+//! The copy's side of a mirror: writes what [`watch`](super::watch) has read in an application's file.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`plan`] | the schema that copies get for the source's, and what it leaves out |
+//! | [`migrate`], [`alteration`] | the steps from the copy's schema to that one |
+//! | [`rows`] | puts and deletes rows by key |
+//! | [`unit`](mod@unit) | the transaction around it all: a commit, or a fill |
+//!
+//! The connection is in follow mode, so triggers, foreign keys and CHECKs are off. The ordinary capture supplies
+//! before-images, digest and chain.
+
+mod alteration;
+pub(super) mod migrate;
+pub(super) mod plan;
+pub(super) mod rows;
+mod unit;

@@ -1,0 +1,232 @@
+//! The schema that copies get for a source's schema.
+//!
+//! Each object is tried in an empty database. What fails there needs something that only the application's SQLite has.
+//!
+//! | in the source | in the copies |
+//! | --- | --- |
+//! | a virtual table of an unknown module | its entry, inert; its shadow tables are ordinary tables |
+//! | an index with an unknown function or collation | left out |
+//! | a table with one | a plain table of the same stored columns and key, without indexes |
+//!
+//! No collation stands in for the application's: an index in another order would look corrupt to it.
+
+use std::collections::{HashMap, HashSet};
+
+use rusqlite::{Connection, ffi};
+
+use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_TABLE, is_system_table};
+use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, Value, quoted};
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::store::sqlite::client::authorizer::Authorizer;
+use crate::store::sqlite::client::text::has_prefix;
+use crate::store::sqlite::connection::in_memory;
+use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::catalogue::{added_column_value, declared_default};
+use crate::store::sqlite::schema::{self, Schema, SchemaEntry, apply_schema, has_rows, keys};
+
+const EXCLUDED: &str = "excluded";
+
+/// Objects that could be created, but then refused the source's rows. Each has the reason.
+pub(crate) type Unfit = HashMap<Object, String>;
+
+/// An object of the source that the copies lack, or have as a plain table.
+pub(crate) struct Omission {
+    pub object: Object,
+    pub reason: String,
+}
+
+impl Omission {
+    /// Whether the operator has asked for it.
+    pub fn is_excluded(&self) -> bool {
+        self.reason == EXCLUDED
+    }
+}
+
+pub(crate) struct Plan {
+    /// An empty database with the copies' schema.
+    pub db: Db,
+    _connection: Connection,
+    authorizer: Authorizer,
+    pub schema: Schema,
+    /// The whole schema of the source.
+    pub source: Vec<SchemaEntry>,
+    /// The source's tables whose rows are mirrored.
+    pub tables: Vec<(SchemaEntry, TableShape)>,
+    pub omissions: Vec<Omission>,
+}
+
+impl Plan {
+    pub fn of(source: Db, exclude: &[String], unfit: &Unfit) -> Result<Plan> {
+        let mut plan = Plan::empty()?;
+        let mut entries = schema::entries(source)?;
+        // Each object comes after the table or view that it belongs to.
+        entries.sort_by_key(|entry| (entry.object.kind, entry.is_virtual()));
+        let excluded = excluded_tables(source, exclude)?;
+        let mut inexact_tables = HashSet::new();
+
+        for entry in &entries {
+            let object = &entry.object;
+            let table = object.table.to_ascii_lowercase();
+            let reason = if excluded.contains(&table) {
+                Some(EXCLUDED.to_owned())
+            } else if is_system_table(&table) {
+                Some("left out: the name is Syncline's own".to_owned())
+            } else if has_rows(object) {
+                plan.add_table(source, entry, unfit)?
+            } else if object.kind == ObjectKind::Index && inexact_tables.contains(&table) {
+                Some("left out: its table is not mirrored exactly".to_owned())
+            } else {
+                plan.create_if_fit(object, unfit).err().map(|why| format!("left out: {why}"))
+            };
+            let Some(reason) = reason else { continue };
+            if object.kind == ObjectKind::Table {
+                inexact_tables.insert(table);
+            }
+            plan.omissions.push(Omission { object: object.clone(), reason });
+        }
+        plan.schema = Schema::load(plan.db)?;
+        plan.source = entries;
+        Ok(plan)
+    }
+
+    fn empty() -> Result<Plan> {
+        let mut connection = in_memory()?;
+        let db = Db::of(&connection);
+        db.configure(ffi::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+        // The first table declares format 2, and so decides the keys of all later ones.
+        db.execute_batch(&format!(
+            "CREATE TABLE {ROWIDS_TABLE} (unused INTEGER PRIMARY KEY) WITHOUT ROWID; \
+             CREATE TABLE {MIRROR_SCHEMA_TABLE} (type TEXT, name TEXT, tbl_name TEXT, sql TEXT, \
+             reason TEXT, PRIMARY KEY (type, name)) WITHOUT ROWID"
+        ))?;
+        Ok(Plan {
+            db,
+            authorizer: Authorizer::install(&mut connection)?,
+            _connection: connection,
+            schema: Schema::default(),
+            source: Vec::new(),
+            tables: Vec::new(),
+            omissions: Vec::new(),
+        })
+    }
+
+    /// The copies' objects, in an order in which they can be created.
+    pub fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.schema.entries.iter().map(|entry| &entry.object)
+    }
+
+    pub fn excludes(&self, table: &str) -> bool {
+        self.omissions.iter().any(|it| it.is_excluded() && it.object.table == table)
+    }
+
+    /// Returns why the table is not mirrored exactly, if so.
+    fn add_table(
+        &mut self,
+        source: Db,
+        entry: &SchemaEntry,
+        unfit: &Unfit,
+    ) -> Result<Option<String>> {
+        let object = &entry.object;
+        let shape = match schema::shape(source, object, true) {
+            Err(error) if error.code() == codes::ROWID_SHADOWED => {
+                return Ok(Some(format!("left out: {}", error.message())));
+            }
+            shape => shape?,
+        };
+        let mut obstacle = None;
+        if shape.without_rowid {
+            obstacle = keys::check_repeated(source, &shape.name).err().map(message_of);
+        }
+        if obstacle.is_none() {
+            obstacle = self.create_if_fit(object, unfit).err();
+        }
+        if obstacle.is_some() {
+            self.create(&Object { sql: plain_sql(&shape), ..object.clone() })?;
+        }
+        self.tables.push((entry.clone(), shape));
+        Ok(obstacle.map(|why| format!("a plain table of its stored columns and key: {why}")))
+    }
+
+    fn create_if_fit(&self, object: &Object, unfit: &Unfit) -> Result<(), String> {
+        match unfit.get(object) {
+            Some(why) => Err(why.clone()),
+            None => self.create(object).map_err(message_of),
+        }
+    }
+
+    fn create(&self, object: &Object) -> Result<()> {
+        apply_schema::apply(self.db, &self.authorizer, &SchemaStep::Create(object.clone()))
+    }
+}
+
+fn message_of(error: Error) -> String {
+    error.message().to_owned()
+}
+
+/// The names in lower case, with those of the shadow tables of the virtual tables among them.
+fn excluded_tables(source: Db, exclude: &[String]) -> Result<HashSet<String>> {
+    let named: HashSet<String> = exclude.iter().map(|name| name.to_ascii_lowercase()).collect();
+    let mut excluded = named.clone();
+    source.query(
+        "SELECT lower(name) FROM pragma_table_list WHERE type = 'shadow'",
+        &[],
+        |row| {
+            let shadow = row.text(0)?;
+            if shadow.rsplit_once('_').is_some_and(|(owner, _)| named.contains(owner)) {
+                excluded.insert(shadow.to_owned());
+            }
+            Ok(())
+        },
+    )?;
+    Ok(excluded)
+}
+
+/// The declared type that gives a column the same affinity in a table that is not STRICT.
+pub(crate) fn plain_type(shape: &TableShape, column: &Column) -> String {
+    let decltype = &column.decltype;
+    if decltype.is_empty() || (shape.strict && has_prefix(decltype, "ANY")) {
+        return String::new();
+    }
+    quoted(decltype)
+}
+
+fn plain_sql(shape: &TableShape) -> String {
+    let mut parts = Vec::new();
+    for (index, column) in shape.stored_columns() {
+        let definition = match &shape.key {
+            KeyKind::Alias(alias) if *alias == index && shape.autoincrement => {
+                "INTEGER PRIMARY KEY AUTOINCREMENT".to_owned()
+            }
+            KeyKind::Alias(alias) if *alias == index => "INTEGER PRIMARY KEY".to_owned(),
+            _ if column.pk > 0 && column.notnull => plain_type(shape, column) + " NOT NULL",
+            _ => plain_type(shape, column),
+        };
+        parts.push(format!("{} {definition}", quoted(&column.name)));
+    }
+
+    let mut key: Vec<&Column> = shape.columns.iter().filter(|column| column.pk > 0).collect();
+    key.sort_by_key(|column| column.pk);
+    // Such a key is declared above, or was `INTEGER PRIMARY KEY DESC`, which must not become the rowid.
+    let is_one_integer = matches!(key[..], [only] if only.decltype.eq_ignore_ascii_case("INTEGER"));
+    if shape.without_rowid || !(key.is_empty() || is_one_integer) {
+        let names: Vec<String> = key.iter().map(|column| quoted(&column.name)).collect();
+        parts.push(format!("PRIMARY KEY ({})", names.join(", ")));
+    }
+    let suffix = if shape.without_rowid { " WITHOUT ROWID" } else { "" };
+    format!("CREATE TABLE {} ({}){suffix}", quoted(&shape.name), parts.join(", "))
+}
+
+/// What a record that ends before this column has there. None if SQLite adds such a column only to an empty table.
+pub(crate) fn value_if_added(db: Db, shape: &TableShape, column: usize) -> Result<Option<Value>> {
+    let default = declared_default(db, shape, column)?;
+    if default.is_empty() {
+        return Ok(Some(Value::Null));
+    }
+    // SQLite reports an expression without its parentheses, and a bare word must have none.
+    let decltype = plain_type(shape, &shape.columns[column]);
+    match added_column_value(&decltype, &default)? {
+        Some(value) => Ok(Some(value)),
+        None => added_column_value(&decltype, &format!("({default}\n)")),
+    }
+}

@@ -1,0 +1,248 @@
+//! What can be known of the source without SQLite: whether it has changed, who has it open, and whether it may be opened.
+
+use std::fs::{self, File, Metadata};
+use std::io::{ErrorKind, Read};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use super::failure::unreadable;
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::sqlite_format::FileHeader;
+use crate::store::disk::{beside, network_file_system};
+
+/// Every connection holds a shared lock on this byte of `-shm`.
+pub(super) const INDEX_USERS_BYTE: i32 = 128;
+/// In WAL mode, every connection holds a shared lock on this byte of the database file.
+const FILE_USERS_BYTE: i32 = 0x4000_0002;
+
+type Inode = (u64, u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FileStamp {
+    pub inode: Inode,
+    pub bytes: u64,
+    pub modified: (i64, i64),
+    /// Unlike `modified`, no program can set it back.
+    changed: (i64, i64),
+}
+
+impl FileStamp {
+    pub fn at(path: &Path) -> Option<FileStamp> {
+        fs::metadata(path).ok().as_ref().map(FileStamp::of)
+    }
+
+    fn of(metadata: &Metadata) -> FileStamp {
+        FileStamp {
+            inode: (metadata.dev(), metadata.ino()),
+            bytes: metadata.len(),
+            modified: (metadata.mtime(), metadata.mtime_nsec()),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
+        }
+    }
+}
+
+/// Changes with every write to a source, and not when a process only opens it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SourceStamp {
+    pub(super) file: Option<FileStamp>,
+    pub(super) wal: Option<FileStamp>,
+}
+
+impl SourceStamp {
+    pub fn at(path: &Path) -> SourceStamp {
+        // SQLite keeps the WAL beside the target of a link.
+        let target = if path.is_symlink() { fs::canonicalize(path).ok() } else { None };
+        let path = target.as_deref().unwrap_or(path);
+        // The WAL comes first: a commit that has left it by then is in the file.
+        let wal = FileStamp::at(&beside(path, "-wal")).filter(|wal| wal.bytes > 0);
+        SourceStamp { file: FileStamp::at(path), wal }
+    }
+
+    pub fn is_same_file(&self, other: &SourceStamp) -> bool {
+        self.file.map(|file| file.inode) == other.file.map(|file| file.inode)
+    }
+
+    pub fn wal_bytes(&self) -> u64 {
+        self.wal.map_or(0, |wal| wal.bytes)
+    }
+}
+
+pub(super) fn is_at(file: &File, path: &Path) -> bool {
+    let open = file.metadata().ok().map(|metadata| FileStamp::of(&metadata).inode);
+    FileStamp::at(path).is_some_and(|named| Some(named.inode) == open)
+}
+
+/// Whether another process has a lock on this byte. In doubt it has.
+pub(super) fn is_locked_by_another(file: &File, byte: i32) -> bool {
+    // SAFETY: all zeros are a valid `flock`.
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    lock.l_type = libc::F_WRLCK as libc::c_short;
+    lock.l_whence = libc::SEEK_SET as libc::c_short;
+    lock.l_start = byte.into();
+    lock.l_len = 1;
+    // SAFETY: the descriptor is open, and F_GETLK only writes to `lock`.
+    let code = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut lock) };
+    code != 0 || lock.l_type != libc::F_UNLCK as libc::c_short
+}
+
+/// Another process that has this `-shm` in its memory, as far as `/proc` shows.
+///
+/// An application loses its locks when it reads its own files, for a backup say. Alone it never notices. But to a second
+/// process the WAL then looks abandoned, and SQLite would reset or remove it under the application.
+pub(super) fn process_that_maps(index: &File) -> Option<u32> {
+    let inode = index.metadata().ok()?.ino().to_string();
+    let is_index = |mapping: &str| {
+        mapping.ends_with("-shm") && mapping.split_whitespace().nth(4) == Some(inode.as_str())
+    };
+    let processes = fs::read_dir("/proc").ok()?.flatten();
+    let ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    ids.filter(|id| *id != std::process::id()).find(|id| {
+        let maps = fs::read(format!("/proc/{id}/maps")).unwrap_or_default();
+        String::from_utf8_lossy(&maps).lines().any(is_index)
+    })
+}
+
+static CLAIMED: Mutex<Vec<Inode>> = Mutex::new(Vec::new());
+
+/// The right to open a source in this process. A second user would drop the first one's locks with its descriptors.
+pub(super) struct Claim {
+    /// Without links.
+    pub path: PathBuf,
+    pub inode: Inode,
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        CLAIMED.lock().unwrap_or_else(|it| it.into_inner()).retain(|inode| *inode != self.inode);
+    }
+}
+
+impl Claim {
+    /// Fails unless SQLite can open the file without harm. `former_wal` is the WAL of a file that was replaced.
+    pub fn take(path: &Path, former_wal: Option<&File>) -> Result<Claim> {
+        let metadata = match fs::metadata(path) {
+            Ok(metadata) if !metadata.is_file() => return Err(not_sqlite(path)),
+            Ok(metadata) if metadata.len() == 0 => return Err(missing(path, "is empty")),
+            Ok(metadata) => metadata,
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                return Err(missing(path, "does not exist"));
+            }
+            Err(error) => return Err(unreadable(path, error)),
+        };
+        check_owner(path, metadata.uid())?;
+        if let Some(name) = network_file_system(path) {
+            let message =
+                format!("{} lies on {name}, where processes cannot share a WAL", path.display());
+            return Err(Error::invalid(codes::NETWORK_FILE_SYSTEM, message)
+                .hint("put it on a local disk, and run the mirror on the application's machine"));
+        }
+
+        let claim = Claim::register(path, FileStamp::of(&metadata).inode)?;
+        // No connection has the file yet, so closing this descriptor drops no lock.
+        let file = File::open(path).map_err(|error| unreadable(path, error))?;
+        check_header(path, &file)?;
+        if let Some(former_wal) = former_wal {
+            claim.check_wal(&file, former_wal)?;
+        }
+        claim.check_locks()?;
+        Ok(claim)
+    }
+
+    fn register(path: &Path, inode: Inode) -> Result<Claim> {
+        let path = fs::canonicalize(path).map_err(|error| unreadable(path, error))?;
+        let mut claimed = CLAIMED.lock().unwrap_or_else(|it| it.into_inner());
+        if claimed.contains(&inode) {
+            let message = format!("another database of this node mirrors {}", path.display());
+            return Err(
+                Error::invalid(codes::CONFIG_CONFLICT, message).hint("mirror each file once")
+            );
+        }
+        claimed.push(inode);
+        Ok(Claim { path, inode })
+    }
+
+    fn check_locks(&self) -> Result<()> {
+        let Ok(index) = File::open(beside(&self.path, "-shm")) else { return Ok(()) };
+        let is_unlocked = || !is_locked_by_another(&index, INDEX_USERS_BYTE);
+        // The second look is for a process that has opened the file meanwhile.
+        if is_unlocked()
+            && let Some(process) = process_that_maps(&index)
+            && is_unlocked()
+        {
+            let message = format!(
+                "process {process} uses {} but has lost its locks, so a second process could harm it",
+                self.path.display()
+            );
+            return Err(Error::unavailable(codes::SOURCE_UNLOCKED, message)
+                .hint("restart the application; it loses them when it reads its database files outside SQLite"));
+        }
+        Ok(())
+    }
+
+    /// SQLite would read a new file through the old file's WAL, and write that mixture back when it closes.
+    fn check_wal(&self, file: &File, former_wal: &File) -> Result<()> {
+        let wal = beside(&self.path, "-wal");
+        // If the application has opened the two together, they are its database now.
+        if !is_at(former_wal, &wal) || is_locked_by_another(file, FILE_USERS_BYTE) {
+            return Ok(());
+        }
+        let index = File::open(beside(&self.path, "-shm"));
+        let is_in_use = index.is_ok_and(|index| is_locked_by_another(&index, INDEX_USERS_BYTE));
+        if !is_in_use && SourceStamp::at(&self.path).wal.is_none() {
+            return Ok(());
+        }
+        let message = format!(
+            "{} was replaced or changed outside SQLite, and its former WAL still lies beside it",
+            self.path.display()
+        );
+        Err(Error::unavailable(codes::SOURCE_REPLACED, message).hint(
+            "if it is the same database, the mirror goes on when the application opens it. If you put another \
+             there, stop the application and move the -wal and -shm files away, or SQLite will mix the two",
+        ))
+    }
+}
+
+/// SQLite gives a new `-wal` to the file's owner only if it runs as root.
+fn check_owner(path: &Path, owner: u32) -> Result<()> {
+    #[cfg(feature = "planted")]
+    if crate::planted("mirror-any-owner") {
+        return Ok(());
+    }
+    let user = rustix::process::geteuid();
+    if user.is_root() || user.as_raw() == owner {
+        return Ok(());
+    }
+    let message = format!(
+        "{} belongs to user {owner}, and this node runs as user {}",
+        path.display(),
+        user.as_raw()
+    );
+    Err(Error::invalid(codes::SOURCE_OWNER, message)
+        .hint("run the node as the file's owner: a -wal file of another user would lock the application out"))
+}
+
+fn check_header(path: &Path, file: &File) -> Result<()> {
+    let mut bytes = Vec::new();
+    let read = file.take(FileHeader::BYTES as u64).read_to_end(&mut bytes);
+    read.map_err(|error| unreadable(path, error))?;
+    let header = FileHeader::parse(&bytes).map_err(|_| not_sqlite(path))?;
+    if header.is_wal {
+        return Ok(());
+    }
+    Err(Error::invalid(codes::SOURCE_NOT_WAL, format!("{} is not in WAL mode", path.display()))
+        .hint("run `PRAGMA journal_mode = WAL` on it once; the file keeps that setting"))
+}
+
+fn not_sqlite(path: &Path) -> Error {
+    let message = format!("{} is not a SQLite database, or is encrypted", path.display());
+    Error::invalid(codes::SOURCE_NOT_SQLITE, message)
+        .hint("check mirror.source; an encrypted file cannot be mirrored")
+}
+
+fn missing(path: &Path, how: &str) -> Error {
+    Error::unavailable(codes::SOURCE_MISSING, format!("{} {how}", path.display()))
+        .hint("check mirror.source; the mirror waits for the file, and the copies keep their rows")
+}

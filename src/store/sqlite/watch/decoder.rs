@@ -1,0 +1,157 @@
+//! Makes the rows of one table of its records, as SQL would read them and as a copy can hold them.
+//!
+//! Two kinds of value change on the way, and count as inexact. Text that is not valid in the file's encoding becomes a
+//! blob of the same bytes. A whole real in a numeric column, which only CREATE TABLE AS stores, becomes an integer.
+
+use std::borrow::Cow;
+
+use crate::change::affinity::Affinity;
+use crate::change::{Encoder, KeyKind, TableShape, Value, ValueRef};
+use crate::error::Result;
+use crate::sqlite_format::{Field, TreeKind, damaged, split};
+use crate::store::Encoding;
+use crate::store::sqlite::mirror::plan::{plain_type, value_if_added};
+use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::keys::key_indexes;
+
+struct DecodedColumn {
+    /// Its place in a record; none if it is the rowid.
+    field: Option<usize>,
+    affinity: Affinity,
+    /// Its value in a record that was written before the column was added.
+    default: Value,
+}
+
+pub(super) struct RowDecoder {
+    pub shape: TableShape,
+    pub kind: TreeKind,
+    pub encoding: Encoding,
+    /// One for each value of a row.
+    columns: Vec<DecodedColumn>,
+    key: Vec<usize>,
+}
+
+/// A value as the copies hold it.
+pub(super) enum Mirrored<'a> {
+    Exact(ValueRef<'a>),
+    Text(Cow<'a, str>),
+    Inexact(ValueRef<'a>),
+}
+
+impl Mirrored<'_> {
+    pub fn value(&self) -> ValueRef<'_> {
+        match self {
+            Mirrored::Exact(value) | Mirrored::Inexact(value) => *value,
+            Mirrored::Text(text) => ValueRef::Text(text),
+        }
+    }
+}
+
+pub(super) fn encoded<'a>(values: impl IntoIterator<Item = ValueRef<'a>>) -> Vec<u8> {
+    let mut encoder = Encoder::default();
+    for value in values {
+        encoder.value(value);
+    }
+    encoder.0
+}
+
+impl RowDecoder {
+    pub fn new(source: Db, shape: &TableShape, encoding: Encoding) -> Result<RowDecoder> {
+        // A table WITHOUT ROWID stores its key first. No record has the VIRTUAL columns.
+        let in_record: Vec<usize> = if shape.without_rowid {
+            let sql = "SELECT cid FROM pragma_index_xinfo(?1, 'main') ORDER BY seqno";
+            source.query_all(sql, &[ValueRef::Text(&shape.name)], |row| Ok(row.i64(0) as usize))?
+        } else {
+            (0..shape.columns.len()).filter(|index| !shape.columns[*index].is_virtual()).collect()
+        };
+
+        let rowid =
+            || DecodedColumn { field: None, affinity: Affinity::Integer, default: Value::Null };
+        let mut columns = Vec::new();
+        if shape.keyed_by_rowid() {
+            columns.push(rowid());
+        }
+        for (index, column) in shape.stored_columns() {
+            if shape.key == KeyKind::Alias(index) {
+                columns.push(rowid());
+                continue;
+            }
+            columns.push(DecodedColumn {
+                field: Some(in_record.iter().position(|it| *it == index).ok_or_else(damaged)?),
+                affinity: Affinity::of(&plain_type(shape, column)),
+                default: value_if_added(source, shape, index)?.unwrap_or(Value::Null),
+            });
+        }
+        Ok(RowDecoder {
+            kind: if shape.without_rowid { TreeKind::Index } else { TreeKind::Table },
+            key: key_indexes(shape),
+            shape: shape.clone(),
+            encoding,
+            columns,
+        })
+    }
+
+    /// `fields` is a buffer.
+    pub fn row<'a>(
+        &'a self,
+        rowid: i64,
+        record: &'a [u8],
+        fields: &mut Vec<Field>,
+    ) -> Result<Vec<Mirrored<'a>>> {
+        split(record, fields)?;
+        if fields.last().is_none_or(|last| last.end != record.len()) {
+            return Err(damaged());
+        }
+        let mut row = Vec::with_capacity(self.columns.len());
+        for (place, column) in self.columns.iter().enumerate() {
+            row.push(match column.field.map(|index| fields.get(index)) {
+                None => Mirrored::Exact(ValueRef::Integer(rowid)),
+                #[cfg(feature = "planted")]
+                Some(None) if crate::planted("mirror-no-default") => {
+                    Mirrored::Exact(ValueRef::Null)
+                }
+                Some(None) => Mirrored::Exact(column.default.as_ref()),
+                Some(Some(field)) => match field.text(record) {
+                    Some(bytes) => self.text(bytes),
+                    None => self.other_value(
+                        place,
+                        field.value(record, column.affinity == Affinity::Real)?,
+                    ),
+                },
+            });
+        }
+        Ok(row)
+    }
+
+    pub fn key_of(&self, row: &[ValueRef<'_>]) -> Vec<u8> {
+        encoded(self.key.iter().map(|place| row[*place]))
+    }
+
+    pub fn text<'a>(&self, bytes: &'a [u8]) -> Mirrored<'a> {
+        let text = match self.encoding {
+            Encoding::Utf8 => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
+            Encoding::Utf16Le => from_utf16(bytes, u16::from_le_bytes).map(Cow::Owned),
+            Encoding::Utf16Be => from_utf16(bytes, u16::from_be_bytes).map(Cow::Owned),
+        };
+        text.map_or(Mirrored::Inexact(ValueRef::Blob(bytes)), Mirrored::Text)
+    }
+
+    /// For a value that is not text, at this place of a row.
+    pub fn other_value<'a>(&self, place: usize, value: ValueRef<'a>) -> Mirrored<'a> {
+        let is_numeric =
+            matches!(self.columns[place].affinity, Affinity::Integer | Affinity::Numeric);
+        match value {
+            ValueRef::Real(real)
+                if is_numeric && real.fract() == 0.0 && real.abs() < i64::MAX as f64 =>
+            {
+                Mirrored::Inexact(ValueRef::Integer(real as i64))
+            }
+            _ => Mirrored::Exact(value),
+        }
+    }
+}
+
+fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+    let (pairs, []) = bytes.as_chunks() else { return None };
+    char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok).collect()
+}

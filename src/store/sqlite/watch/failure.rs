@@ -1,0 +1,69 @@
+//! Why a round fails. The source's faults must never be taken for the copy's, which stop the node.
+
+use std::path::Path;
+
+use crate::change::ObjectKind;
+use crate::codes;
+use crate::error::{Error, Kind};
+
+#[derive(Debug)]
+pub(crate) enum RoundError {
+    Source(Error),
+    Copy(Error),
+    /// The copy has no rows of the source yet, or another encoding, or the difference is too large for a commit.
+    NeedsFill,
+    /// This object of the copy does not take the source's rows. The next round goes about it differently.
+    Refused {
+        kind: ObjectKind,
+        name: String,
+        why: String,
+    },
+}
+
+impl From<Error> for RoundError {
+    fn from(error: Error) -> RoundError {
+        RoundError::Source(error)
+    }
+}
+
+impl RoundError {
+    pub fn of_copy(error: Error) -> RoundError {
+        match error.code() {
+            codes::COMMIT_TOO_LARGE => RoundError::NeedsFill,
+            _ => RoundError::Copy(error),
+        }
+    }
+
+    /// For an error of the copy while it wrote a table's rows, or created another object.
+    pub(super) fn of_object(kind: ObjectKind, name: &str, error: Error) -> RoundError {
+        match RoundError::of_copy(error) {
+            RoundError::Copy(error) if error.kind() == Kind::Invalid => {
+                RoundError::Refused { kind, name: name.to_owned(), why: error.message().to_owned() }
+            }
+            other => other,
+        }
+    }
+}
+
+/// Says what an error of SQLite or of the page decoder means for the source. Other errors stay as they are.
+pub(super) fn explain(path: &Path, error: Error) -> Error {
+    match error.code() {
+        codes::SQLITE_BUSY => {
+            Error::unavailable(codes::SOURCE_LOCKED, format!("another process has locked {}", path.display()))
+                .hint("the mirror tries again; it cannot read beside an application with locking_mode = EXCLUSIVE")
+        }
+        _ if error.kind() == Kind::Corrupt => damaged_source(path, error.message()),
+        code if code.starts_with("SQLITE_") || code == codes::TEXT_NOT_UTF8 => unreadable(path, error.message()),
+        _ => error,
+    }
+}
+
+pub(super) fn damaged_source(path: &Path, why: &str) -> Error {
+    Error::unavailable(codes::SOURCE_DAMAGED, format!("{} is damaged: {why}", path.display()))
+        .hint("the copies keep the last good state, which `syncline export` writes to a file; PRAGMA integrity_check says more")
+}
+
+pub(super) fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
+    Error::unavailable(codes::SOURCE_UNREADABLE, format!("{} cannot be read: {why}", path.display()))
+        .hint("the mirror tries again; it must be allowed to write the file and its directory, as every SQLite in WAL mode")
+}

@@ -1,0 +1,46 @@
+//! The source's side of a mirror: turns what an application writes to its SQLite file into rows.
+//!
+//! **The WAL says where to look. A snapshot says what is there.**
+//!
+//! ```text
+//! wal ──► pages that may have changed ──► walk ──► rows to put, keys that have gone ──► round ──► the copy
+//!                                        ▲    ▲
+//!                                 snapshot    page_map (the snapshot before)
+//! ```
+//!
+//! The pages may be too many, never too few. If the WAL cannot tell, a *scan* hashes every page. Without a map, every
+//! row is compared with the copy. So a lost WAL, downtime and a failed round cost time, and never rows.
+//!
+//! | module | purpose |
+//! | --- | --- |
+//! | [`source_watch`] | what lasts from one round to the next |
+//! | [`file`](mod@file), [`checks`] | opens and closes the file without harming its owner |
+//! | [`wal`], [`page_set`] | reads the WAL's frame headers, without a lock |
+//! | [`snapshot`], [`decoder`] | reads pages; makes rows of records |
+//! | [`page_map`], [`walk`] | remembers pages and cells; finds the rows that differ |
+//! | [`round`] | writes those rows to the copy |
+//! | [`recount`] | the dumb twin: reads every row by SQL |
+//!
+//! Left out: the source's transactions. A round sees their net effect. Index pages are never read, so damage in an
+//! index goes unnoticed, and does not reach the copies.
+
+mod checks;
+mod decoder;
+mod failure;
+mod file;
+mod page_map;
+mod page_set;
+mod recount;
+mod round;
+mod snapshot;
+mod source_watch;
+#[cfg(test)]
+mod tests;
+mod wal;
+mod walk;
+
+pub(crate) use checks::SourceStamp;
+pub(crate) use failure::RoundError;
+pub(crate) use round::{RoundOptions, RowLoss};
+pub(crate) use snapshot::Progress;
+pub(crate) use source_watch::{RoundReport, ScanCause, SourceWatch};

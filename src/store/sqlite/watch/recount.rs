@@ -1,0 +1,74 @@
+//! Reads every row of a snapshot by SQL, and compares the digests with those that the copy had for that snapshot.
+//!
+//! It shares neither the WAL, nor the map, nor the page decoder with a round. It has a thread of its own, so rounds go on.
+
+use std::sync::Arc;
+
+use super::decoder::RowDecoder;
+use super::snapshot::{SourceConnection, interrupted};
+use crate::background::{Background, StopSignal};
+use crate::change::{RowHasher, TableDigest};
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::recount::select_rows;
+
+/// A table whose rows differ between source and copy.
+#[derive(Debug)]
+pub(super) struct Mismatch {
+    pub table: String,
+    pub source: TableDigest,
+    pub copy: TableDigest,
+}
+
+pub(super) type Recount = Background<Result<Vec<Mismatch>>>;
+
+pub(super) fn start(
+    snapshot: SourceConnection,
+    tables: Vec<(Arc<RowDecoder>, TableDigest)>,
+) -> Result<Recount> {
+    let work = move |stop| compare(&snapshot, &tables, &stop);
+    Background::spawn("syncline-recount", work).map_err(|error| {
+        Error::unavailable(codes::THREAD_FAILED, format!("the recount has no thread: {error}"))
+    })
+}
+
+fn compare(
+    snapshot: &SourceConnection,
+    tables: &[(Arc<RowDecoder>, TableDigest)],
+    stop: &StopSignal,
+) -> Result<Vec<Mismatch>> {
+    assert!(!snapshot.db.is_autocommit(), "it is the round's snapshot");
+    // A cached page would hide what has happened to the file.
+    snapshot.db.execute_batch("PRAGMA shrink_memory")?;
+    let mut mismatches = Vec::new();
+    for (decoder, copy) in tables {
+        let mut source = TableDigest::empty(copy.fingerprint);
+        add_rows(snapshot.db, decoder, &mut source, stop)?;
+        if source != *copy {
+            mismatches.push(Mismatch { table: decoder.shape.name.clone(), source, copy: *copy });
+        }
+    }
+    Ok(mismatches)
+}
+
+fn add_rows(db: Db, decoder: &RowDecoder, sum: &mut TableDigest, stop: &StopSignal) -> Result<()> {
+    let mut hasher = RowHasher::default();
+    let by_rowid = decoder.shape.keyed_by_rowid();
+    db.query(&select_rows(&decoder.shape), &[], |row| {
+        if stop.is_set() {
+            return Err(interrupted());
+        }
+        hasher.start(by_rowid.then(|| row.i64(0)));
+        for place in usize::from(by_rowid)..row.columns() {
+            let value = match row.stored_text(place, decoder.encoding) {
+                Some(bytes) => decoder.text(bytes),
+                None => decoder.other_value(place, row.value(place)?),
+            };
+            hasher.push(value.value());
+        }
+        sum.rows += 1;
+        sum.digest += hasher.finish();
+        Ok(())
+    })
+}

@@ -1,0 +1,232 @@
+//! Makes the copy's open unit equal to one snapshot of the source.
+//!
+//! ```text
+//! tables ─► rows are put ─► rows are deleted ─► deferred rows are inserted ─► counters ─► indexes, views, triggers
+//! ```
+//!
+//! A row is deferred if another still has one of its UNIQUE values, as after a swap. The last step needs no snapshot.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use super::decoder::{RowDecoder, encoded};
+use super::failure::RoundError;
+use super::page_map::{Aside, PageMap, TreeId};
+use super::page_set::PageSet;
+use super::snapshot::SourceConnection;
+use super::walk::{Tree, Trees, Walk};
+use crate::change::layout::is_system_table;
+use crate::change::{DatabaseDigest, ObjectKind, SchemaStep};
+use crate::error::Result;
+use crate::sqlite_format::{FileHeader, damaged};
+use crate::store::Encoding;
+use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::mirror::migrate::Renames;
+use crate::store::sqlite::mirror::plan::Plan;
+use crate::store::sqlite::raw::Db;
+use crate::store::sqlite::schema::SETTINGS;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct RoundOptions {
+    /// The copy is an empty one that is being filled.
+    pub fills: bool,
+    /// A recount gets the round's snapshot afterwards.
+    pub recounts: bool,
+}
+
+/// How many of the copy's rows a round deletes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct RowLoss {
+    pub deleted: u64,
+    pub before: u64,
+}
+
+pub(super) fn encoding_of(header: &FileHeader) -> Encoding {
+    match header.encoding {
+        2 => Encoding::Utf16Le,
+        3 => Encoding::Utf16Be,
+        _ => Encoding::Utf8,
+    }
+}
+
+/// What is known of the snapshot that the copy equals. It is void after a round that the copy has not committed.
+pub(super) struct Baseline {
+    pub header: FileHeader,
+    pub plan: Plan,
+    pub trees: Trees,
+    map: PageMap,
+    last_tree: TreeId,
+    dropped_roots: PageSet,
+    /// The copy does not have the plan's schema yet.
+    is_plan_new: bool,
+    /// `user_version` and `application_id`, once the copy has them.
+    settings: Option<[i32; 2]>,
+    /// Of the last round.
+    renames: Renames,
+    deletes: HashMap<TreeId, u64>,
+}
+
+impl Baseline {
+    pub fn new(header: FileHeader, plan: Plan) -> Result<Baseline> {
+        Ok(Baseline {
+            header,
+            plan,
+            trees: Trees::new(),
+            map: PageMap::new()?,
+            last_tree: 0,
+            dropped_roots: PageSet::default(),
+            is_plan_new: true,
+            settings: None,
+            renames: Renames::new(),
+            deletes: HashMap::new(),
+        })
+    }
+
+    pub fn set_plan(&mut self, plan: Plan) {
+        self.plan = plan;
+        self.is_plan_new = true;
+    }
+
+    /// Makes the next round compare every row of the tables that `is_forgotten` picks.
+    pub fn forget_trees(&mut self, is_forgotten: impl Fn(&Tree) -> bool) {
+        for root in
+            self.trees.values().filter(|it| is_forgotten(it)).filter_map(|it| it.mapped_root)
+        {
+            self.dropped_roots.insert(root);
+        }
+        self.trees.retain(|_, tree| !is_forgotten(tree));
+        self.is_plan_new = true;
+    }
+
+    /// A table with another definition is another tree, because its records may mean something else.
+    fn match_trees(&mut self, source: Db) -> Result<()> {
+        let mut roots = HashMap::new();
+        for (entry, _) in &self.plan.tables {
+            roots.insert(entry.object.clone(), u32::try_from(entry.root).map_err(|_| damaged())?);
+        }
+        self.forget_trees(|tree| !roots.contains_key(&tree.definition));
+        for tree in self.trees.values_mut() {
+            let root = roots.remove(&tree.definition).expect("the others are forgotten");
+            #[cfg(feature = "planted")]
+            let root = if crate::planted("mirror-old-roots") { tree.root } else { root };
+            tree.root = root;
+        }
+        for (entry, shape) in &self.plan.tables {
+            let Some((definition, root)) = roots.remove_entry(&entry.object) else { continue };
+            let decoder = Arc::new(RowDecoder::new(source, shape, encoding_of(&self.header))?);
+            self.last_tree += 1;
+            self.trees.insert(
+                self.last_tree,
+                Tree { definition, decoder, root, mapped_root: None, inexact_rows: 0 },
+            );
+        }
+        Ok(())
+    }
+
+    /// All steps that need the snapshot. `written` are the pages in which it may differ; none means all.
+    pub fn copy_rows(
+        &mut self,
+        snapshot: &mut SourceConnection,
+        written: Option<PageSet>,
+        copy: &mut SqliteStore,
+    ) -> Result<(), RoundError> {
+        self.renames.clear();
+        self.deletes.clear();
+        if self.is_plan_new {
+            self.match_trees(snapshot.db)?;
+            self.renames = copy.migrate_tables(&self.plan).map_err(RoundError::of_copy)?;
+        }
+
+        let dropped_roots = std::mem::take(&mut self.dropped_roots);
+        let mut walk =
+            Walk::new(snapshot, self.header.usable, &mut self.map, &mut self.trees, dropped_roots);
+        walk.find_dirty(written)?;
+        for id in walk.changed_trees() {
+            put_rows(&mut walk, id, copy)?;
+        }
+        walk.forget_orphans()?;
+
+        self.map.drain(Aside::GoneKeys, |id, key| {
+            let table = &self.trees[&id].definition.name;
+            let was_there = copy.delete_mirrored(table, key).map_err(RoundError::of_copy)?;
+            *self.deletes.entry(id).or_default() += u64::from(was_there);
+            Ok::<_, RoundError>(())
+        })?;
+        self.map.drain(Aside::DeferredRows, |id, row| {
+            let table = &self.trees[&id].definition.name;
+            copy.insert_mirrored(table, row)
+                .map_err(|error| RoundError::of_object(ObjectKind::Table, table, error))
+        })?;
+
+        let mut sequences = snapshot.sequences()?;
+        sequences.entries.retain(|(table, _)| !self.plan.excludes(table));
+        copy.mirror_sequences(&sequences).map_err(RoundError::of_copy)
+    }
+
+    /// The steps after [`copy_rows`](Self::copy_rows).
+    pub fn complete(&mut self, copy: &mut SqliteStore) -> Result<(), RoundError> {
+        if std::mem::take(&mut self.is_plan_new) {
+            for object in copy.missing_objects(&self.plan) {
+                let created = copy.mirror_step(&SchemaStep::Create(object.clone()));
+                created.map_err(|error| RoundError::of_object(object.kind, &object.name, error))?;
+            }
+        }
+        let settings = [self.header.user_version, self.header.application_id];
+        if self.settings.replace(settings) != Some(settings) {
+            for (name, value) in SETTINGS.into_iter().zip(settings) {
+                copy.replace_setting(name, value.into()).map_err(RoundError::of_copy)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What the last round has deleted, between these two states of the copy.
+    ///
+    /// A migration that rebuilds a table, and a VACUUM that renumbers its rows, lose only as many rows as it shrinks by.
+    pub fn loss(&self, before: &DatabaseDigest, after: &DatabaseDigest) -> RowLoss {
+        let mut deletes_by_key = HashMap::new();
+        for (id, deleted) in &self.deletes {
+            let shape = &self.trees[id].decoder.shape;
+            if !shape.keyed_by_rowid() {
+                deletes_by_key.insert(shape.name.as_str(), *deleted);
+            }
+        }
+        let mut loss = RowLoss::default();
+        for (name, table) in before.tables() {
+            if is_system_table(name) || self.plan.excludes(name) {
+                continue;
+            }
+            let name = self.renames.get(name).map_or(name, String::as_str);
+            let shrunk_by = table.rows.saturating_sub(after.get(name).map_or(0, |it| it.rows));
+            loss.deleted += shrunk_by.max(deletes_by_key.get(name).copied().unwrap_or(0));
+            loss.before += table.rows;
+        }
+        loss
+    }
+}
+
+fn put_rows(walk: &mut Walk<'_>, id: TreeId, copy: &mut SqliteStore) -> Result<(), RoundError> {
+    let table = walk.trees[&id].definition.name.clone();
+    let was_mapped = walk.trees[&id].mapped_root.is_some();
+    let rows_before = copy.row_count(&table);
+    let refused = |error| RoundError::of_object(ObjectKind::Table, &table, error);
+    let mut rows_met = 0;
+    walk.walk(id, &mut |row| {
+        if rows_before == 0 {
+            return copy.insert_mirrored(&table, row).map(|()| false).map_err(refused);
+        }
+        let put = copy.put_mirrored(&table, row).map_err(refused)?;
+        rows_met += u64::from(put.was_there);
+        Ok(put.is_deferred)
+    })?;
+
+    // Without a map, the former keys are those of the copy. They matter only if the walk has not met them all.
+    if !was_mapped && rows_met < rows_before {
+        walk.map.note_all_present(walk.trees[&id].root)?;
+        let noted = copy.each_mirrored_key(&table, |key| {
+            walk.map.note_former(id, &encoded(key.iter().copied()))
+        });
+        noted.map_err(RoundError::of_copy)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! A connection to the source, and the pages of its read transaction.
+
+use std::ffi::{c_char, c_int, c_void};
+use std::path::Path;
+use std::ptr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use rusqlite::{Connection, OpenFlags, ffi};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::failure::unreadable;
+use crate::change::ValueRef;
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::sqlite_format::{FileHeader, damaged};
+use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::raw::{Db, RawStatement};
+use crate::store::sqlite::schema::sequences::Sequences;
+
+/// A reader waits only while the application recovers the WAL, or closes the file.
+const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What other threads see of a round while it runs, and how they end it.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub read_bytes: AtomicU64,
+    pub is_interrupted: AtomicBool,
+}
+
+pub(super) fn interrupted() -> Error {
+    Error::unavailable(codes::CLOSING, "the mirror is stopping")
+}
+
+pub(super) fn page_hash(page: &[u8]) -> i64 {
+    xxh3_64(page).cast_signed()
+}
+
+/// Dropping it runs no checkpoint, and leaves the WAL.
+pub(super) struct SourceConnection {
+    // Statements drop before their connection.
+    begin: RawStatement,
+    rollback: RawStatement,
+    select_page: RawStatement,
+    /// Prepared once the table is there.
+    pub select_sequences: Option<RawStatement>,
+    pub db: Db,
+    _connection: Connection,
+    pub progress: Arc<Progress>,
+}
+
+impl SourceConnection {
+    pub fn open(path: &Path, progress: Arc<Progress>) -> Result<SourceConnection> {
+        // A connection that is opened read-only could not remove the WAL if it closes last.
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let connection = Connection::open_with_flags(path, flags).map_err(from_rusqlite)?;
+        if connection.is_readonly("main").map_err(from_rusqlite)? {
+            return Err(unreadable(path, "it is read-only for this node"));
+        }
+        connection.busy_timeout(BUSY_TIMEOUT).map_err(from_rusqlite)?;
+        let db = Db::of(&connection);
+        db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
+        db.configure(ffi::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+        // SAFETY: the callback takes no context.
+        unsafe { ffi::sqlite3_collation_needed(db.0, ptr::null_mut(), Some(declare_collation)) };
+        // Each commit of the application empties the cache.
+        db.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = 64")?;
+        Ok(SourceConnection {
+            begin: db.prepare("BEGIN")?,
+            rollback: db.prepare("ROLLBACK")?,
+            select_page: db.prepare("SELECT data FROM sqlite_dbpage WHERE pgno = ?1")?,
+            select_sequences: None,
+            db,
+            _connection: connection,
+            progress,
+        })
+    }
+
+    pub fn begin(&mut self) -> Result<FileHeader> {
+        #[cfg(feature = "planted")]
+        if crate::planted("mirror-keeps-snapshot") {
+            self.end()?;
+        }
+        self.begin.execute(&[])?;
+        self.with_page(1, FileHeader::parse)?.ok_or_else(damaged)?
+    }
+
+    pub fn end(&mut self) -> Result<()> {
+        if self.db.is_autocommit() { Ok(()) } else { self.rollback.execute(&[]) }
+    }
+
+    /// None if the snapshot has no such page.
+    pub fn with_page<T>(
+        &mut self,
+        number: u32,
+        mut read: impl FnMut(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        assert!(!self.db.is_autocommit(), "all pages are of one snapshot");
+        if self.progress.is_interrupted.load(Ordering::Relaxed) {
+            return Err(interrupted());
+        }
+        let mut found = None;
+        self.select_page.rows(&[ValueRef::Integer(number.into())], |row| {
+            let page = row.blob(0)?;
+            self.progress.read_bytes.fetch_add(page.len() as u64, Ordering::Relaxed);
+            found = Some(read(page));
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    pub fn read_page(&mut self, number: u32, into: &mut Vec<u8>) -> Result<()> {
+        into.clear();
+        self.with_page(number, |page| into.extend_from_slice(page))?.ok_or_else(damaged)
+    }
+
+    pub fn sequences(&mut self) -> Result<Sequences> {
+        Sequences::read_by(&mut self.select_sequences, self.db)
+    }
+
+    /// Takes the lock that SQLite takes when it closes a file. It succeeds only if no other connection has the file.
+    pub fn try_lock_exclusively(&self) -> bool {
+        let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
+        // SAFETY: this file control stores the connection's open file, whose methods live as long as it does.
+        unsafe {
+            let out = (&raw mut file).cast();
+            let code = ffi::sqlite3_file_control(
+                self.db.0,
+                ptr::null(),
+                ffi::SQLITE_FCNTL_FILE_POINTER,
+                out,
+            );
+            code == ffi::SQLITE_OK
+                && (*(*file).pMethods)
+                    .xLock
+                    .is_some_and(|lock| lock(file, ffi::SQLITE_LOCK_EXCLUSIVE) == ffi::SQLITE_OK)
+        }
+    }
+}
+
+/// SQLite reads a table WITHOUT ROWID only if it knows the collations of its key. A whole table is read without
+/// comparing anything, so any function will do.
+unsafe extern "C" fn declare_collation(
+    _: *mut c_void,
+    db: *mut ffi::sqlite3,
+    encoding: c_int,
+    name: *const c_char,
+) {
+    extern "C" fn compare(
+        _: *mut c_void,
+        _: c_int,
+        _: *const c_void,
+        _: c_int,
+        _: *const c_void,
+    ) -> c_int {
+        0
+    }
+    // SAFETY: SQLite passes its own connection and a NUL-terminated name.
+    unsafe {
+        ffi::sqlite3_create_collation_v2(db, name, encoding, ptr::null_mut(), Some(compare), None)
+    };
+}

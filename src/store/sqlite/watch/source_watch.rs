@@ -1,0 +1,372 @@
+//! One source, from round to round: whether its file is open, and what is known of it.
+//!
+//! ```text
+//! has_news ─► open ─► round ─► (the copy commits) ─► confirm ─► has_lingered ─► close
+//! ```
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use super::checks::SourceStamp;
+use super::failure::{RoundError, damaged_source, explain};
+use super::file::{Closed, Condition, SourceFile};
+use super::recount::{self, Mismatch};
+use super::round::{Baseline, RoundOptions, RowLoss, encoding_of};
+use super::snapshot::{Progress, interrupted};
+use super::wal::WalTail;
+use crate::change::{DatabaseDigest, ObjectKind};
+use crate::codes;
+use crate::error::{Error, Result};
+use crate::sqlite_format::FileHeader;
+use crate::store::sqlite::SqliteStore;
+use crate::store::sqlite::mirror::plan::{Plan, Unfit};
+use crate::store::{Encoding, Source};
+
+/// Why a round reads every page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanCause {
+    Start,
+    Reopen,
+    /// Frames were overwritten or truncated before they were read.
+    WalLost,
+    /// A recount has found a difference.
+    Recount,
+    /// The round before was not committed.
+    Retry,
+}
+
+impl ScanCause {
+    pub const ALL: [ScanCause; 5] =
+        [Self::Start, Self::Reopen, Self::WalLost, Self::Recount, Self::Retry];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Start => "start",
+            Self::Reopen => "reopen",
+            Self::WalLost => "wal-lost",
+            Self::Recount => "recount",
+            Self::Retry => "retry",
+        }
+    }
+}
+
+/// A round that the copy has yet to commit.
+pub(crate) struct RoundReport {
+    pub scan: Option<ScanCause>,
+    /// Every commit of the source before this moment is in the snapshot.
+    pub began: Instant,
+    pub held_snapshot: Duration,
+    baseline: Box<Baseline>,
+}
+
+impl RoundReport {
+    pub fn loss(&self, before: &DatabaseDigest, after: &DatabaseDigest) -> RowLoss {
+        self.baseline.loss(before, after)
+    }
+}
+
+pub(crate) struct SourceWatch {
+    path: PathBuf,
+    exclude: Vec<String>,
+    progress: Arc<Progress>,
+    file: Option<SourceFile>,
+    /// The source before the last attempt to open it.
+    pub opened_as: SourceStamp,
+    /// How the file was closed last.
+    closed: Closed,
+    /// A round takes it, and only its confirmation gives it back.
+    baseline: Option<Box<Baseline>>,
+    /// Set while the file may have changed in ways that no WAL has shown.
+    doubt: Option<ScanCause>,
+    unfit: Unfit,
+    encoding: Encoding,
+}
+
+impl Drop for SourceWatch {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl SourceWatch {
+    pub fn new(path: &Path, exclude: &[String], progress: Arc<Progress>) -> SourceWatch {
+        SourceWatch {
+            path: path.to_owned(),
+            exclude: exclude.to_vec(),
+            progress,
+            file: None,
+            opened_as: SourceStamp::at(path),
+            closed: Closed::Unknown,
+            baseline: None,
+            doubt: Some(ScanCause::Start),
+            unfit: Unfit::new(),
+            encoding: Encoding::Utf8,
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Whether the next round may find another file than the last one did.
+    pub fn is_in_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// The source's, as of the last round that was tried.
+    pub fn encoding(&self) -> Encoding {
+        self.encoding
+    }
+
+    /// The bytes of the WAL, and those among them that wait for a checkpoint.
+    pub fn wal_sizes(&self) -> (u64, u64) {
+        let Some(file) = &self.file else { return (SourceStamp::at(&self.path).wal_bytes(), 0) };
+        let tail = file.tail();
+        (tail.wal.metadata().map_or(0, |wal| wal.len()), tail.backlog_bytes())
+    }
+
+    /// Whether the source may differ from the last confirmed round. Closes a file that was replaced.
+    pub fn has_news(&mut self) -> bool {
+        if self.file.as_mut().is_some_and(|file| file.inspect() != Condition::Intact) {
+            self.close();
+        }
+        let is_unsettled = self.baseline.is_none() || self.doubt.is_some();
+        let Some(file) = &self.file else { return is_unsettled || !self.is_as_closed() };
+        let has_commits = file.tail().poll();
+        is_unsettled || has_commits
+    }
+
+    fn is_as_closed(&self) -> bool {
+        matches!(self.closed, Closed::Complete(stamp) if stamp == SourceStamp::at(&self.path))
+    }
+
+    /// Opens the file unless it is open. Returns its WAL, which another thread should poll during a long round.
+    pub fn open(&mut self) -> Result<Weak<Mutex<WalTail>>> {
+        if let Some(file) = &self.file {
+            return Ok(Arc::downgrade(&file.tail));
+        }
+        self.opened_as = SourceStamp::at(&self.path);
+        let was_used = !self.is_as_closed();
+        let former_wal = match &self.closed {
+            Closed::Replaced(wal) => Some(wal),
+            _ => None,
+        };
+        let opened = SourceFile::open(&self.path, former_wal, self.progress.clone());
+        let file = self.file.insert(opened.map_err(|error| explain(&self.path, error))?);
+        if was_used {
+            file.used_at = Some(Instant::now());
+        }
+        self.closed = Closed::Unknown;
+        self.doubt.get_or_insert(ScanCause::Reopen);
+        Ok(Arc::downgrade(&file.tail))
+    }
+
+    /// It also ends a recount.
+    pub fn close(&mut self) {
+        if let Some(file) = self.file.take() {
+            self.closed = file.close();
+        }
+    }
+
+    /// Whether the file is open, and should be closed because no other process has used it for so long.
+    pub fn has_lingered(&mut self, linger: Duration) -> bool {
+        #[cfg(feature = "planted")]
+        if crate::planted("mirror-never-leaves") {
+            return false;
+        }
+        let Some(file) = &mut self.file else { return false };
+        let is_unused = file.used_at.is_none_or(|at| at.elapsed() >= linger);
+        is_unused && file.recount.is_none() && file.is_alone()
+    }
+
+    /// Makes the open unit of `copy` equal to a new snapshot. The file must be open.
+    pub fn round(
+        &mut self,
+        copy: &mut SqliteStore,
+        options: RoundOptions,
+    ) -> Result<RoundReport, RoundError> {
+        let mut file = self.file.take().expect("the file is open");
+        let round = self.round_in(&mut file, copy, options);
+        let ended = file.connection.end();
+        #[cfg(feature = "planted")]
+        plant_after_round(&mut file);
+        self.file = Some(file);
+        match ended.map_err(RoundError::Source).and(round) {
+            Err(RoundError::Source(error)) => Err(explain(&self.path, error).into()),
+            round => round,
+        }
+    }
+
+    fn round_in(
+        &mut self,
+        file: &mut SourceFile,
+        copy: &mut SqliteStore,
+        options: RoundOptions,
+    ) -> Result<RoundReport, RoundError> {
+        let former = self.baseline.take();
+        let began = Instant::now();
+        let (header, written) = file.begin_snapshot()?;
+        #[cfg(feature = "planted")]
+        let written = written.or_else(|| crate::planted("mirror-no-scan").then(Default::default));
+        self.encoding = encoding_of(&header);
+
+        let former = former.filter(|it| {
+            !options.fills
+                && it.header.usable == header.usable
+                && encoding_of(&it.header) == self.encoding
+        });
+        let has_map = former.is_some();
+        if !has_map {
+            let is_ready = options.fills || copy.was_mirrored();
+            if !is_ready || copy.encoding().map_err(RoundError::Copy)? != self.encoding {
+                return Err(RoundError::NeedsFill);
+            }
+        }
+        let scan = match self.doubt {
+            None if !has_map => Some(ScanCause::Retry),
+            None if written.is_none() => Some(ScanCause::WalLost),
+            doubt => doubt,
+        };
+
+        let mut baseline = self.baseline_for(file, header, former)?;
+        let copied =
+            baseline.copy_rows(&mut file.connection, written.filter(|_| scan.is_none()), copy);
+        copied.map_err(|error| self.learn_from(error, &baseline, has_map))?;
+        self.end_snapshot(file, &baseline, copy, options)?;
+        let held_snapshot = began.elapsed();
+        baseline.complete(copy).map_err(|error| self.learn_from(error, &baseline, has_map))?;
+        Ok(RoundReport { scan, began, held_snapshot, baseline })
+    }
+
+    fn baseline_for(
+        &self,
+        file: &mut SourceFile,
+        header: FileHeader,
+        former: Option<Box<Baseline>>,
+    ) -> Result<Box<Baseline>> {
+        let mut read_plan = || {
+            file.connection.select_sequences = None;
+            Plan::of(file.connection.db, &self.exclude, &self.unfit)
+        };
+        let Some(mut baseline) = former else {
+            return Baseline::new(header, read_plan()?).map(Box::new);
+        };
+        // Another file can have the same cookie.
+        if baseline.header.cookie != header.cookie || self.doubt.is_some() {
+            baseline.set_plan(read_plan()?);
+        }
+        baseline.header = header;
+        Ok(baseline)
+    }
+
+    fn end_snapshot(
+        &self,
+        file: &mut SourceFile,
+        baseline: &Baseline,
+        copy: &mut SqliteStore,
+        options: RoundOptions,
+    ) -> Result<()> {
+        // No lock keeps `cp` out, so the pages may have been those of two files.
+        if file.inspect() != Condition::Intact {
+            let message = format!("{} was replaced while it was read", self.path.display());
+            return Err(
+                Error::unavailable(codes::SOURCE_REPLACED, message).hint("the mirror tries again")
+            );
+        }
+        if !options.recounts {
+            return file.connection.end();
+        }
+        let mut tables = Vec::new();
+        for tree in baseline.trees.values() {
+            let digest =
+                copy.present_digest(&tree.definition.name).expect("the copy has the table");
+            tables.push((tree.decoder.clone(), digest));
+        }
+        file.recount = Some(recount::start(file.take_snapshot()?, tables)?);
+        Ok(())
+    }
+
+    /// A refusal may be the map's fault. If it comes again without one, the object is mirrored in a plainer form.
+    fn learn_from(&mut self, error: RoundError, baseline: &Baseline, had_map: bool) -> RoundError {
+        let RoundError::Refused { kind, name, why } = &error else { return error };
+        if had_map {
+            return error;
+        }
+        let mut objects = baseline.plan.source.iter().map(|entry| &entry.object);
+        match objects.find(|object| object.kind == *kind && object.name == *name) {
+            Some(object) if !self.unfit.contains_key(object) => {
+                self.unfit.insert(object.clone(), why.clone());
+                error
+            }
+            _ => damaged_source(&self.path, why).into(),
+        }
+    }
+
+    /// The copy has committed the round.
+    pub fn confirm(&mut self, round: RoundReport) {
+        self.baseline = Some(round.baseline);
+        self.doubt = None;
+        self.file.as_mut().expect("the file is open").is_wal_trusted = true;
+    }
+
+    pub fn is_recounting(&self) -> bool {
+        self.file.as_ref().is_some_and(|file| file.recount.is_some())
+    }
+
+    /// Once the recount has ended: a line for each table that differs. The next round compares all their rows.
+    pub fn finished_recount(&mut self) -> Option<Result<Vec<String>>> {
+        let mut recount = self.file.as_mut()?.recount.take_if(|it| it.is_finished())?;
+        let mismatches = match recount.join().unwrap_or_else(|| Err(interrupted())) {
+            Ok(mismatches) => mismatches,
+            Err(error) => {
+                self.baseline = None;
+                return Some(Err(explain(&self.path, error)));
+            }
+        };
+        let mut findings = Vec::new();
+        for Mismatch { table, source, copy } in mismatches {
+            self.doubt = Some(ScanCause::Recount);
+            if let Some(baseline) = &mut self.baseline {
+                baseline.forget_trees(|tree| tree.definition.name == table);
+            }
+            findings.push(format!(
+                "table {table}: the source has {} rows with digest {}, the copy {} rows with digest {}",
+                source.rows, source.digest, copy.rows, copy.digest
+            ));
+        }
+        Some(Ok(findings))
+    }
+
+    /// The name of each object that is not mirrored exactly, with the reason.
+    pub fn inexact_objects(&self) -> Vec<(String, String)> {
+        let Some(baseline) = &self.baseline else { return Vec::new() };
+        let omitted = baseline.plan.omissions.iter().filter(|it| !it.is_excluded());
+        let mut inexact: Vec<_> =
+            omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect();
+        for tree in baseline.trees.values().filter(|tree| tree.inexact_rows > 0) {
+            let reason = format!(
+                "rows in which text that is not UTF-8 became a blob, or a whole real an integer: {}",
+                tree.inexact_rows
+            );
+            inexact.push((tree.definition.name.clone(), reason));
+        }
+        inexact
+    }
+
+    pub fn excluded_tables(&self) -> Vec<String> {
+        let omissions = self.baseline.iter().flat_map(|baseline| &baseline.plan.omissions);
+        let tables = omissions.filter(|it| it.is_excluded() && it.object.kind == ObjectKind::Table);
+        tables.map(|it| it.object.name.clone()).collect()
+    }
+}
+
+#[cfg(feature = "planted")]
+fn plant_after_round(file: &mut SourceFile) {
+    if crate::planted("mirror-checkpoints") {
+        let _ = file.connection.db.execute_batch("PRAGMA wal_checkpoint(PASSIVE)");
+    }
+    if crate::planted("mirror-keeps-snapshot") {
+        let _ = file.connection.begin();
+    }
+}
