@@ -5,6 +5,7 @@
 //! | `catch_up` | brings a replica into step with any [`Source`]: apply, rewind, or rebuild beside the live copy |
 //! | `held_store` | keeps undone commits that the copy itself cannot keep |
 //! | `copy_file` | keeps the copy under a fixed name, for other programs to read |
+//! | `refill` | builds a leader's copy anew, from a mirror's source |
 //! | `files` | names in the data directory |
 //!
 //! A replica checkpoints by itself, unless the replica is [external](Location::External).
@@ -14,6 +15,7 @@ pub(super) mod copy_file;
 pub(super) mod files;
 pub(super) mod held_store;
 mod log_view;
+pub(super) mod refill;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

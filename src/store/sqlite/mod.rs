@@ -20,6 +20,7 @@
 //! | [`vacuum`] | gives free pages back |
 //! | [`export`], [`revert`] | copies for backups; commits the difference to such a copy |
 //! | [`page_copy`], [`left_out`] | writes a `copy_file`; restores the schema that a mirror's copies lack |
+//! | [`watch`], [`mirror`] | reads what an application writes to its own file; writes that to a copy |
 //! | [`expression`] | evaluates merge rules |
 //! | [`connection`], [`raw`], [`codes`] | wraps SQLite's C interface |
 //!
@@ -39,6 +40,7 @@ mod export;
 mod expression;
 mod left_out;
 mod meta;
+mod mirror;
 mod open;
 mod page_copy;
 #[cfg(test)]
@@ -55,6 +57,7 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod vacuum;
+pub(crate) mod watch;
 mod write;
 
 use std::collections::{BTreeSet, HashMap};
