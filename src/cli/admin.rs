@@ -94,25 +94,23 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         }
         let position = &answer.position;
         if answer.equal {
-            let inexact = mirror.iter().flat_map(|mirror| &mirror.inexact);
-            let names: Vec<_> = inexact.map(|object| printable(&object.name)).collect();
-            if names.is_empty() {
-                print_line(format_args!("{database}: every row agrees at {position}"))?;
-            } else {
-                let names = names.join(", ");
-                print_line(format_args!(
-                    "{database}: what is mirrored agrees at {position}; not mirrored exactly: {names}"
-                ))?;
-            }
+            print_line(format_args!("{database}: every row agrees at {position}"))?;
             return Ok(Exit::Yes);
         }
-        print_line(format_args!("{database}: rows do not give the digest at {position}"))?;
-        note(match mirror {
-            Some(_) => "  hint: `--repair` builds the copy anew from the application's file",
-            None => {
-                "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back"
+        if let Some(mirror) = mirror {
+            print_line(format_args!(
+                "{database}: the copy does not equal its source at {position}"
+            ))?;
+            // Each inexact object is a finding, which no repair removes.
+            if answer.findings.len() > mirror.inexact.len() {
+                note("  hint: `--repair` builds the copy anew from the application's file");
             }
-        });
+            return Ok(Exit::No);
+        }
+        print_line(format_args!("{database}: rows do not give the digest at {position}"))?;
+        note(
+            "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back",
+        );
         Ok(Exit::No)
     })
 }

@@ -62,8 +62,8 @@ const STATES = {
 const MIRROR_STATES = {
   loading: ["busy", "Waiting for the first copy", "This mirror reads the application's whole file once, and answers from then on.",
     "Wait. If the file is missing, start the application, or check mirror.source."],
-  stale: ["warn", "The application's file cannot be read", "Reads are answered from the last state that was mirrored.",
-    "Remove the cause. The mirror goes on by itself."],
+  stale: ["warn", "The mirror is behind the application's file", "Reads are answered from the last state that was mirrored.",
+    "Wait if it is reading the file, or else remove the cause. It goes on by itself."],
   restored: ["bad", "The application's file has lost many rows", "It may have been replaced. The copies keep the earlier state, and get no commits.",
     "If the file is right: syncline resolve URL --database DB --keep source. If not, syncline export gives the earlier state back."],
   "source-damaged": ["bad", "The application's file cannot be mirrored", "The copies keep the last state that was mirrored.",
@@ -79,6 +79,7 @@ const TITLES = {
   "no-quorum": "Too few followers", "no-leader": "No leader is known", "disk-stalled": "The disk has stalled",
   "disk-low": "No space left", "node-away": "A node is missing",
   held: "Writes are held", "rule-unmatched": "A merge rule has no column",
+  "wal-grows": "The application's WAL grows", "source-differs": "A recount of the application's file differs",
 };
 
 /** How serious a state is. */

@@ -32,7 +32,7 @@ use crate::codes;
 use crate::engine::options::{DatabaseOptions, WorkingCopy};
 use crate::error::{Error, Result};
 use crate::store::Encoding;
-use crate::store::disk::{Disk, NativeDisk};
+use crate::store::disk::{Disk, NativeDisk, network_file_system};
 use crate::store::sqlite::{SqliteStore, is_foreign_file};
 
 /// SQLite gives `-wal` and `-shm` the mode of the main file.
@@ -87,6 +87,10 @@ fn usable_path(options: &DatabaseOptions, path: &Path) -> Result<PathBuf> {
         return Err(refused(path, "is not in a folder that this user may write")
             .hint("create the folder, with this user as its owner and the readers' group"));
     };
+    if let Some(kind) = network_file_system(&folder) {
+        return Err(refused(path, &format!("lies on {kind}"))
+            .hint("put it on a local disk, and run a follower on each machine that reads"));
+    }
     let is_reserved = name.as_bytes().starts_with(format!("{}.", options.name).as_bytes());
     if is_reserved && options.folder().canonicalize().is_ok_and(|own| own == folder) {
         return Err(refused(path, "is named like the node's own files")

@@ -72,7 +72,7 @@ impl Script {
             format!("INSERT INTO {parked} SELECT {columns} FROM {table}"),
             format!("DROP TABLE {table}"),
             original.sql.clone(),
-            format!("INSERT INTO {table} ({columns}) SELECT * FROM {parked}"),
+            format!("INSERT OR ABORT INTO {table} ({columns}) SELECT * FROM {parked}"),
         ]);
         self.checks
             .push(format!("(SELECT count(*) FROM {table}) = (SELECT count(*) FROM {parked})"));

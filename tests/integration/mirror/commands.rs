@@ -117,7 +117,7 @@ fn no_command_hides_what_is_inexact() {
     for part in ["mirrors ", "child_twice is not mirrored exactly", "excluded: cache"] {
         assert!(status.contains(part), "{part}: {status}");
     }
-    let (_, verified) = exit_and_text(&["verify", &admin(&a)]);
+    let verified = run(&["verify", &admin(&a)], 1);
     assert!(verified.contains("child_twice") && !verified.contains("every row"), "{verified}");
     let explained = run(&["explain", "-c", a.folder().to_str().unwrap()], 0);
     for part in ["of preset mirror", "asynchronous", "several transactions", "the rows of cache"] {
