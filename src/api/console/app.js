@@ -243,14 +243,15 @@ function report(error) {
 
 async function verify() {
   const button = by("verify");
-  const { name } = database();
+  const { name, mirror } = database();
+  const next = mirror ? "" : " See “syncline verify --help” for adopting or repairing them.";
   button.disabled = true;
   sayOrHide(by("verified"), "Counting every stored row…");
   mark(by("verified"), "data-level", "busy");
   try {
     const { equal, position, findings } = await ask(of(name, "verify"), { method: "POST", body: { mode: "report" }, patient: true });
     const version = number(place(position).version);
-    sayOrHide(by("verified"), equal ? `Every stored row was read: they give the digest of version ${version}.` : `Not equal at version ${version}: ${findings.join("; ")}. See “syncline verify --help” for adopting or repairing them.`);
+    sayOrHide(by("verified"), equal ? `Every stored row was read: they give the digest of version ${version}.` : `Not equal at version ${version}: ${findings.join("; ")}.${next}`);
     mark(by("verified"), "data-level", equal ? "good" : "bad");
   } catch (error) {
     sayOrHide(by("verified"), `${error.message}. ${error.hint ?? ""}`);
