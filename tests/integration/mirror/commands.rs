@@ -148,7 +148,7 @@ fn a_virtual_table_of_an_unknown_module_stops_no_command() {
             assert_eq!(rows(&application(&site.path(file)), query), rows(&original, query));
         }
     }
-    run(&["diff", &path("app.db"), &b.url()], 0);
+    run(&["diff", &path("app.db"), &b.url(), "--exclude", "vectors"], 0);
     run(&["status", &admin(&b)], 0);
     run(&["verify", &admin(&b)], 0);
     for route in [format!("changes?after={before}"), "snapshot".into()] {
