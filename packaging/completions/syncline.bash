@@ -1423,7 +1423,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help readers leader quorum relay writers"
+            opts="-h --port --for --no-traffic --help readers leader quorum relay writers mirror"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2874,7 +2874,7 @@ _syncline() {
                     return 0
                     ;;
                 --keep)
-                    COMPREPLY=($(compgen -W "node backing peer" -- "${cur}"))
+                    COMPREPLY=($(compgen -W "node backing peer source" -- "${cur}"))
                     return 0
                     ;;
                 *)
@@ -2923,7 +2923,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__serve)
-            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --follow --log-format --take-over --help"
+            opts="-c -h --config --data-dir --listen --admin-listen --peer-listen --follow --mirror --log-format --take-over --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2954,6 +2954,10 @@ _syncline() {
                     return 0
                     ;;
                 --follow)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --mirror)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

@@ -65,6 +65,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand serve" -l listen -d 'W
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen -d 'Where operators connect' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'A further address at which other nodes can connect; by default they use `--listen`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l follow -d 'Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l mirror -d 'Mirrors this SQLite file, which an application goes on writing. With `--follow`: once this node is promoted' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
 json\t'One JSON object a line'"
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes over from a writer that seems alive, and fences it'
@@ -230,7 +231,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
 backing\t'What lies in the backing database'
-peer\t'The history of the other node, which `status` names'"
+peer\t'The history of the other node, which `status` names'
+source\t'At a mirror: what the application\'s file has now'"
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l exclude -d 'Leaves this table as it is; may be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
