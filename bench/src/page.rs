@@ -165,6 +165,15 @@ const SECTIONS: &[Section] = &[
         prefixes: &["backup"],
     },
     Section {
+        title: "Mirror",
+        introduction: "`bench/mirror/run` measures an application on Python's SQLite, with 100,000 accounts and no busy timeout. A\n\
+            transaction reads and updates a random account, and inserts an event. The copy is a follower's `copy_file`, or the\n\
+            file of `litestream restore -f`, and is polled every 2 ms. The mirror runs at its default interval of 10 ms;\n\
+            Litestream's default is 1 s. The shim cannot delay Litestream's fsyncs, so the rows with a delay favour it.\n\
+            The last rows compare two sizes of a file with rows of 1 KB, in one run each.",
+        prefixes: &["mirror"],
+    },
+    Section {
         title: "Diff and sync",
         introduction: "Whole runs of the commands. Through a gateway, the figure is what crosses the network.",
         prefixes: &["diff", "sync"],

@@ -1,0 +1,133 @@
+"""What an application notices of a replicator beside it, and how late a copy is."""
+
+import argparse
+import os
+import subprocess
+import time
+from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from statistics import median, quantiles
+
+from bank import Bank, events_after, watch_lags
+from figures import cpu_seconds, publish
+from node import wait_until
+from replicators import Alone, FastLitestream, Litestream, Mirror
+from scene import Scene
+
+Lag = namedtuple("Lag", "p50 p99 cpu")
+Rate = namedtuple("Rate", "commits wal_bytes")
+
+
+class Comparison:
+    def __init__(self, settings):
+        self.settings = settings
+        self.sync = f"+ {settings.delay_us / 1000:g} ms" if settings.delay_us else "native"
+        self.litestream = "Litestream " + subprocess.check_output(["litestream", "version"], text=True).strip()
+
+    @contextmanager
+    def beside(self, replicator):
+        with Scene(self.settings.program, parent=os.environ.get("BENCH_DIR")) as scene:
+            bank = scene.remote(Bank, scene.source)
+            bank.create(100_000, 120)
+            yield bank, replicator(scene)
+
+    def medians(self, measure, replicators, setting):
+        """The replicators take turns. Returns the medians of each one's figures."""
+        samples = {replicator: [] for replicator in replicators}
+        for _ in range(self.settings.runs):
+            for replicator in replicators:
+                samples[replicator].append(measure(replicator, setting))
+        return [runs[0]._make(map(median, zip(*runs, strict=True))) for runs in samples.values()]
+
+    def measure_disturbance(self, replicator):
+        with self.beside(replicator) as (bank, _):
+            return bank.run_paced(500, 4 * self.settings.seconds)
+
+    def measure_lag(self, replicator, rate):
+        with self.beside(replicator) as (bank, running), ThreadPoolExecutor(1) as pool:
+            copy = running.start_copy()
+            wait_until("the copy is there", lambda: events_after(copy, 0))
+            seen = bank.last_event()
+            cpu_before = cpu_seconds(running.process)
+            began = time.monotonic()
+            writing = pool.submit(bank.run_paced, rate, 2 * self.settings.seconds)
+            lags = watch_lags(copy, seen, pool.submit(bank.last_event))
+            writing.result()
+            cpu = (cpu_seconds(running.process) - cpu_before) / (time.monotonic() - began)
+        return Lag(1000 * median(lags), 1000 * quantiles(lags, n=100)[98], 100 * cpu)
+
+    def measure_rate(self, replicator, synchronous):
+        with self.beside(replicator) as (bank, _):
+            bank.query(f"PRAGMA synchronous = {synchronous}")
+            return Rate(*bank.run_unpaced(self.settings.seconds))
+
+    def publish_disturbance(self):
+        alone, ours, theirs, fast = map(self.measure_disturbance, [Alone, Mirror, Litestream, FastLitestream])
+        publish(
+            f"`database is locked` in {2000 * self.settings.seconds:,.0f} transactions, {self.sync}",
+            ours.locked,
+            f"{theirs.locked} {self.litestream}",
+            notes=f"one run; {fast.locked} with Litestream at 10 ms",
+        )
+        publish(
+            f"largest WAL at 500 transactions/s, {self.sync}",
+            wal_size(ours),
+            f"{wal_size(alone)} alone",
+            alone.wal_bytes / ours.wal_bytes,
+            f"one run; {wal_size(theirs)} with Litestream, {wal_size(fast)} at 10 ms",
+        )
+
+    def publish_lag(self, rate):
+        ours, theirs = self.medians(self.measure_lag, [Mirror, FastLitestream], rate)
+        publish(
+            f"lag to a copy at {rate:,} transactions/s, {self.sync}",
+            f"p50 {ours.p50:.1f} ms",
+            f"p50 {theirs.p50:.1f} ms Litestream at 10 ms",
+            theirs.p50 / ours.p50,
+            f"p99 {ours.p99:.0f} ms against {theirs.p99:.0f} ms",
+        )
+        publish(
+            f"the replicator's CPU at {rate:,} transactions/s, {self.sync}",
+            f"{ours.cpu:.1f} % of a core",
+            f"{theirs.cpu:.1f} % Litestream at 10 ms",
+            theirs.cpu / ours.cpu,
+        )
+
+    def publish_rate(self, synchronous):
+        alone, ours, theirs = self.medians(self.measure_rate, [Alone, Mirror, Litestream], synchronous)
+        publish(
+            f"the application at full speed, `synchronous = {synchronous}`, {self.sync}",
+            f"{ours.commits:,.0f}/s",
+            f"{alone.commits:,.0f}/s alone",
+            ours.commits / alone.commits,
+            f"WAL {wal_size(ours)}, alone {wal_size(alone)}; Litestream: {theirs.commits:,.0f}/s, {wal_size(theirs)}",
+        )
+
+
+def wal_size(outcome):
+    return f"{outcome.wal_bytes / 1e6:.1f} MB"
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="bench/mirror/run beside", description=__doc__)
+    parser.add_argument("program", type=os.path.abspath)
+    parser.add_argument("--delay-us", type=int, default=0, help="added to each fsync, except Litestream's")
+    parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=2, help="of one measurement of a rate")
+    settings = parser.parse_args()
+    if settings.delay_us:
+        shim = subprocess.check_output([Path(__file__).parents[2] / "tests/shim/build"], text=True).strip()
+        os.environ.update(LD_PRELOAD=shim, SHIM_DELAY_US=str(settings.delay_us))
+
+    comparison = Comparison(settings)
+    comparison.publish_disturbance()
+    for rate in (100, 1000):
+        comparison.publish_lag(rate)
+    for synchronous in ("NORMAL", "FULL"):
+        comparison.publish_rate(synchronous)
+
+
+if __name__ == "__main__":
+    main()

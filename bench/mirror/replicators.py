@@ -1,0 +1,52 @@
+"""What runs beside the application. Each has read the file once when its constructor returns."""
+
+import json
+import subprocess
+
+from node import wait_until
+
+
+class Alone:
+    def __init__(self, scene):
+        pass
+
+
+class Mirror:
+    def __init__(self, scene):
+        self.scene = scene
+        self.node = scene.mirror(every="10ms")
+        self.process = self.node.process
+
+    def start_copy(self):
+        return self.scene.follower(self.node).copy_path()
+
+
+class Litestream:
+    """With its default intervals, and a folder as its replica."""
+
+    interval = "1s"
+
+    def __init__(self, scene):
+        self.scene = scene
+        self.replica = scene.folder / "replica"
+        replica = {"path": self.replica, "sync-interval": self.interval}
+        database = {"path": scene.source, "monitor-interval": self.interval, "replica": replica}
+        config = scene.folder / "litestream.yml"
+        config.write_text(json.dumps({"dbs": [database]}, default=str))
+        self.process = self.spawn("replicate", "-config", config)
+        wait_until("Litestream has written its first file", lambda: any(self.replica.rglob("*.ltx")))
+
+    def start_copy(self):
+        copy = self.scene.folder / "copy.db"
+        self.spawn("restore", "-f", "-follow-interval", self.interval, "-o", copy, f"file://{self.replica}")
+        return copy
+
+    def spawn(self, *arguments):
+        process = subprocess.Popen(["litestream", *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.scene.callback(process.wait)
+        self.scene.callback(process.kill)
+        return process
+
+
+class FastLitestream(Litestream):
+    interval = "10ms"
