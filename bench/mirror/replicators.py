@@ -18,7 +18,7 @@ class Mirror:
         self.process = self.node.process
 
     def start_copy(self):
-        return self.scene.follower(self.node).copy_path()
+        return self.scene.follower(self.node, copy_file=self.scene.folder / "copy.db").copy_path()
 
 
 class Litestream:

@@ -141,5 +141,6 @@ class Batch:
         program.check_copy(self.follower.copy_path(name))
         assert self.follower.status(name)["mismatches"] == 0, "the follower's digest differed after a commit"
         assert self.follower.copies_taken(name) == self.first_copies[seed], "the follower needed a second copy"
+        assert f"differs from its copy database={name} " not in self.mirror.log(), "a recount found a difference"
         program.check_own_file()
         return commits

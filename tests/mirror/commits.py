@@ -61,8 +61,7 @@ class Body(io.BytesIO):
                 case 4:
                     table, has_rowid = tables[self.varint()]
                     before = self.row(has_rowid)
-                    target.delete(table, before)
-                    target.insert(table, self.row(has_rowid, before))
+                    target.update(table, before, self.row(has_rowid, before))
                 case 5:
                     tables.clear()
                     self.replay_step(target)

@@ -57,8 +57,22 @@ class Replica:
         self.state = state
 
     def insert(self, table, row):
+        self.add(table, row)
+        self.count(table, row)
+
+    def update(self, table, before, after):
+        self.delete(table, before)
+        self.add(table, after)
+
+    def add(self, table, row):
         assert exact(row) not in self.state.tables[table], f"{table} has an inserted row already: {row!r:.200}"
         self.state.tables[table].add(exact(row))
+
+    def count(self, table, row):
+        """A copy advances its own counter when it inserts. The programs' counted tables begin with their key."""
+        _, sql = self.state.objects["table", table]
+        if "AUTOINCREMENT" in sql:
+            self.state.sequences[table] = max(self.state.sequences.get(table, 0), row[0])
 
     def delete(self, table, row):
         assert exact(row) in self.state.tables[table], f"{table} lacks a before-image: {row!r:.200}"

@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-PATIENCE = 60
+PATIENCE = float(os.environ.get("SYNCLINE_PATIENCE", 60))
 
 # The range and the lock files are those of tests/support/ports.rs, which explains them.
 PORT_LOCKS = Path(f"/tmp/syncline-test-ports-{os.getuid()}")

@@ -11,7 +11,7 @@ DIFFERS = "differs from the source"
 PLANTS = [
     Plant("mirror-overflow", "pages::a_change_of_one_overflow_page_arrives", DIFFERS),
     Plant("mirror-interior-rows", "pages::rows_in_interior_pages_arrive", DIFFERS),
-    Plant("mirror-old-roots", "pages::moved_roots_are_followed", DIFFERS),
+    Plant("mirror-old-roots", "pages::moved_roots_are_followed", "SOURCE_DAMAGED"),
     Plant("mirror-no-default", "pages::a_short_record_has_the_defaults", DIFFERS),
     Plant("mirror-no-scan", "wal::lost_frames_cost_a_scan", DIFFERS),
     Plant("mirror-never-leaves", "neighbour::the_file_is_whole_after_both_have_closed", "has closed the file"),

@@ -1,5 +1,6 @@
 """An object in a process of its own. POSIX locks belong to a process, so each application needs one."""
 
+import faulthandler
 import pickle
 import subprocess
 import sys
@@ -19,7 +20,10 @@ class Remote:
 
     def call(self, method, *arguments):
         send(self.process.stdin, (method, arguments))
-        result = pickle.load(self.process.stdout)
+        try:
+            result = pickle.load(self.process.stdout)
+        except EOFError:
+            raise RuntimeError(f"the application ended with {self.process.wait()} in {method}") from None
         if isinstance(result, Exception):
             raise result
         return result
@@ -47,5 +51,6 @@ def serve():
 
 
 if __name__ == "__main__":
+    faulthandler.enable()
     with suppress(EOFError, KeyboardInterrupt):
         serve()

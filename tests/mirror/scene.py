@@ -88,7 +88,7 @@ class Scene(ExitStack):
         return mirror
 
     def follower(self, leader, name="follower", **database):
-        database = {"follow": [leader.url], "copy_file": self.folder / f"{name}.db", **database}
+        database = {"follow": [leader.url], **database}
         follower = self.node(name, {"main": database}).start()
         self.wait_for_follower(leader, follower)
         return follower

@@ -86,7 +86,8 @@ def read_state(connection):
     state = State(objects={}, tables={}, sequences={}, settings=settings)
     for kind, name, table, sql in connection.query("SELECT type, name, tbl_name, sql FROM sqlite_master"):
         if name == "sqlite_sequence":
-            state.sequences = dict(connection.query("SELECT name, seq FROM sqlite_sequence"))
+            # Old versions can write NULL, which they read as 0.
+            state.sequences = dict(connection.query("SELECT name, coalesce(seq, 0) FROM sqlite_sequence"))
         if name.startswith(INTERNAL_PREFIXES):
             continue
         state.objects[kind, name] = (table, sql)

@@ -30,7 +30,8 @@ COLUMNS = [
     (OLDEST, "BLOB DEFAULT x'00ff'"),
     (NEWEST, "AS (n - 1)"),
 ]
-INDEXES = [(OLDEST, "(n)"), (OLDEST, "(v, n DESC)"), (OLD, "(n + 1)"), (OLD, "(id) WHERE n > 5")]
+# REPLACE corrupts an index on an expression in 3.15.0, also without a mirror.
+INDEXES = [(OLDEST, "(n)"), (OLDEST, "(v, n DESC)"), (NEWEST, "(n + 1)"), (NEWEST, "(id) WHERE n > 5")]
 MODULES = [(OLDEST, "fts4 (body)"), (OLD, "fts5 (body)")]
 SETTINGS = [(OLDEST, "user_version"), (OLD, "application_id")]
 
@@ -221,10 +222,11 @@ class Statements:
         self.db.script(f"ALTER TABLE {table} {change}")
 
     def toggle_search(self):
-        if self.names("search"):
-            self.db.script("DROP TABLE search")
-        else:
+        if not self.names("search"):
             self.db.script(f"CREATE VIRTUAL TABLE search USING {self.supported(MODULES)}")
+        # The oldest version crashes if the transaction has written to the table.
+        elif self.db.version != OLDEST:
+            self.db.script("DROP TABLE search")
 
     def create_index(self):
         table = self.table()

@@ -17,7 +17,7 @@ def installed(name):
     return CLIENTS / name
 
 
-def check_application(scene, commands, **environment):
+def check_application(scene, commands, diff_options=(), **environment):
     scene.create("").close()
     mirror = scene.mirror(scene.with_backup())
     follower = scene.follower(mirror)
@@ -33,8 +33,8 @@ def check_application(scene, commands, **environment):
 
     restored = scene.restore(mirror)
     assert_same(state_of_file(restored), last, "the restored backup")
-    scene.command("diff", scene.source, follower.url)
-    scene.command("diff", scene.source, restored)
+    scene.command("diff", scene.source, follower.url, *diff_options)
+    scene.command("diff", scene.source, restored, *diff_options)
     scene.command("verify", mirror.admin_url)
     assert not mirror.status()["mirror"]["inexact"]
     assert follower.status()["mismatches"] == 0
@@ -52,6 +52,7 @@ def test_django_with_migrations(scene):
 def test_better_sqlite3(scene):
     modules = installed("mirror/node") / "node_modules"
     commands = [["node", HERE / "node/shop.cjs", release] for release in "123"]
-    follower = check_application(scene, commands, NODE_PATH=modules)
+    # `diff` compares no virtual table. The comparison by rows has its shadow tables.
+    follower = check_application(scene, commands, ["--exclude", "search"], NODE_PATH=modules)
     found = follower.query("SELECT sku FROM products WHERE rowid IN (SELECT rowid FROM search('r3n7'))")
     assert found == [("3-7",)]

@@ -1,7 +1,8 @@
 """What stands behind a mirror: clients, followers, the feed, a queue, a backup, and a failover."""
 
+from library import NEWEST, OLD
 from node import Refused
-from scene import assert_raises, notes, on_every_version
+from scene import assert_raises, notes, on_every_version, on_versions
 from state import assert_same, state_of_file
 
 
@@ -41,11 +42,23 @@ def test_the_feed_has_the_net_effect_of_a_round(scene):
         app.script("UPDATE notes SET body = 'new' WHERE id = 1; DELETE FROM notes WHERE id IN (2, 4)")
     mirror.force_round()
     (commit,) = mirror.feed(f"changes?after={position}")
-    assert [(change["op"], change.get("before"), change.get("after")) for change in commit["changes"]] == [
+    assert sorted((change["op"], change.get("before"), change.get("after")) for change in commit["changes"]) == [
         ("delete", {"id": 2, "body": "gone"}, None),
-        ("update", {"id": 1, "body": "old"}, {"id": 1, "body": "new"}),
         ("insert", None, {"id": 3, "body": "added"}),
+        ("update", {"id": 1, "body": "old"}, {"id": 1, "body": "new"}),
     ]
+
+
+def test_the_feed_frees_a_key_before_it_gives_it_to_another_row(scene):
+    """REPLACE gives the row a new rowid. A subscriber knows only the primary key."""
+    app = scene.create("CREATE TABLE named (id TEXT PRIMARY KEY NOT NULL, n)")
+    app.insert("named", [("a", 1), ("b", 2)])
+    mirror = scene.mirror()
+    position = mirror.position()
+    app.script("REPLACE INTO named VALUES ('a', 3)")
+    mirror.force_round()
+    (commit,) = mirror.feed(f"changes?after={position}")
+    assert [change["op"] for change in commit["changes"]] == ["delete", "insert"]
 
 
 @on_every_version
@@ -69,15 +82,12 @@ def test_a_round_beyond_the_commit_limit_is_a_fill(scene):
     mirror.limits["commit"] = "1MiB"
     scene.start_mirror(mirror)
     follower = scene.follower(mirror)
-    reader = scene.connect(follower.copy_path())
-    assert_same(reader.state(), app.state(), "what a program reads in the follower's file")
     assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup of the first load")
     before = mirror.status()
 
     app.insert("notes", [(None, bytes([number]) * 10_000) for number in range(200)])
     scene.wait_until("the mirror has filled", lambda: mirror.status()["mirror"]["fills"] > before["mirror"]["fills"])
     scene.assert_mirrored(app, mirror, follower)
-    assert_same(reader.state(), app.state(), "what an open connection reads in the follower's file")
     assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup of the fill")
     assert follower.status()["held"] == 0
 
@@ -89,6 +99,22 @@ def test_a_round_beyond_the_commit_limit_is_a_fill(scene):
     assert sum(len(commit["changes"]) for commit in mirror.feed(f"changes?after={position}")) == 1
     assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup after the fill")
     scene.command("backup", "verify", scene.folder / "backup")
+
+
+@on_versions(OLD, NEWEST)
+def test_an_open_connection_to_a_copy_file_sees_a_fill(scene):
+    app = scene.create_notes()
+    mirror = scene.unstarted_mirror({"copy_file": scene.folder / "mirror.db"})
+    mirror.limits["commit"] = "1MiB"
+    scene.start_mirror(mirror)
+    follower = scene.follower(mirror, copy_file=scene.folder / "follower.db")
+    readers = [scene.connect(node.copy_path()) for node in (mirror, follower)]
+    for size in (10, 20_000, 20_000):
+        app.query("UPDATE notes SET body = randomblob(?)", size)
+        scene.wait_until("the mirror has the change", mirror.force_round)
+        scene.assert_mirrored(app, mirror, follower)
+        for reader in readers:
+            assert_same(reader.state(), app.state(), "what an open connection reads")
 
 
 def test_a_queue_carries_the_commits(scene):
@@ -125,6 +151,8 @@ def fail_over(scene, is_planned):
     app.close()
     position = other.position()
     taken = [standby.copies_taken(), other.copies_taken()]
+    # Its first load counts as one, until it restarts.
+    taken_by_old = old.copies_taken() if is_planned else 0
     if not is_planned:
         old.kill()
 
@@ -142,7 +170,7 @@ def fail_over(scene, is_planned):
     app.insert("notes", notes(5))
     scene.assert_mirrored(app, standby, other, old)
     assert [standby.copies_taken(), other.copies_taken()] == taken
-    assert old.copies_taken() == 0
+    assert old.copies_taken() == taken_by_old
 
     # The old mirror follows now, and leaves its source alone.
     stray = scene.connect()

@@ -53,12 +53,8 @@ class Mirrored:
         self.scene.command("resolve", self.mirror.admin_url, "--keep", "source")
         self.assert_goes_on()
 
-    def assert_waits_until_the_old_wal_is_removed(self):
-        self.assert_stops("stale", "SOURCE_REPLACED")
+    def assert_older_file_wins(self):
         assert self.scene.source.read_bytes() == self.older_bytes, "the old WAL was written into the new file"
-        self.app.kill()
-        self.scene.shm.unlink()
-        self.scene.wal.unlink()
         self.assert_needs_decision()
         assert self.follower.query("SELECT count(*) FROM notes") == [(10,)]
 
@@ -203,14 +199,20 @@ def test_a_file_replaced_while_the_mirror_lingers(scene):
     mirrored = Mirrored(scene, linger="1h")
     mirrored.app.close()
     mirrored.older.replace(scene.source)
-    mirrored.assert_waits_until_the_old_wal_is_removed()
+    mirrored.assert_stops("restored")
+    scene.wait_for_close(mirrored.mirror)
+    mirrored.assert_older_file_wins()
 
 
 @on_every_version
 def test_a_file_replaced_while_the_application_has_it_open(scene):
     mirrored = Mirrored(scene)
     mirrored.older.replace(scene.source)
-    mirrored.assert_waits_until_the_old_wal_is_removed()
+    mirrored.assert_stops("stale", "SOURCE_REPLACED")
+    mirrored.app.kill()
+    scene.shm.unlink()
+    scene.wal.unlink()
+    mirrored.assert_older_file_wins()
 
 
 def test_export_gives_back_the_state_before_a_replacement(scene):

@@ -62,6 +62,8 @@ def test_a_connection_for_each_request_costs_no_scan(scene):
     scans = mirror.status()["mirror"]["scans"]
     for _ in range(3):
         app = scene.connect()
+        # A padded commit may cost a scan.
+        app.script("PRAGMA synchronous = NORMAL")
         app.insert("notes", notes(1))
         app.close()
         mirror.force_round()

@@ -107,6 +107,16 @@ def test_every_kind_of_value_keeps_its_type(scene):
     scene.assert_mirrored(app, mirror, follower)
 
 
+def test_a_recount_agrees_with_the_pages_on_utf16(scene):
+    app = scene.create(f"{NOTES}; CREATE TABLE keyed (id PRIMARY KEY) WITHOUT ROWID", "PRAGMA encoding = 'UTF-16be'")
+    mirror = scene.mirror()
+    for value in ("", "a\0b", "\N{GRINNING FACE}", "é" * 700, "x" * 5000, b"", b"odd", bytes(5000)):
+        app.insert("notes", [(None, value)])
+        app.insert("keyed", [(value,)])
+        scene.assert_mirrored(app, mirror)
+        scene.command("verify", mirror.admin_url)
+
+
 def test_a_small_commit_reads_few_pages(scene):
     app = scene.create_notes(20_000)
     assert app.checkpoint("TRUNCATE")

@@ -88,6 +88,22 @@ def test_a_table_with_an_unknown_collation_or_function_becomes_plain(scene):
     assert not any(commit["changes"] for commit in mirror.feed(f"changes?after={position}"))
 
 
+def test_a_recount_looks_up_no_key_by_an_unknown_collation(scene):
+    """With these statistics, SQLite reads a table WITHOUT ROWID through another index, despite NOT INDEXED."""
+    scene.create("""
+        CREATE TABLE keyed (id TEXT COLLATE backwards PRIMARY KEY, n, v) WITHOUT ROWID;
+        CREATE INDEX by_n ON keyed (n);
+        INSERT INTO keyed VALUES ('a', 1, 1), ('b', 2, 2), ('c', 3, 3);
+        ANALYZE;
+        CREATE TABLE other (a);
+        UPDATE sqlite_stat1 SET tbl = 'other';
+        DELETE FROM sqlite_stat1 WHERE idx != 'by_n'
+    """)
+    assert "by_n" in str(scene.connect().query("EXPLAIN QUERY PLAN SELECT * FROM keyed NOT INDEXED"))
+    mirror = scene.mirror()
+    scene.command("verify", mirror.admin_url)
+
+
 def test_columns_generated_by_an_unknown_function_shift_no_others(scene):
     app = scene.create("CREATE TABLE own (id INTEGER PRIMARY KEY, g AS (twice(n)), n, s AS (twice(n)) STORED, v)")
     mirror = scene.mirror()
@@ -178,6 +194,18 @@ def test_one_alter_ships_no_rows(scene):
         scene.assert_mirrored(app, mirror)
         (commit,) = mirror.feed(f"changes?after={position}")
         assert {entry["op"] for entry in commit["changes"]} == {"schema"}, change
+
+
+def test_a_rebuilt_table_keeps_its_counter(scene):
+    app = scene.create("CREATE TABLE counted (id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO counted VALUES (9)")
+    mirror = scene.mirror()
+    follower = scene.follower(mirror)
+    for column, kept in ("a", "id = 9"), ("b, c", "id = 5"), ("d", "FALSE"):
+        app.script(f"""
+            BEGIN; DROP TABLE counted; CREATE TABLE counted ({column}, id INTEGER PRIMARY KEY AUTOINCREMENT);
+            INSERT INTO counted (id) VALUES (5), (9); DELETE FROM counted WHERE NOT {kept}; COMMIT
+        """)
+        scene.assert_mirrored(app, mirror, follower)
 
 
 def test_an_excluded_table_stays_out(scene):
