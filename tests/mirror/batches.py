@@ -1,6 +1,7 @@
 """Runs a batch of random programs beside one mirror node, which is stalled, killed and restarted meanwhile."""
 
 import os
+import re
 import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -140,7 +141,10 @@ class Batch:
         self.scene.wait_for_follower(self.mirror, self.follower, name)
         program.check_copy(self.follower.copy_path(name))
         assert self.follower.status(name)["mismatches"] == 0, "the follower's digest differed after a commit"
-        assert self.follower.copies_taken(name) == self.first_copies[seed], "the follower needed a second copy"
+        # A follower may have a commit that the killed mirror had not stored yet. It cannot undo a DROP from its log.
+        undone_drops = re.findall(f"database={name} why=.*destroyed", self.follower.log())
+        further_copies = self.follower.copies_taken(name) - self.first_copies[seed]
+        assert further_copies <= len(undone_drops), "the follower needed another copy"
         assert f"differs from its copy database={name} " not in self.mirror.log(), "a recount found a difference"
         program.check_own_file()
         return commits

@@ -70,6 +70,9 @@ class Program:
             if self.random.random() < 0.1:
                 self.db.script("ROLLBACK TO attempt")
             self.db.script("RELEASE attempt")
+        # It comes last, because 3.15.0 can refuse a DROP after it.
+        if self.random.random() < 0.3:
+            self.statements.index_text()
         self.db.script("ROLLBACK" if self.random.random() < 0.1 else "COMMIT")
 
     def vacuum(self):

@@ -68,7 +68,6 @@ class Statements:
             self.swap_unique_values: 1,
             self.write_blob: 1,
             self.update_with_equal_size: 1,
-            self.index_text: 1,
         }
         self.random.choices(list(weights), weights.values())[0]()
 
