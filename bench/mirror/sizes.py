@@ -66,7 +66,7 @@ def measure(program, megabytes):
             sys.exit(f"{scene.folder.parent} needs {3 * megabytes} MB of free space: set BENCH_DIR or --megabytes")
         bank = scene.remote(Bank, scene.source)
         bank.create(1000 * megabytes, 1000)
-        mirror = scene.unstarted_mirror({"heal": {"full_every": "24h"}})
+        mirror = scene.unstarted_mirror({"heal": {"full_every": "24h"}}, every="1ms")
         load = start(mirror)
         commits = measure_commits(bank, mirror)
         scan = median(measure_scan(bank, mirror) for _ in range(3))
