@@ -14,12 +14,12 @@ const OPTIONS = [
 ];
 
 export class Chromium {
-  constructor(program) {
+  constructor(program, env = process.env) {
     this.profile = mkdtempSync(join(tmpdir(), "syncline-console-"));
     // Its sandbox needs what root in a container does not have. The pages are our own.
     const root = process.getuid?.() === 0 ? ["--no-sandbox"] : [];
     this.child = spawn(program, [...OPTIONS, ...root, `--user-data-dir=${this.profile}`, "about:blank"],
-      { stdio: ["ignore", "ignore", "ignore", "pipe", "pipe"] });
+      { env, stdio: ["ignore", "ignore", "ignore", "pipe", "pipe"] });
     this.waiting = new Map();
     this.listeners = new Map();
     this.last = 0;

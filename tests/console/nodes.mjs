@@ -10,7 +10,7 @@ import { join } from "node:path";
 const PATIENCE = 60_000;
 
 /** A port that was free a moment ago. */
-function freePort() {
+export function freePort() {
   return new Promise((found) => {
     const socket = createSocket().listen(0, "127.0.0.1", () => {
       const { port } = socket.address();
