@@ -1,5 +1,8 @@
 //! One loop for all databases of a node. It decides anew about a database only if the register or a report has changed,
 //! or a timer of that database runs.
+//!
+//! A *full* turn looks at every database, several times a lease. News cause turns in between, which skip the placed
+//! copies that are at rest: opening one takes a dozen turns, and must not get slower with the number that are open.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +24,7 @@ use crate::engine::state::leadership::latest_shared;
 use crate::protocol::order::grant::EpochRecord;
 
 const TURNS_PER_LEASE: u32 = 10;
-/// With more databases, a turn without news is taken only once a beat, since it looks at each of them.
+/// With more databases, a full turn is taken only once a beat, since it looks at each of them.
 const MANY_DATABASES: usize = 200;
 /// Candidacies that run at the same time, each on a thread.
 const MOST_CANDIDACIES: usize = 8;
@@ -42,6 +45,8 @@ struct Supervised {
     /// The running candidacy, or the pause after a failed one.
     work: Option<JoinHandle<()>>,
     saved: Version,
+    /// It is a placed copy that was in step with a confirmed leader, and had nothing to do, under this `record`.
+    is_at_rest: bool,
 }
 
 struct Supervisor {
@@ -55,6 +60,8 @@ struct Supervisor {
     candidacies: Arc<Semaphore>,
     has_news: Arc<Notify>,
     saving: Option<JoinHandle<()>>,
+    /// The last turn was not a full one, so the copies at rest have yet to be judged by `nodes`.
+    has_skipped: bool,
 }
 
 /// Runs as long as the node, with each database that arrives on `opened`.
@@ -74,28 +81,37 @@ pub(super) async fn supervise(
         candidacies,
         has_news,
         saving: None,
+        has_skipped: false,
     };
     let mut all: Vec<Supervised> = Vec::new();
     let mut news = supervisor.manager.presence.watch_news();
+    let mut next_full_turn = started;
     loop {
         all.retain(|one| !one.hosted.is_closed());
         news.mark_unchanged();
         let (began, known) = (Instant::now(), all.len());
         all.extend(std::iter::from_fn(|| opened.try_recv().ok()).map(Supervised::new));
         let has_new_records = register.borrow_and_update().has_changed() || all.len() > known;
-        supervisor.turn(&mut all, has_new_records);
+        let is_full = began >= next_full_turn;
+        supervisor.turn(&mut all, has_new_records, is_full);
         let took = began.elapsed();
         let pause =
             if all.len() > MANY_DATABASES { supervisor.manager.presence.interval() } else { turn };
+        if is_full {
+            next_full_turn = Instant::now() + pause;
+        }
         let mut changes = register.clone();
         tokio::select! {
-            () = tokio::time::sleep(pause) => continue,
+            () = tokio::time::sleep_until(next_full_turn.into()) => continue,
             () = supervisor.has_news.notified() => {}
             Ok(()) = changes.changed() => {}
             Ok(()) = news.changed() => {}
         }
         // With many databases, news come faster than turns can be taken.
-        tokio::time::sleep(turn.min(took * 8)).await;
+        if !is_full {
+            let rested = Instant::now() + turn.min(took * 8);
+            tokio::time::sleep_until(rested.min(next_full_turn).into()).await;
+        }
     }
 }
 
@@ -114,12 +130,24 @@ impl Supervised {
             due_since,
             work,
             saved,
+            is_at_rest: false,
         }
+    }
+
+    fn has_come_to_rest(&self) -> bool {
+        let (Some(own), Some(last)) = (self.report, &self.record.complete) else { return false };
+        self.hosted.is_placed()
+            && matches!(own.activity, Activity::Leader | Activity::Follower)
+            && own.term == last.promotion.term
+            && self.confirming.is_some()
+            && self.record.trying.is_none()
+            && !self.record.is_moving()
+            && self.due_since.is_none()
     }
 }
 
 impl Supervisor {
-    fn turn(&mut self, all: &mut [Supervised], has_new_records: bool) {
+    fn turn(&mut self, all: &mut [Supervised], has_new_records: bool, is_full: bool) {
         if has_new_records {
             self.read_records(all);
         }
@@ -131,7 +159,8 @@ impl Supervisor {
             members: self.members.clone(),
             prefer,
         });
-        for one in all.iter_mut() {
+        let is_due = |one: &&mut Supervised| is_full || !one.is_at_rest;
+        for one in all.iter_mut().filter(is_due) {
             // Looked at before the report, so that the report shows what the work has done.
             one.work.take_if(|work| work.is_finished());
             one.report = Some(one.hosted.publish(presence));
@@ -140,15 +169,18 @@ impl Supervisor {
         let earlier =
             |(name, sent): (String, Instant)| Some((name, sent.checked_sub(presence.interval())?));
         self.reported = presence.answered().into_iter().filter_map(earlier).collect();
-        let has_changed =
-            std::mem::replace(&mut self.nodes, presence.nodes()) != self.nodes || has_new_records;
+        let known = std::mem::replace(&mut self.nodes, presence.nodes());
+        // Comparing thousands of reports is slow, so it comes last.
+        let has_changed = !is_full || self.has_skipped || has_new_records || known != self.nodes;
+        self.has_skipped = !is_full;
         let now = Instant::now();
-        for one in all.iter_mut() {
+        for one in all.iter_mut().filter(is_due) {
             if has_changed || one.unconfirmed_since.is_some() || one.due_since.is_some() {
                 self.judge_leader(one, now);
                 self.act(one, now);
             }
             self.pass_on_beats(one, now);
+            one.is_at_rest = one.has_come_to_rest();
         }
         self.save_member_files(all);
     }
@@ -162,6 +194,7 @@ impl Supervisor {
                 Err(error) => one.hosted.note_obstacle(Some(error)),
             }
             one.due_since = None;
+            one.is_at_rest = false;
             match &one.record.trying {
                 Some(next) => {
                     one.attempts += u32::from(next.leader.name == self.manager.contact.name)
