@@ -72,6 +72,7 @@ fn configured(node: &Node, name: &str) -> DatabaseEntry {
     let entry = node.cluster.as_ref().and_then(|cluster| cluster.entry_of_configured(name));
     let own = || DatabaseEntry {
         copies: 1,
+        nodes: vec![node.name().into()],
         members: vec![node.name().into()],
         ..DatabaseEntry::default()
     };

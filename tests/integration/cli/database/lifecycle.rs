@@ -56,6 +56,7 @@ fn a_terminal_gets_the_first_rows_and_a_pipe_all() {
     let all = expect(0, node, "database list ADMIN", &[]);
     assert_has(&all, "t54");
     assert_has(&all, "46 databases");
+    assert_eq!(entry(node, "main")["nodes"][0], "n0");
     assert_eq!(objects(&expect(0, node, "database list ADMIN --prefix t5 --json", &[])).len(), 5);
 
     let mut terminal = Terminal::start(program(node, "database list ADMIN", &[]));
