@@ -33,6 +33,20 @@ fn wrong(file: &str) -> String {
 }
 
 #[test]
+fn the_template_has_the_engines_defaults() {
+    let config = load("[cluster]\njoin = 'http://127.0.0.1:8180'");
+    let resolved = config.placed_options("http://127.0.0.1:8080");
+    let engine = engine::PlacedOptions::around(DatabaseOptions::leader("data"));
+    let counts = |o: &engine::PlacedOptions| (o.copies, o.keep_open, o.limit);
+    assert_eq!(counts(&resolved), counts(&engine));
+    let timers = |o: &engine::PlacedOptions| (o.close_after, o.keep_dropped, o.replace_after);
+    assert_eq!(timers(&resolved), timers(&engine));
+    assert_eq!(resolved.template.acknowledge, engine.template.acknowledge);
+    assert_eq!(resolved.zone, engine.zone);
+    assert_eq!(resolved.takes_copies, engine.takes_copies);
+}
+
+#[test]
 fn without_a_file_there_is_one_writer_with_the_engines_defaults() {
     let config = load("");
     let database = &config.databases[0];

@@ -87,7 +87,7 @@ pub(crate) struct PlacedOptions {
 }
 
 impl PlacedOptions {
-    /// The defaults of the configuration.
+    /// The library's defaults. A test keeps those of the configuration equal to them.
     pub fn around(template: DatabaseOptions) -> PlacedOptions {
         PlacedOptions {
             template: DatabaseOptions { acknowledge: Level::Quorum, ..template },
