@@ -105,6 +105,9 @@ pub(crate) async fn call_json<T: DeserializeOwned>(
 pub(crate) struct VoterLink {
     channels: Channels,
     voter: Contact,
+    /// The most entries in the next append. openraft gives an append one heartbeat interval, and then repeats it whole:
+    /// on a thin link, a long one would never succeed.
+    batch: usize,
 }
 
 type RaftResult<T, E = openraft::error::Infallible> =
@@ -133,17 +136,31 @@ impl RaftNetworkFactory<RaftTypes> for Channels {
     type Network = VoterLink;
 
     async fn new_client(&mut self, _: u64, voter: &Contact) -> VoterLink {
-        VoterLink { channels: self.clone(), voter: voter.clone() }
+        VoterLink { channels: self.clone(), voter: voter.clone(), batch: 1 }
     }
 }
 
 impl RaftNetwork<RaftTypes> for VoterLink {
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<RaftTypes>,
+        mut request: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> RaftResult<AppendEntriesResponse<u64>> {
-        self.call(RaftRequest::Append(request), option).await
+        let batch = self.batch;
+        let is_partial = request.entries.len() > batch;
+        request.entries.truncate(batch);
+        let last_sent = request.entries.last().map(|entry| entry.log_id);
+
+        // At a timeout openraft drops this future, so the batch shrinks before the call.
+        self.batch = batch.div_ceil(2);
+        let response = self.call(RaftRequest::Append(request), option).await?;
+        self.batch = batch + usize::from(is_partial);
+        Ok(match response {
+            AppendEntriesResponse::Success if is_partial => {
+                AppendEntriesResponse::PartialSuccess(last_sent)
+            }
+            response => response,
+        })
     }
 
     async fn vote(

@@ -101,3 +101,17 @@ fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
     voters.kill(0);
     assert_eq!(voters.rows_of(1, "stray"), [7]);
 }
+
+/// It has missed more changes than one message of the manager holds, and a full message would time out on this link.
+#[test]
+fn a_node_learns_of_many_new_databases_over_a_thin_link() {
+    let mut voters = Voters::configured(&[BRIEF; 3]).with_faults().started_empty();
+    voters.create(0, "first", &[0, 1]);
+    voters.kill(2);
+    for number in 0..30 {
+        voters.create(0, &format!("missed_{number}"), &[0, 1]);
+    }
+    voters.set_thin(true);
+    voters.start(2);
+    voters.wait_entry(2, "missed_29", |entry| entry.members.len() == 2);
+}
