@@ -73,6 +73,28 @@ impl History {
     }
 }
 
+/// The writes 10, 20 and 30 follow each other, and the last has no answer.
+#[test]
+fn the_checker_refuses_each_kind_of_wrong_history() {
+    let verdict = |rows: &[u64], reads: &[(u64, u64, Vec<u64>)]| {
+        let writes = [(10, 11), (20, 21), (30, NEVER)].into();
+        let history = History { writes, reads: reads.to_vec() };
+        match std::panic::catch_unwind(|| history.check("t", rows)) {
+            Ok(()) => "linearizable".to_owned(),
+            Err(panic) => *panic.downcast::<String>().unwrap(),
+        }
+    };
+    assert_eq!(verdict(&[10, 20], &[(12, 13, vec![10])]), "linearizable");
+    assert!(verdict(&[10], &[]).contains("is lost"));
+    assert!(verdict(&[10, 20, 20], &[]).contains("twice"));
+    assert!(verdict(&[10, 20, 25], &[]).contains("was refused"));
+    assert!(verdict(&[20, 10], &[]).contains("behind a later write"));
+    assert!(verdict(&[10, 20], &[(31, 32, vec![10, 20, 30])]).contains("a read saw"));
+    assert!(verdict(&[10, 20], &[(22, 23, vec![10])]).contains("is stale"));
+    let reads = [(31, 32, vec![10, 20, 30]), (33, 34, vec![10, 20])];
+    assert!(verdict(&[10, 20, 30], &reads).contains("went back"));
+}
+
 struct Clients {
     /// For clients and for operators.
     nodes: Mutex<Vec<(SocketAddr, SocketAddr)>>,

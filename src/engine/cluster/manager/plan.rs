@@ -26,7 +26,7 @@ use crate::protocol::order::placement::{PlacedId, Placement};
 pub enum Availability {
     #[default]
     Up,
-    /// It keeps its copies, but takes no more: its disk is low, or it is shutting down.
+    /// It keeps its copies, but takes no more: its disk is low or stalled, or it is shutting down.
     Busy,
     /// It does not answer, and may come back.
     Silent,
@@ -318,5 +318,9 @@ impl Planner {
 
 /// Whether moving one from `more` to `fewer` is worth it. Exact balance would move a copy for every drop.
 fn is_uneven(more: usize, fewer: usize) -> bool {
+    #[cfg(feature = "planted")]
+    if crate::planted("exact-balance") {
+        return more > fewer;
+    }
     more > fewer + 1 + fewer / 10
 }

@@ -9,6 +9,7 @@ use crate::engine::options::DatabaseOptions;
 use crate::error::Result;
 
 /// Another node that has a copy.
+#[derive(Clone)]
 pub(crate) struct RemoteCopy {
     pub node: String,
     /// Where it serves clients.
