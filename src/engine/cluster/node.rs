@@ -116,6 +116,7 @@ impl Cluster {
             advertise: placed.template.advertise.clone(),
             takes_copies: placed.takes_copies,
             is_disk_low: disk.is_low(),
+            is_disk_stalled: disk.is_stalled(),
         });
 
         let (opened, to_supervise) = mpsc::unbounded_channel();

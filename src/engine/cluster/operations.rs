@@ -31,7 +31,7 @@ use crate::wire_error::WireError;
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How many leases an operator's command waits for its next effect.
-const EFFECT_LEASES: u32 = 10;
+pub(super) const EFFECT_LEASES: u32 = 10;
 
 /// The operator gets the code and kind that `node` would have given directly.
 fn promotion_failed(node: &str, mut error: WireError) -> Error {

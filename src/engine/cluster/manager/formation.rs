@@ -49,7 +49,11 @@ impl Manager {
             }
             self.report_waiting(waiting_for);
             if let Some(traits) = self.presence.traits() {
-                self.presence.announce_traits(NodeTraits { is_disk_low: disk.is_low(), ..traits });
+                self.presence.announce_traits(NodeTraits {
+                    is_disk_low: disk.is_low(),
+                    is_disk_stalled: disk.is_stalled(),
+                    ..traits
+                });
             }
 
             // Notes that the others have reached this node, also if no probe asks.

@@ -87,6 +87,7 @@ pub struct NodeTraits {
     pub advertise: String,
     pub takes_copies: bool,
     pub is_disk_low: bool,
+    pub is_disk_stalled: bool,
 }
 
 /// By the name of the database, or by its key if it is a placed one. Every decision takes a snapshot of thousands of them, so

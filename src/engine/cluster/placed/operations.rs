@@ -1,7 +1,7 @@
 //! Creating and moving a database, and what all changes of a record share.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Patience, Placed, unknown_database};
 use crate::codes;
@@ -10,6 +10,7 @@ use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::plan::{Availability, Planner, Site};
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
 use crate::engine::cluster::manager::{check_reachable, unknown_node};
+use crate::engine::cluster::operations::EFFECT_LEASES;
 use crate::engine::cluster::raft::Swap;
 use crate::engine::cluster::requests::FillSource;
 use crate::engine::replica::files::random;
@@ -20,8 +21,8 @@ use crate::protocol::order::placement::{Existence, PlacedId, Placement};
 
 const MAX_NAME_BYTES: usize = 64;
 const MAX_COPIES: usize = 9;
-/// How many leases an operation waits for the manager, and then for its effect.
-pub(super) const EFFECT_LEASES: u32 = 10;
+/// A node that has not opened its copy of a new database after so many leases is replaced.
+const FIRST_OPEN_LEASES: u32 = 3;
 
 #[derive(Default)]
 pub(crate) struct CreateRequest {
@@ -96,7 +97,7 @@ impl Placed {
             let silence = answered.get(&name).unwrap_or(&self.started).elapsed();
             let is_busy = node.is_leaving
                 || node.is_replaced
-                || node.traits.as_ref().is_none_or(|it| it.is_disk_low);
+                || node.traits.as_ref().is_none_or(|it| it.is_disk_low || it.is_disk_stalled);
             let availability = match node.answers {
                 true if is_busy => Availability::Busy,
                 true => Availability::Up,
@@ -164,7 +165,7 @@ impl Placed {
                 return Err(invalid_placement(message, "choose another node, or end its drain"));
             }
             if site.availability != Availability::Up && !present.contains(name) {
-                let message = format!("{name} is down, stopping, or short of space");
+                let message = format!("{name} is down or stopping, or its disk is full or stalled");
                 return Err(Error::unavailable(codes::TOO_FEW_MEMBERS, message)
                     .hint("choose another node, or try again when it is well"));
             }
@@ -351,12 +352,15 @@ impl Placed {
     async fn wait_for_first_epoch(&self, key: &str) -> Result<()> {
         let has_epoch = |placed: &PlacedRecord| placed.record.complete.is_some();
         let patience = self.effect_patience();
+        let mut placed_at = Instant::now();
         while !self.manager.directory().placed.get(key).is_some_and(has_epoch) {
             self.ask(key);
             if patience.began.elapsed() >= self.lease() {
-                self.replace_silent_nodes(key)
-                    .await
-                    .map_err(|error| outcome_unknown(key, error))?;
+                let is_overdue = placed_at.elapsed() >= self.lease() * FIRST_OPEN_LEASES;
+                let replaced = self.replace_failed_nodes(key, is_overdue).await;
+                if replaced.map_err(|error| outcome_unknown(key, error))? {
+                    placed_at = Instant::now();
+                }
             }
             if patience.pause().await {
                 continue;
@@ -387,32 +391,47 @@ impl Placed {
         Ok(())
     }
 
-    /// A node may have failed just before it was chosen. Until the first epoch, no copy has anything to lose.
-    async fn replace_silent_nodes(&self, key: &str) -> Result<()> {
-        let sites = self.sites();
-        let is_silent = |name: &String| {
-            let site = sites.iter().find(|site| site.name == *name);
-            site.is_none_or(|site| {
-                matches!(site.availability, Availability::Silent | Availability::Dead)
-            })
+    /// A node or its disk may have failed just before it was chosen. Until the first epoch, no copy has anything to lose.
+    ///
+    /// Returns whether the placement has changed.
+    async fn replace_failed_nodes(&self, key: &str, is_overdue: bool) -> Result<bool> {
+        let (_, before) = self.manager.record(key)?;
+        let Some(placement) = &before.placement else { return Ok(false) };
+        let Some(nodes) = self.without_failed_nodes(placement, is_overdue) else {
+            return Ok(false);
         };
         let replace = |record: &mut EpochRecord| {
-            let (None, Some(placement)) = (&record.complete, &mut record.placement) else {
-                return Ok(());
-            };
-            if placement.is_pinned || !placement.nodes.iter().any(is_silent) {
-                return Ok(());
-            }
-            let mut rest = placement.clone();
-            rest.nodes.retain(|name| !is_silent(name));
-            let nodes =
-                Planner::new(sites.clone(), std::iter::empty()).resize(&rest, placement.copies);
-            if nodes.len() == placement.copies {
-                placement.nodes = nodes;
+            if let (None, Some(current)) = (&record.complete, &mut record.placement)
+                && current.serial == placement.serial
+            {
+                current.nodes.clone_from(&nodes);
             }
             Ok(())
         };
-        self.change_record(key, replace).await.map(drop)
+        Ok(self.change_record(key, replace).await?.placement != before.placement)
+    }
+
+    /// Other nodes for a new database, if some of its own have failed and can be replaced.
+    fn without_failed_nodes(&self, placement: &Placement, is_overdue: bool) -> Option<Vec<String>> {
+        let key = placement.key();
+        let neighbours = self.manager.presence.nodes();
+        let has_opened = |name: &str| {
+            let node = neighbours.iter().find(|node| node.contact.name == name);
+            node.and_then(|node| node.copies.get(&key)).is_some_and(|it| !it.activity.is_inactive())
+        };
+        let mut sites = self.sites();
+        sites.retain(|site| {
+            let is_late = is_overdue && placement.has(&site.name) && !has_opened(&site.name);
+            !is_late && matches!(site.availability, Availability::Up | Availability::Busy)
+        });
+
+        let mut rest = placement.clone();
+        rest.nodes.retain(|name| sites.iter().any(|site| site.name == *name));
+        if placement.is_pinned || rest.nodes == placement.nodes {
+            return None;
+        }
+        let nodes = Planner::new(sites, std::iter::empty()).resize(&rest, placement.copies);
+        (nodes.len() == placement.copies).then_some(nodes)
     }
 
     /// Waits until this node's copy, if it has one, has stored the record. A single node has no other durable register.

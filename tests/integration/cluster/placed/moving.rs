@@ -5,6 +5,7 @@ use syncline::engine::ClusterStatus;
 
 use super::BRIEF;
 use crate::support::client::run_on;
+use crate::support::sickness::Sickness;
 use crate::support::tenants::{admin, folders_of, index_of};
 use crate::support::voters::Voters;
 use crate::support::{retry, wait_until};
@@ -114,4 +115,23 @@ fn a_creation_does_without_a_node_that_has_just_failed() {
     voters.kill(3);
     let entry = voters.manage(0, "PUT", "second", Json::Null).unwrap();
     assert_eq!(entry.members, ["n0", "n1", "n2"]);
+}
+
+/// The node goes on answering and has the fewest copies, so every new database would be placed on it.
+#[test]
+fn a_creation_does_without_a_node_whose_disk_hangs() {
+    let voters = Voters::configured(&[BRIEF; 4]).with_faults().started_empty();
+    // The manager's own leader would hold up every change until it is replaced.
+    let sick = if voters.settled(0).manager.as_deref() == Some("n3") { 2 } else { 3 };
+    let well: Vec<usize> = voters.all().filter(|node| *node != sick).collect();
+    voters.create(0, "first", &well);
+    Sickness::SyncsHang.begin(&voters.group.nodes[sick]);
+    let entry = voters.manage(0, "PUT", "second", Json::Null).unwrap();
+    assert_eq!(entry.members.iter().map(|name| index_of(name)).collect::<Vec<_>>(), well);
+
+    // Once the node has noticed, it is not even tried.
+    wait_until("the node takes no copies", || {
+        let pinned = voters.manage(0, "PUT", "third", json!({"to": [format!("n{sick}")]}));
+        pinned.is_err_and(|refusal| refusal.contains("stalled"))
+    });
 }
