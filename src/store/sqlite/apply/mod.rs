@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`appliers`] | the prepared row statements of each table |
+//! | [`lookup`] | reads single rows by their keys |
 //! | [`undo`] | applies a commit's inverse |
 //! | [`fill`] | loads a full copy |
 //! | [`difference`] | finds the rows that only one copy has |
@@ -14,6 +15,7 @@
 pub(super) mod appliers;
 pub(super) mod difference;
 mod fill;
+pub(super) mod lookup;
 mod undo;
 
 use self::appliers::TableStatements;

@@ -6,7 +6,7 @@ use crate::change::{Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::apply::appliers::TableStatements;
-use crate::store::sqlite::apply::difference::{KeyLookup, values};
+use crate::store::sqlite::apply::lookup::{KeyLookup, values};
 use crate::store::sqlite::schema::keys::key_names;
 
 /// What has become of a row that was put.

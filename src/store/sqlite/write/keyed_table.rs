@@ -9,7 +9,7 @@ use crate::change::{ObjectKind, TableShape, Value, ValueRef, quoted};
 use crate::error::Result;
 use crate::store::sqlite::Evaluator;
 use crate::store::sqlite::apply::appliers::TableStatements;
-use crate::store::sqlite::apply::difference::KeyLookup;
+use crate::store::sqlite::apply::lookup::KeyLookup;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::Schema;
 use crate::store::sqlite::schema::constraints::{foreign_keys, places};
