@@ -5,7 +5,8 @@ import os
 import shutil
 from functools import partial
 
-from scene import Skipped, assert_intact, assert_raises, notes, on_every_version
+from library import OLD
+from scene import Skipped, assert_intact, assert_raises, notes, on_every_version, on_versions
 from state import assert_same
 
 NOBODY = 65534
@@ -26,6 +27,20 @@ def test_the_file_is_whole_after_both_have_closed(scene):
 
 @on_every_version
 def test_a_stopping_mirror_leaves_no_wal(scene):
+    mirror = commit_after_rollback_to(scene)
+    mirror.stop()
+    assert_commit_is_kept(scene)
+
+
+@on_versions(OLD)
+def test_the_mirror_does_not_linger_on_a_wal_that_recovery_would_lose(scene):
+    mirror = commit_after_rollback_to(scene)
+    scene.wait_for_close(mirror)
+    mirror.kill()
+    assert_commit_is_kept(scene)
+
+
+def commit_after_rollback_to(scene):
     """Old versions write frames without checksums here. A checkpoint keeps the commit, and a recovery loses it."""
     app = scene.create_notes(0)
     mirror = scene.mirror(linger="1h")
@@ -35,7 +50,10 @@ def test_a_stopping_mirror_leaves_no_wal(scene):
     app.script("INSERT INTO notes VALUES (1, 'kept'); COMMIT")
     scene.assert_mirrored(app, mirror)
     app.close()
-    mirror.stop()
+    return mirror
+
+
+def assert_commit_is_kept(scene):
     assert not scene.wal.exists()
     app = scene.connect()
     assert app.query("SELECT body FROM notes") == [("kept",)]
@@ -62,8 +80,6 @@ def test_a_connection_for_each_request_costs_no_scan(scene):
     scans = mirror.status()["mirror"]["scans"]
     for _ in range(3):
         app = scene.connect()
-        # A padded commit may cost a scan.
-        app.script("PRAGMA synchronous = NORMAL")
         app.insert("notes", notes(1))
         app.close()
         mirror.force_round()
@@ -101,6 +117,29 @@ def test_the_mirror_keeps_its_locks(scene):
         # Each process that uses the wal-index holds a shared lock on its byte 128.
         with scene.shm.open("r+b") as shm:
             assert_raises(BlockingIOError, "", fcntl.lockf, shm, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, 128)
+
+
+@on_every_version
+def test_an_application_that_has_lost_its_locks_keeps_its_wal(scene):
+    """It has read its own files, as for a backup. To SQLite in a second process, the WAL then looks abandoned."""
+    app = scene.create_notes()
+    mirror = scene.mirror(linger="1ms")
+    scene.source.read_bytes()
+    scene.shm.read_bytes()
+    for _ in range(10):
+        app.insert("notes", notes(1))
+        mirror.force_round()
+        mirror.force_round()
+    scene.assert_mirrored(app, mirror)
+    mirror.stop()
+    assert scene.wal.exists()
+
+    mirror.start()
+    scene.wait_until("the mirror stays out", lambda: "SOURCE_UNLOCKED" in mirror.status()["note"])
+    app.insert("notes", notes(1))
+    app.close()
+    scene.wait_for_state(mirror, "ok")
+    scene.assert_mirrored(scene.connect(), mirror)
 
 
 @on_every_version

@@ -169,7 +169,7 @@ impl SourceWatch {
         }
     }
 
-    /// Whether the file is open, and should be closed because no other process has used it for so long.
+    /// Whether the file is open, and should be closed: as a rule, because no other process has used it for so long.
     pub fn has_lingered(&mut self, linger: Duration) -> bool {
         #[cfg(feature = "planted")]
         if crate::planted("mirror-never-leaves") {
@@ -177,7 +177,9 @@ impl SourceWatch {
         }
         let Some(file) = &mut self.file else { return false };
         let is_unused = file.used_at.is_none_or(|at| at.elapsed() >= linger);
-        is_unused && file.recount.is_none() && file.is_alone()
+        // If this process died now, the application would lose commits that its own close would have saved.
+        let is_urgent = file.tail().is_unrecoverable;
+        (is_urgent || (is_unused && file.recount.is_none())) && file.is_alone()
     }
 
     /// Makes the open unit of `copy` equal to a new snapshot. The file must be open.

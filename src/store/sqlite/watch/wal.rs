@@ -11,6 +11,7 @@
 //! <https://www.sqlite.org/walformat.html>.
 
 use std::fs::File;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
 use super::page_set::PageSet;
@@ -39,12 +40,10 @@ impl IndexHeader {
     fn frame_bytes(&self) -> u64 {
         u64::from(self.page_size) + FRAME_HEADER_BYTES as u64
     }
-}
 
-#[derive(Default)]
-struct FramesRead {
-    frames: u32,
-    commits: u32,
+    fn offset_of(&self, frame: u32) -> u64 {
+        WAL_HEADER_BYTES + u64::from(frame) * self.frame_bytes()
+    }
 }
 
 pub(crate) struct WalTail {
@@ -55,13 +54,14 @@ pub(crate) struct WalTail {
     read_to: Option<IndexHeader>,
     /// None if any page may have changed.
     pages: Option<PageSet>,
-    /// The application repeats commit frames to fill a sector, so their number proves nothing.
-    is_padded: bool,
+    /// Some committed frames lack salt and checksum, as SQLite before 3.50.2 writes them after some ROLLBACK TO. A
+    /// checkpoint keeps their commits, but a recovery would lose them.
+    pub(super) is_unrecoverable: bool,
 }
 
 impl WalTail {
     pub(super) fn new(index: File, wal: File) -> WalTail {
-        WalTail { index, wal, read_to: None, pages: None, is_padded: false }
+        WalTail { index, wal, read_to: None, pages: None, is_unrecoverable: false }
     }
 
     /// None while a writer is changing it, or has died doing so. The next snapshot then recovers it.
@@ -120,46 +120,74 @@ impl WalTail {
     /// Returns whether every frame after `old` was found.
     fn read_since(&mut self, old: Option<IndexHeader>) -> bool {
         self.read_to = self.header();
-        let (Some(old), Some(new)) = (old, self.read_to) else { return false };
-        let counted = new.commits.wrapping_sub(old.commits);
-        let is_restarted = new.salt != old.salt;
-        let first = if is_restarted { 0 } else { old.frames };
-
-        let mut found = 0;
-        if is_restarted {
-            found += self.read_frames(&old, old.frames..u32::MAX).commits;
+        let Some(new) = self.read_to else { return false };
+        let continued = old.filter(|old| old.salt == new.salt);
+        if continued.is_none() {
+            self.is_unrecoverable = false;
         }
-        let current = self.read_frames(&new, first..new.frames);
-        found += current.commits;
-        self.is_padded |= found > counted;
+        let first = continued.map_or(0, |old| old.frames);
+        let current = self.note_pages(&new, first..new.frames);
+        if current.end != new.frames {
+            self.is_unrecoverable |= self.header().is_some_and(|now| now.salt == new.salt);
+            return false;
+        }
 
-        let is_whole = first + current.frames == new.frames && found >= counted;
-        is_whole && !(is_restarted && self.is_padded)
+        let Some(old) = old else { return false };
+        let counted = new.commits.wrapping_sub(old.commits);
+        if continued.is_some() {
+            // A recovery sets the count back, and may have taken frames with it.
+            return counted as usize <= current.len() && self.still_stand(&new, &current);
+        }
+        let former = self.note_pages(&old, old.frames..u32::MAX);
+        let found = self.commits_in(&old, former.clone()) + self.commits_in(&new, current.clone());
+        found == counted && self.still_stand(&old, &former) && self.still_stand(&new, &current)
     }
 
-    /// Notes the pages of these frames, as far as they have the header's salt.
-    fn read_frames(&mut self, header: &IndexHeader, frames: std::ops::Range<u32>) -> FramesRead {
-        let mut read = FramesRead::default();
-        for frame in frames.clone() {
-            let Some((page, is_commit)) = self.frame(header, frame) else { break };
+    /// Notes the pages of these frames as far as they have the header's salt, and returns those frames.
+    fn note_pages(&mut self, header: &IndexHeader, frames: Range<u32>) -> Range<u32> {
+        let mut end = frames.start;
+        while end < frames.end
+            && let Some((page, _)) = self.frame(header, end)
+        {
             if let Some(pages) = &mut self.pages {
                 pages.insert(page);
             }
-            read.frames += 1;
-            read.commits += u32::from(is_commit);
+            end += 1;
         }
-        // A restart overwrites the frames in their order. If the first still stands, none was read half overwritten.
-        if read.frames > 0 && self.frame(header, frames.start).is_none() {
-            return FramesRead::default();
+        frames.start..end
+    }
+
+    /// A restart overwrites frames in their order. If the first still stands, none was read half overwritten.
+    fn still_stand(&self, header: &IndexHeader, frames: &Range<u32>) -> bool {
+        frames.is_empty() || self.frame(header, frames.start).is_some()
+    }
+
+    /// Never too many: SQLite may repeat a commit's last frame to fill a sector, which must not hide a lost commit.
+    fn commits_in(&self, header: &IndexHeader, frames: Range<u32>) -> u32 {
+        let mut commits = 0;
+        let mut previous = None;
+        for frame in frames {
+            let this = self.frame(header, frame);
+            let is_commit = this.is_some_and(|(_, is_commit)| is_commit);
+            if is_commit && (this != previous || self.differs_from_previous(header, frame)) {
+                commits += 1;
+            }
+            previous = this;
         }
-        read
+        commits
+    }
+
+    fn differs_from_previous(&self, header: &IndexHeader, frame: u32) -> bool {
+        let length = header.frame_bytes() as usize;
+        let mut both = vec![0; 2 * length];
+        let read = self.wal.read_exact_at(&mut both, header.offset_of(frame - 1));
+        read.is_ok() && both[FRAME_HEADER_BYTES..length] != both[length + FRAME_HEADER_BYTES..]
     }
 
     /// The frame's page, and whether it ends a commit.
     fn frame(&self, header: &IndexHeader, frame: u32) -> Option<(u32, bool)> {
         let mut bytes = [0; FRAME_HEADER_BYTES];
-        let offset = WAL_HEADER_BYTES + u64::from(frame) * header.frame_bytes();
-        self.wal.read_exact_at(&mut bytes, offset).ok()?;
+        self.wal.read_exact_at(&mut bytes, header.offset_of(frame)).ok()?;
         if bytes[8..16] != header.salt {
             return None;
         }
