@@ -7,11 +7,11 @@ use std::sync::Arc;
 use super::decoder::RowDecoder;
 use super::snapshot::{SourceConnection, interrupted};
 use crate::background::{Background, StopSignal};
-use crate::change::{RowHasher, TableDigest};
+use crate::change::{RowHasher, TableDigest, TableShape, ValueRef, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::recount::select_rows;
+use crate::store::sqlite::recount::{select, select_rows};
 
 /// A table whose rows differ between source and copy.
 #[derive(Debug)]
@@ -52,10 +52,20 @@ fn compare(
     Ok(mismatches)
 }
 
+/// NOT INDEXED does not bind a table WITHOUT ROWID. Through another index, SQLite would need the key's collations.
+fn select_whole_table(db: Db, shape: &TableShape) -> Result<String> {
+    if !shape.without_rowid {
+        return Ok(select_rows(shape));
+    }
+    let sql = "SELECT name FROM pragma_index_list(?1, 'main') WHERE origin = 'pk'";
+    let key = db.query_text(sql, &[ValueRef::Text(&shape.name)])?;
+    Ok(format!("{} INDEXED BY {}", select(shape), quoted(&key)))
+}
+
 fn add_rows(db: Db, decoder: &RowDecoder, sum: &mut TableDigest, stop: &StopSignal) -> Result<()> {
     let mut hasher = RowHasher::default();
     let by_rowid = decoder.shape.keyed_by_rowid();
-    db.query(&select_rows(&decoder.shape), &[], |row| {
+    db.query(&select_whole_table(db, &decoder.shape)?, &[], |row| {
         if stop.is_set() {
             return Err(interrupted());
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use rusqlite::{Connection, OpenFlags, ffi};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::checks::SourceStamp;
 use super::failure::unreadable;
 use crate::change::ValueRef;
 use crate::codes;
@@ -65,7 +66,12 @@ impl SourceConnection {
         // SAFETY: the callback takes no context.
         unsafe { ffi::sqlite3_collation_needed(db.0, ptr::null_mut(), Some(declare_collation)) };
         // Each commit of the application empties the cache.
-        db.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = 64")?;
+        let first_read = db.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = 64");
+        if first_read.is_err() && SourceStamp::at(path).wal.is_none() {
+            // SQLite has created an empty WAL beside a damaged file. This lets the close remove it.
+            db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;
+        }
+        first_read?;
         Ok(SourceConnection {
             begin: db.prepare("BEGIN")?,
             rollback: db.prepare("ROLLBACK")?,
