@@ -155,6 +155,12 @@ impl History {
         let mut gaps = Vec::new();
         for (index, range) in ranges.iter().enumerate() {
             let after = range.last();
+            // A mirror's fill is the first version of an epoch, and has a snapshot in place of a commit.
+            let has_snapshot =
+                ranges.get(index + 1).is_some_and(|it| it.first().version == after.next());
+            if has_snapshot && lineage.0.iter().any(|entry| entry.first == after.next()) {
+                continue;
+            }
             let segment = standing.iter().find(|span| span.last > after);
             let before_object = (segment.map(|span| span.segment.name.to_string()))
                 .or_else(|| ranges.get(index + 1).map(|next| next.first().to_string()))
