@@ -33,6 +33,7 @@ const NOTE_EVERY: Duration = Duration::from_millis(500);
 pub(super) fn export(node: &Node, database: &Database, call: &ApiRequest) -> ApiResult {
     let permit = node.snapshot_permit()?;
     database.shared().serving.file()?;
+    database.shared().ensure_source_is_loaded()?;
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let (copied, progress) = watch::channel((0, 0));
     let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);

@@ -14,6 +14,7 @@ use crate::store::sqlite::{only_reads, open_for_others};
 impl Database {
     /// Opens the copy that serves reads now. Blocks on storage.
     pub fn endpoint(&self) -> Result<SqliteEndpoint> {
+        self.shared().ensure_source_is_loaded()?;
         let (_, connection) = self.shared().serving.open(open_for_others)?;
         let name = &self.options().name;
         let mut endpoint = SqliteEndpoint::over(connection, format!("database {name}"))?;

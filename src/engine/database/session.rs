@@ -308,6 +308,7 @@ impl Session {
                 }
             }
             self.prepare_read(&asked, options).await?;
+            self.database.shared().ensure_source_is_loaded()?;
             if self.confirms_reads {
                 Box::pin(self.database.wait_for_prepared_part(options.timeout)).await?;
             }

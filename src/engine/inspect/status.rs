@@ -119,7 +119,7 @@ impl Database {
         tables.retain(|(name, ..)| !is_system_table(name));
         let source = shared.source.version.load(Ordering::Relaxed);
         let role = shared.role();
-        let has_copy = shared.serving.file().is_ok();
+        let has_copy = shared.serving.file().is_ok() && shared.ensure_source_is_loaded().is_ok();
         let prepared = (prepared > 0).then(|| self.prepared().ok()?).flatten().map(|row| {
             PreparedTransaction {
                 id: row.id.version,

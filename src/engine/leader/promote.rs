@@ -315,7 +315,7 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
             codes::NOTHING_TO_RESOLVE,
             "this node has no such conflict with another node",
         )
-        .hint("`syncline status` shows how it is doing; the sides are node and peer"));
+        .hint("`syncline status` shows how it is doing; the sides are node and peer, or source at a mirror"));
     };
     if keep == Keep::Node {
         ensure_not_managed(shared)?;

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::state::MirrorState;
-use crate::change::Version;
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verdict::{Grade, Verdict};
@@ -89,7 +88,7 @@ impl Database {
 pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
     let Some(state) = MirrorState::if_leading(shared) else { return };
     let every = shared.options.replication.mirror.as_ref().map_or(Duration::ZERO, |it| it.every);
-    let has_copy = shared.position().version > Version(0);
+    let has_copy = shared.ensure_source_is_loaded().is_ok();
     let lag = state.freshness.age(shared.now());
     let view = lock(&state.view);
 
@@ -98,7 +97,8 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
             codes::RESTORED => State::Restored,
             codes::SOURCE_DAMAGED => State::SourceDamaged,
             codes::DISK_FULL => State::DiskFull,
-            _ => State::Stale,
+            _ if has_copy => State::Stale,
+            _ => State::Loading,
         };
         verdict.needs_decision |= state == State::Restored;
         let grade = if has_copy { Grade::ReadOnly } else { Grade::Unavailable };

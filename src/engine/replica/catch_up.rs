@@ -205,7 +205,7 @@ impl Replica {
     }
 
     /// An empty copy where the options want it.
-    pub(super) fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
+    fn create(shared: &Arc<Shared>, encoding: Encoding) -> Result<Replica> {
         if !shared.is_on_disk() {
             return Replica::open(shared, None, encoding);
         }
@@ -242,7 +242,10 @@ impl Replica {
 
     fn replace(self, live: &mut Option<Replica>) -> Result<()> {
         if let Some(live) = live {
-            return live.replace_with(self);
+            live.replace_with(self)?;
+            let by_diff = live.shared.source.sent_diff.load(Ordering::Relaxed);
+            live.count_heal(if by_diff { DIFF } else { FULL });
+            return live.record_fill();
         }
         let first = live.insert(self.into_current()?);
         first.serve()?;
@@ -260,9 +263,7 @@ impl Replica {
             // The whole database has passed through the WAL. The copy is right even if that cannot shrink now.
             let _ = self.truncate_wal();
         }
-        let by_diff = self.shared.source.sent_diff.load(Ordering::Relaxed);
-        self.count_heal(if by_diff { DIFF } else { FULL });
-        self.record_fill()
+        Ok(())
     }
 
     /// Filling has counted every row.

@@ -8,8 +8,8 @@ use super::files::{clear_next_copy, copy_failed, copy_path, remove_database};
 use super::{Replica, held_store};
 use crate::engine::state::Shared;
 use crate::error::Result;
-use crate::store::Encoding;
 use crate::store::sqlite::SqliteStore;
+use crate::store::{Encoding, Store};
 
 pub(crate) struct Refill {
     /// Has an open unit for the rows.
@@ -48,6 +48,7 @@ impl Refill {
         for held in live.store.held()? {
             held_store::copy_held(&held, &live.store, &mut self.store)?;
         }
+        self.store.set_verified(live.store.verified()?)?;
         let path = self.store.path().to_owned();
         self.store.close_without_log()?;
         File::open(path).and_then(|file| file.sync_all()).map_err(copy_failed)?;

@@ -298,6 +298,18 @@ impl Shared {
         *lock(&self.difference) = difference;
     }
 
+    /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.
+    pub fn ensure_source_is_loaded(&self) -> Result<(), Error> {
+        if self.write_rules.has_source() && self.position().version == Version(0) {
+            return Err(Error::unavailable(
+                codes::NOT_READY,
+                "the mirror has not loaded its source yet",
+            )
+            .hint("try again in a moment; `syncline status` shows how far it is"));
+        }
+        Ok(())
+    }
+
     pub fn ensure_not_failed(&self) -> Result<(), Error> {
         let Health { state: State::Failed, note } = self.health() else { return Ok(()) };
         Err(Error::unavailable(codes::STORAGE_FAILED, note)
