@@ -19,6 +19,11 @@ class Application(Connection):
             self.query(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", *row)
         self.script("RELEASE inserting")
 
+    def read_files(self, *paths):
+        """Drops this process's locks on them."""
+        for path in paths:
+            path.read_bytes()
+
     def checkpoint(self, mode):
         """Returns whether it finished."""
         is_busy, frames, copied = self.query(f"PRAGMA wal_checkpoint({mode})")[0]

@@ -90,7 +90,7 @@ def test_a_first_start_waits_for_the_file(scene):
     scene.wait_until("the file is reported missing", lambda: "SOURCE_MISSING" in mirror.status()["note"])
     assert not scene.source.exists()
     assert mirror.status()["state"] == "loading"
-    assert_raises(Refused, "NOT_READY", mirror.query, "SELECT 1")
+    assert_raises(Refused, "NOT_READY", mirror.execute, "SELECT 1")
     app = scene.create_notes()
     scene.wait_for_state(mirror, "ok")
     scene.assert_mirrored(app, mirror)

@@ -124,8 +124,7 @@ def test_an_application_that_has_lost_its_locks_keeps_its_wal(scene):
     """It has read its own files, as for a backup. To SQLite in a second process, the WAL then looks abandoned."""
     app = scene.create_notes()
     mirror = scene.mirror(linger="1ms")
-    scene.source.read_bytes()
-    scene.shm.read_bytes()
+    app.read_files(scene.source, scene.shm)
     for _ in range(10):
         app.insert("notes", notes(1))
         mirror.force_round()

@@ -101,7 +101,9 @@ def test_a_recount_looks_up_no_key_by_an_unknown_collation(scene):
     """)
     assert "by_n" in str(scene.connect().query("EXPLAIN QUERY PLAN SELECT * FROM keyed NOT INDEXED"))
     mirror = scene.mirror()
-    scene.command("verify", mirror.admin_url)
+    assert "keyed is not mirrored exactly" in scene.command("verify", mirror.admin_url, exits=1)
+    status = mirror.status()
+    assert (status["mismatches"], status["verified"]) == (0, 1)
 
 
 def test_columns_generated_by_an_unknown_function_shift_no_others(scene):
