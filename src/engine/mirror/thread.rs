@@ -104,15 +104,23 @@ impl<'a> Mirror<'a> {
     }
 
     fn run(mut self) {
-        let tick = self.options.every.clamp(SHORTEST_TICK, LONGEST_TICK);
         loop {
             let is_last = self.stop.is_set();
             self.turn();
             if is_last {
                 return lock(&self.watch).close();
             }
-            let until_due = self.round_due.checked_duration_since(Instant::now());
-            self.stop.sleep(until_due.map_or(tick, |pause| pause.min(tick)));
+            self.stop.sleep(self.until_next_turn());
+        }
+    }
+
+    fn until_next_turn(&self) -> Duration {
+        let tick = self.options.every.clamp(SHORTEST_TICK, LONGEST_TICK);
+        match self.round_due.checked_duration_since(Instant::now()) {
+            Some(pause) => pause.min(tick),
+            // An application that has just written is likely to write again.
+            None if self.round_due.elapsed() < LONGEST_TICK => SHORTEST_TICK,
+            None => tick,
         }
     }
 
