@@ -10,6 +10,7 @@ from random import Random
 Outcome = namedtuple("Outcome", "locked wal_bytes")
 
 POLL_SECONDS = 0.002
+STUCK_SECONDS = 5
 
 
 class Bank:
@@ -88,12 +89,14 @@ def events_after(copy, seen):
 def watch_lags(copy, seen, last_event):
     """For each event after `seen`, the seconds until the copy showed it. `last_event` is a future."""
     lags = []
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + STUCK_SECONDS
     while not last_event.done() or seen < last_event.result():
-        assert time.monotonic() < deadline, f"{copy} stays at event {seen}"
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"{copy} stays at event {seen}")
         if events := events_after(copy, seen):
             now = time.monotonic()
             lags += [now - at for _, at in events]
             seen = events[-1][0]
+            deadline = now + STUCK_SECONDS
         time.sleep(POLL_SECONDS)
     return lags

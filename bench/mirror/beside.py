@@ -3,6 +3,7 @@
 import argparse
 import os
 import subprocess
+import sys
 import time
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
@@ -46,6 +47,15 @@ class Comparison:
             return bank.run_paced(500, 4 * self.settings.seconds)
 
     def measure_lag(self, replicator, rate):
+        """A run in which Litestream's copy stops following is repeated. Ours must not stop."""
+        for _ in range(0 if replicator is Mirror else 3):
+            try:
+                return self.measure_lag_once(replicator, rate)
+            except TimeoutError as error:
+                print(f"repeating a run of Litestream: {error}", file=sys.stderr)
+        return self.measure_lag_once(replicator, rate)
+
+    def measure_lag_once(self, replicator, rate):
         with self.beside(replicator) as (bank, running), ThreadPoolExecutor(1) as pool:
             copy = running.start_copy()
             wait_until("the copy is there", lambda: events_after(copy, 0))

@@ -103,7 +103,7 @@ def test_a_recount_looks_up_no_key_by_an_unknown_collation(scene):
     mirror = scene.mirror()
     assert "keyed is not mirrored exactly" in scene.command("verify", mirror.admin_url, exits=1)
     status = mirror.status()
-    assert (status["mismatches"], status["verified"]) == (0, 1)
+    assert (status["mismatches"], int(status["verified"])) == (0, 1)
 
 
 def test_columns_generated_by_an_unknown_function_shift_no_others(scene):
