@@ -140,6 +140,7 @@ const LABELS: &[(&str, &str)] = &[
         "`ok`, `loading`, `healing`, `stale`, `restored`, `fenced`, `disk-full`, `source-damaged`, `failed`",
     ),
     ("rung", "`incremental`, `rewind`, `diff`, `full`"),
+    ("cause", "`start`, `reopen`, `wal-lost`, `recount`, `retry`"),
     ("file", "`cert` for `tls.cert`, and `ca` for `tls.ca`, where they are set"),
     ("kind", "`write`, `read`"),
     ("place", "`data_dir`, and `backing` if that is a file"),
