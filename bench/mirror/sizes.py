@@ -68,6 +68,7 @@ def measure(program, megabytes):
         bank.create(1000 * megabytes, 1000)
         mirror = scene.unstarted_mirror({"heal": {"full_every": "24h"}}, every="1ms")
         load = start(mirror)
+        wait_until("the first recount has ended", lambda: int(mirror.status()["verified"]) > 0, PATIENCE)
         commits = measure_commits(bank, mirror)
         scan = median(measure_scan(bank, mirror) for _ in range(3))
         memory = peak_mebibytes(mirror.process)
@@ -81,8 +82,8 @@ def main():
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("--megabytes", type=int, default=10_000)
     settings = parser.parse_args()
-    small = measure(settings.program, SMALL_MEGABYTES)
     large = measure(settings.program, settings.megabytes)
+    small = measure(settings.program, SMALL_MEGABYTES)
 
     def compare(what, form, ratio=None):
         baseline = f"{form.format(small)} at {SMALL_MEGABYTES} MB"
