@@ -203,7 +203,9 @@ fn a_dump_makes_an_equal_database() {
     };
     assert_eq!(digest(&a), digest(&b));
     let schema = |node: &Node| {
-        let sql = "SELECT type, name, sql FROM sqlite_schema ORDER BY name";
+        // Each node creates its tables of statistics when it first measures.
+        let sql = "SELECT type, name, sql FROM sqlite_schema \
+                   WHERE name NOT IN ('sqlite_stat1', 'sqlite_stat4') ORDER BY name";
         execute(node.listen, sql, &[]).unwrap()["rows"].clone()
     };
     assert_eq!(schema(&a), schema(&b));
