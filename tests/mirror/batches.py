@@ -7,9 +7,10 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
-from library import dotted
+from library import dotted, snapshot
 from node import version_of, wait_until
 from program import Program, version_for
+from scene import assert_intact
 
 BATCH_SIZE = 8
 STEPS = 40
@@ -19,10 +20,11 @@ LONGEST_FAULT = 0.3
 
 
 def seeds():
-    """One range of seeds for each batch."""
-    usual = 2000 if os.environ.get("SYNCLINE_LONG") else 64 if os.environ.get("SYNCLINE_ALL") else 16
+    """One range of seeds for each batch. Only a long run draws new ones, which can also find bugs of old SQLites."""
+    is_long = os.environ.get("SYNCLINE_LONG")
+    usual = 2000 if is_long else 64 if os.environ.get("SYNCLINE_ALL") else 16
     count = int(os.environ.get("SYNCLINE_PROGRAMS", usual))
-    first = int(os.environ.get("SYNCLINE_SEED", Random().randrange(10**6)))
+    first = int(os.environ.get("SYNCLINE_SEED", Random().randrange(10**6) if is_long else 0))
     every = range(first, first + count)
     return [every[start : start + BATCH_SIZE] for start in range(0, count, BATCH_SIZE)]
 
@@ -45,8 +47,24 @@ def run(seeds, scene):
             commits += batch.check(seed)
         except Exception as error:
             failures.append(f"seed {seed}, on {dotted(version_for(seed))}: {type(error).__name__}: {error}")
+            failures.append(f"without a mirror: {run_alone(seed, scene)}")
     assert not failures, "\n".join(failures)
     return f"{commits} commits"
+
+
+def run_alone(seed, scene):
+    """Says whether the program's own SQLite fails or damages the file. The newest one checks more than the old ones."""
+    source = scene.folder / f"alone{seed}.db"
+    program = scene.remote(Program, source, seed)
+    program.create()
+    for step in range(STEPS):
+        try:
+            program.step()
+            with snapshot(source) as file:
+                assert_intact(file)
+        except Exception as error:
+            return f"step {step} fails too: {error}"
+    return "it passes"
 
 
 def name_of(seed):

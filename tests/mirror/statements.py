@@ -198,7 +198,10 @@ class Statements:
     def rebuild_table(self):
         old = self.table()
         new = self.create_table()
-        key = "coalesce(id, n)" if "id TEXT" in self.definition(new) else "CAST(id AS INTEGER) + CAST(n AS INTEGER)"
+        # No key is NULL: 3.15.0 can store a rowid twice if one INSERT has both given and generated ones.
+        key = "coalesce(id, n)"
+        if "id TEXT" not in self.definition(new):
+            key = f"CAST({key} AS INTEGER) + CAST(n AS INTEGER)"
         self.db.script(f"INSERT OR IGNORE INTO {new} (id, n, v) SELECT {key}, n, v FROM {old}")
         self.drop_with_views(old)
         self.db.script(f"ALTER TABLE {new} RENAME TO {old}")
