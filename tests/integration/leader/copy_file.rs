@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use rusqlite::{Connection, OpenFlags};
 use serde_json::json;
 
+use crate::support::links::forget_unsynced;
 use crate::support::peers::{Peer, Site, equal};
 use crate::support::process::ask;
-use crate::support::{sized, wait_until};
+use crate::support::{SHIM, sized, wait_until};
 
 const ALONE: &str = "acknowledge = 'disk'";
 
@@ -223,4 +224,30 @@ fn a_node_that_is_killed_while_it_overwrites_the_file_leaves_a_whole_copy() {
         assert_eq!(equal(&[&a, &b]), [1]);
     }
     assert_eq!(fs::metadata(&file).unwrap().ino(), inode);
+}
+
+#[test]
+fn a_power_loss_takes_no_confirmed_write_from_the_file() {
+    let site = Site::new();
+    let file = site.path("replica.db");
+    let a = site.leader("");
+    let mut b = site.follower("b", &a, &key(&file));
+    b.stop();
+    for (id, rebuilds, expected) in [(1, false, "1"), (2, true, "1,2"), (3, false, "1,2,3")] {
+        b.start_with(&[("LD_PRELOAD", SHIM.clone()), ("SHIM_UNSYNCED", "1".into())]);
+        b.wait_ready();
+        a.wait_counted(1);
+        if rebuilds {
+            damage(&file);
+        }
+        a.insert(id);
+        if rebuilds {
+            rebuild(&b);
+        }
+        b.kill();
+        forget_unsynced(b.folder());
+        forget_unsynced(file.parent().unwrap());
+        assert_eq!(pragma(&reader(&file), "integrity_check"), "ok");
+        assert_eq!(ids(&reader(&file)), expected);
+    }
 }
