@@ -5,6 +5,7 @@ use super::value::Value;
 
 /// Stays empty. In a database that has it, hidden rowids are replicated: that is format 2.
 pub(crate) const ROWIDS_TABLE: &str = "syncline_rowids";
+pub(crate) const ROWIDS_COLUMNS: &str = "unused INTEGER PRIMARY KEY";
 
 /// The objects of a mirror's source that the copies lack, or have in a plainer form: `type`, `name`, `tbl_name`, `sql`
 /// and `reason`.

@@ -2,8 +2,9 @@
 
 from random import Random
 
+from library import OLD
 from node import Refused
-from scene import NOTES, assert_raises, notes, on_every_version, overwrite
+from scene import NOTES, assert_raises, notes, on_every_version, on_versions, overwrite
 from state import assert_same, state_of_file
 
 # To a reader without the key, an encrypted database is whole pages of noise.
@@ -255,6 +256,15 @@ def test_a_damaged_file(scene):
         scene.wait_for_state(mirrored.mirror, "ok")
         scene.wait_for_close(mirrored.mirror)
     mirrored.assert_goes_on()
+
+
+@on_versions(OLD)
+def test_a_rowid_that_sqlite_has_stored_twice_is_damage(scene):
+    """This version's own integrity_check misses it. A copy could keep only one of the two rows."""
+    mirrored = Mirrored(scene)
+    mirrored.app.script("INSERT INTO notes VALUES (NULL, 'generated'), (501, 'given')")
+    assert mirrored.app.value("SELECT count(*) FROM notes WHERE +id = 501") == 2
+    mirrored.assert_stops("source-damaged", 'table "notes"')
 
 
 def change_a_byte(scene):

@@ -129,9 +129,9 @@ def test_an_application_that_has_lost_its_locks_keeps_its_wal(scene):
         app.insert("notes", notes(1))
         mirror.force_round()
         mirror.force_round()
-    scene.assert_mirrored(app, mirror)
     mirror.stop()
-    assert scene.wal.exists()
+    assert scene.wal.exists(), "the mirror removed the WAL under the application"
+    scene.assert_copies(app.state(), mirror)
 
     mirror.start()
     scene.wait_until("the mirror stays out", lambda: "SOURCE_UNLOCKED" in mirror.status()["note"])

@@ -14,7 +14,7 @@ use std::collections::{HashMap, HashSet};
 
 use rusqlite::{Connection, ffi};
 
-use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_TABLE, is_system_table};
+use crate::change::layout::{MIRROR_SCHEMA_TABLE, ROWIDS_COLUMNS, ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, Value, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -96,7 +96,7 @@ impl Plan {
         db.configure(ffi::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
         // The first table declares format 2, and so decides the keys of all later ones.
         db.execute_batch(&format!(
-            "CREATE TABLE {ROWIDS_TABLE} (unused INTEGER PRIMARY KEY) WITHOUT ROWID; \
+            "CREATE TABLE {ROWIDS_TABLE} ({ROWIDS_COLUMNS}) WITHOUT ROWID; \
              CREATE TABLE {MIRROR_SCHEMA_TABLE} (type TEXT, name TEXT, tbl_name TEXT, sql TEXT, \
              reason TEXT, PRIMARY KEY (type, name)) WITHOUT ROWID"
         ))?;

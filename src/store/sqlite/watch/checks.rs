@@ -93,6 +93,10 @@ pub(super) fn is_locked_by_another(file: &File, byte: i32) -> bool {
 /// An application loses its locks when it reads its own files, for a backup say. Alone it never notices. But to a second
 /// process the WAL then looks abandoned, and SQLite would reset or remove it under the application.
 pub(super) fn process_that_maps(index: &File) -> Option<u32> {
+    #[cfg(feature = "planted")]
+    if crate::planted("mirror-trusts-locks") {
+        return None;
+    }
     let inode = index.metadata().ok()?.ino().to_string();
     let is_index = |mapping: &str| {
         mapping.ends_with("-shm") && mapping.split_whitespace().nth(4) == Some(inode.as_str())

@@ -43,6 +43,17 @@ impl RoundError {
             other => other,
         }
     }
+
+    /// Names the table in which the source is damaged. Other errors stay as they are.
+    pub(super) fn in_table(self, table: &str) -> RoundError {
+        match self {
+            RoundError::Source(error) if error.kind() == Kind::Corrupt => {
+                let message = format!("in table {table:?}, {}", error.message());
+                Error::corrupt(error.code(), message).into()
+            }
+            other => other,
+        }
+    }
 }
 
 /// Says what an error of SQLite or of the page decoder means for the source. Other errors stay as they are.
@@ -60,7 +71,7 @@ pub(super) fn explain(path: &Path, error: Error) -> Error {
 
 pub(super) fn damaged_source(path: &Path, why: &str) -> Error {
     Error::unavailable(codes::SOURCE_DAMAGED, format!("{} is damaged: {why}", path.display()))
-        .hint("the copies keep the last good state, which `syncline export` writes to a file; PRAGMA integrity_check says more")
+        .hint("the copies keep the last good state, which `syncline export` writes to a file; PRAGMA integrity_check of a recent SQLite says more")
 }
 
 pub(super) fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {

@@ -211,14 +211,15 @@ fn put_rows(walk: &mut Walk<'_>, id: TreeId, copy: &mut SqliteStore) -> Result<(
     let rows_before = copy.row_count(&table);
     let refused = |error| RoundError::of_object(ObjectKind::Table, &table, error);
     let mut rows_met = 0;
-    walk.walk(id, &mut |row| {
+    let walked = walk.walk(id, &mut |row| {
         if rows_before == 0 {
             return copy.insert_mirrored(&table, row).map(|()| false).map_err(refused);
         }
         let put = copy.put_mirrored(&table, row).map_err(refused)?;
         rows_met += u64::from(put.was_there);
         Ok(put.is_deferred)
-    })?;
+    });
+    walked.map_err(|error| error.in_table(&table))?;
 
     // Without a map, the former keys are those of the copy. They matter only if the walk has not met them all.
     if !was_mapped && rows_met < rows_before {

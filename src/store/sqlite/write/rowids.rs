@@ -3,7 +3,7 @@
 //! Under format 1 each copy has chosen its own hidden rowids. So the switch creates `syncline_rowids`, and then restates
 //! each such table with the rowids of this copy. Other copies apply that like any commit.
 
-use crate::change::layout::ROWIDS_TABLE;
+use crate::change::layout::{ROWIDS_COLUMNS, ROWIDS_TABLE};
 use crate::change::{TableShape, Timestamp};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -31,7 +31,7 @@ impl SqliteStore {
     }
 
     pub(crate) fn create_rowids_table(&mut self) -> Result<()> {
-        self.ensure_table(ROWIDS_TABLE, "unused INTEGER PRIMARY KEY")
+        self.ensure_table(ROWIDS_TABLE, ROWIDS_COLUMNS)
     }
 
     fn restate_with_rowids(&mut self) -> Result<()> {
