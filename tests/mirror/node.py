@@ -179,4 +179,6 @@ class Node:
     def copy_path(self, database="main"):
         if path := self.databases.get(database, {}).get("copy_file"):
             return path
-        return max((self.folder / "data").glob(f"{database}.*db"), key=os.path.getmtime)
+        pointer = self.folder / f"data/{database}.copy"
+        number = int(pointer.read_text()) if pointer.exists() else 0
+        return pointer.with_suffix(f".copy-{number}.db" if number else ".db")

@@ -1,5 +1,7 @@
 """What stands behind a mirror: clients, followers, the feed, a queue, a backup, and a failover."""
 
+import shutil
+
 from library import NEWEST, OLD
 from node import Refused
 from scene import assert_raises, notes, on_every_version, on_versions
@@ -74,6 +76,44 @@ def test_a_first_load_beside_writes_is_one_state(scene):
 
     assert scene.wait_until("the mirror serves rows", write_and_read) == [(0,)]
     scene.assert_mirrored(app, mirror)
+
+
+def test_nothing_takes_an_unloaded_mirror_for_an_empty_database(scene):
+    mirror = scene.unstarted_mirror(scene.with_backup())
+    mirror.databases["main"]["queue"] = mirror.url
+    mirror.start()
+    following = {"follow": [mirror.url]}
+    follower = scene.node("follower", {"main": {**following, "copy_file": scene.folder / "copy.db"}}).start()
+    relayed = {**following, "preset": "relay", "role": "follower", "queue": mirror.url}
+    destination = scene.node("destination", {"main": relayed}).start()
+    for node in (follower, destination):
+        scene.wait_for_state(node, "loading", "has not loaded its source")
+    for node in (mirror, follower, destination):
+        assert_raises(Refused, "NOT_READY", node.execute, "SELECT count(*) FROM sqlite_schema")
+        assert_raises(Refused, "NOT_READY", node.feed, "snapshot")
+    assert not follower.copy_path().exists()
+    assert not any(path.is_file() for path in scene.folder.glob("backup/**/*"))
+
+    app = scene.create_notes()
+    scene.wait_until("the mirror has read the source", mirror.force_round)
+    scene.assert_mirrored(app, mirror, follower, destination)
+    assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup")
+
+
+def test_a_mirror_with_a_new_data_directory_does_not_empty_its_follower(scene):
+    app = scene.create_notes()
+    mirror = scene.mirror()
+    follower = scene.follower(mirror)
+    before = app.state()
+    mirror.stop()
+    shutil.rmtree(mirror.folder / "data")
+    app.script("DELETE FROM notes")
+    with follower.stalled():
+        scene.start_mirror(mirror)
+    scene.wait_for_state(follower, "stale", "HISTORY_DISPUTED")
+    scene.assert_copies(before, follower)
+    scene.command("resolve", follower.admin_url, "--keep", "peer")
+    scene.assert_mirrored(app, mirror, follower)
 
 
 def test_a_round_beyond_the_commit_limit_is_a_fill(scene):

@@ -36,6 +36,7 @@ pub(in crate::api) async fn snapshot(
     database: &Database,
     call: &ApiRequest,
 ) -> ApiResult {
+    database.shared().ensure_source_is_loaded()?;
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);

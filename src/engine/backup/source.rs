@@ -129,7 +129,7 @@ impl Database {
                     "`syncline status` says what it waits for; the backup goes on afterwards",
                 ))
             }
-            _ => Ok(()),
+            _ => self.shared().ensure_source_is_loaded(),
         }
     }
 

@@ -69,6 +69,10 @@ impl Worker {
             lock(&database.shared().backup).last = None;
             return FOLLOWER_PAUSE;
         }
+        // A mirror's first load is no failure of its backup.
+        if database.shared().ensure_source_is_loaded().is_err() {
+            return FIRST_RETRY;
+        }
         let began = Instant::now();
         let shipper = self.shipper.get_or_insert_with(|| Shipper::continuous(self.job.clone()));
         let known_problem = shipper.report().problem;
