@@ -218,6 +218,14 @@ groups:
           summary: "{{ $value }} placed databases have no leader, or could get none"
           description: "They refuse requests. `syncline cluster status` names them, and the nodes that they wait for."
           runbook: docs/databases.md#watching-thousands
+      - alert: SynclinePlacedLackingCopies
+        expr: min by (job) (syncline_placed_lacking_copies) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} placed databases have fewer copies than promised"
+          description: "`syncline cluster status` names them. If the number does not fall, add a node."
+          runbook: docs/databases.md#placement
       - alert: SynclinePlacedCopiesUnwell
         expr: syncline_placed_copies_unwell > 0 or syncline_placed_held > 0
         for: 5m

@@ -21,7 +21,7 @@ pub fn check_name(name: &str) -> Result<()> {
             codes::DATABASE_NAME_INVALID,
             format!("a database cannot be called {name:?}"),
         )
-        .hint("use letters, digits, `_`, `-` and `.`, at most 100"));
+        .hint("use 1 to 64 letters, digits, `_` and `-`; a name in the configuration may have 100, and `.`"));
     }
     Ok(())
 }

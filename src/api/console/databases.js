@@ -151,8 +151,8 @@ export class DatabasesPanel {
 
   undrop({ name, id }) {
     return this.change(`Bringing ${name} back…`, async () => {
-      await ask(of(name, "undrop"), { method: "POST", body: { id }, patient: true });
-      return `${name} is back.`;
+      const { state, problem } = await ask(of(name, "undrop"), { method: "POST", body: { id }, patient: true });
+      return state === "unavailable" ? `${name} is no longer dropped, but is unavailable: ${problem}.` : `${name} is back.`;
     });
   }
 

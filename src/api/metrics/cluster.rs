@@ -40,6 +40,7 @@ pub(super) fn render_placed(text: &mut String, all: &PlacedSummary, own: &Placed
         ("syncline_placed_databases", all.databases),
         ("syncline_placed_moving", all.moving),
         ("syncline_placed_unavailable", all.unavailable),
+        ("syncline_placed_lacking_copies", all.lacking_copies),
         ("syncline_placed_dropped", all.dropped),
         ("syncline_placed_copies", own.copies),
         ("syncline_placed_copies_open", own.open),

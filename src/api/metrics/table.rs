@@ -86,6 +86,7 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_placed_databases", Gauge, &[], "Databases that were created at run time, in the whole cluster"),
     metric("syncline_placed_moving", Gauge, &[], "Those of them whose members are not where they should be"),
     metric("syncline_placed_unavailable", Gauge, &[], "Those of them that have no leader, or could get none"),
+    metric("syncline_placed_lacking_copies", Gauge, &[], "Those of them that have fewer copies than promised, as after a node was removed"),
     metric("syncline_placed_dropped", Gauge, &[], "Dropped databases that can still be brought back"),
     metric("syncline_placed_copies", Gauge, &[], "This node's copies of placed databases"),
     metric("syncline_placed_copies_open", Gauge, &[], "Those of them that are open"),

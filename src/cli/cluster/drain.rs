@@ -45,7 +45,9 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
         State::Draining => {
             ("draining", "is draining; `syncline cluster status` shows how far it is")
         }
-        State::Drained => ("drained", "is drained: it has no copy of a placed database"),
+        State::Drained { .. } => {
+            ("drained", "is drained: no live placed database has a copy there")
+        }
         State::Cancelled => ("cancelled", "is not drained: another operator has undone the drain"),
     };
     if *json {
@@ -53,7 +55,15 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
     } else {
         print_line(format_args!("{name} {sentence}"))?;
     }
-    if state == State::Drained && !json {
+    if let State::Drained { dropped } = state
+        && !json
+    {
+        if dropped > 0 {
+            let databases = counted(dropped, "dropped database");
+            note(format_args!(
+                "  note: it keeps the files of {databases}; remove it while it runs, which checks that undrop can do without them"
+            ));
+        }
         note(
             "  hint: it keeps the databases of its configuration; `syncline cluster remove` takes it out",
         );
@@ -65,7 +75,7 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
 enum State {
     Undone,
     Draining,
-    Drained,
+    Drained { dropped: usize },
     Cancelled,
 }
 
@@ -76,11 +86,11 @@ async fn wait_until_empty(client: &Client, name: &str, quiet: bool) -> Result<St
         let cluster = client.cluster().await?;
         let Some(node) = cluster.nodes.iter().find(|node| node.name == name) else {
             // It was removed meanwhile, and its copies with it.
-            return Ok(Poll::Done(State::Drained));
+            return Ok(Poll::Done(State::Drained { dropped: 0 }));
         };
         was_marked |= node.drained;
         Ok(match (node.drained, node.placed) {
-            (true, 0) => Poll::Done(State::Drained),
+            (true, 0) => Poll::Done(State::Drained { dropped: node.dropped }),
             (false, _) if was_marked => Poll::Done(State::Cancelled),
             (_, left) => Poll::Pending(progress(&cluster, name, left)),
         })

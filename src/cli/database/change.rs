@@ -99,7 +99,20 @@ pub async fn drop(arguments: &DropArgs) -> Outcome {
 pub async fn undrop(arguments: &UndropArgs) -> Outcome {
     let (client, name) = arguments.target.connect(TIMEOUT)?;
     let entry = client.undrop_database(&name, arguments.id.as_deref()).await?;
-    report(&entry, arguments.target.json, &format!("{name} is back {}", place(&entry)))
+    let json = arguments.target.json;
+    let sentence = match (entry.state.as_str(), &entry.problem) {
+        ("dropped", _) if entry.kept_until.is_some() => {
+            format!(
+                "{name} had been dropped, and is now recorded so; repeat this command to bring it back"
+            )
+        }
+        ("dropped", _) => format!("{name} had been dropped, and its files are deleted"),
+        ("unavailable", Some(problem)) => {
+            format!("{name} is no longer dropped, but is unavailable {}: {problem}", place(&entry))
+        }
+        _ => return report(&entry, json, &format!("{name} is back {}", place(&entry))),
+    };
+    report(&entry, json, &sentence).map(|_| Exit::No)
 }
 
 fn place(entry: &DatabaseEntry) -> String {

@@ -237,15 +237,8 @@ impl Cluster {
             )
             .hint("start or remove the silent voters first"));
         }
-        // A removed node no longer learns the register, so it could not hand its copies over.
-        let placed =
-            manager.directory().live().filter(|(_, it)| it.record.needs_copy_at(name)).count();
-        if placed > 0 && nodes.iter().any(|node| node.contact.name == name && node.answers) {
-            return Err(Error::invalid(
-                codes::TOO_FEW_MEMBERS,
-                format!("{name} has copies of {placed} placed databases"),
-            )
-            .hint(format!("move them away first: `syncline cluster drain URL {name}`")));
+        if nodes.iter().any(|node| node.contact.name == name && node.answers) {
+            self.ensure_copies_are_dispensable(name, stays)?;
         }
         for (database, record) in self.records() {
             let Some(last) = &record.complete else { continue };
@@ -275,6 +268,35 @@ impl Cluster {
         // A later node of this name starts afresh.
         if manager.directory().settings().drained.contains(name) {
             manager.change_settings(|settings| _ = settings.drained.remove(name)).await?;
+        }
+        Ok(())
+    }
+
+    /// For a node that still runs. Once removed it no longer learns the register, so it could not hand its copies over.
+    fn ensure_copies_are_dispensable(
+        &self,
+        name: &str,
+        stays: impl Fn(&str) -> bool,
+    ) -> Result<()> {
+        let directory = self.0.manager.directory();
+        let placed = directory.live().filter(|(_, it)| it.record.needs_copy_at(name)).count();
+        if placed > 0 {
+            let message = format!("{name} has copies of {placed} placed databases");
+            return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message)
+                .hint(format!("move them away first: `syncline cluster drain URL {name}`")));
+        }
+        // A dropped database has no leader, so a drain leaves its copies where they are.
+        for dropped in directory.dropped().filter(|it| it.record.needs_copy_at(name)) {
+            let last = dropped.record.complete.as_ref();
+            if !last.is_some_and(|last| last.can_go_on_with(|member| stays(&member.name))) {
+                let message = format!(
+                    "without {name}, the dropped database {} could not be brought back",
+                    dropped.placement().name
+                );
+                return Err(Error::invalid(codes::TOO_FEW_MEMBERS, message).hint(
+                    "wait for template.keep_dropped, or undrop it until it has moved; to give it up, stop the node first",
+                ));
+            }
         }
         Ok(())
     }

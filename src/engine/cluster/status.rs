@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::manager::directory::PlacedRecord;
 use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
@@ -17,7 +16,7 @@ use crate::error::Kind;
 use crate::net::http_client::websocket::is_token_refused;
 use crate::protocol::acknowledge::Level;
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Existence, name_in};
+use crate::protocol::order::placement::name_in;
 
 /// What `GET /v1/cluster` answers.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,6 +52,8 @@ pub struct PlacedSummary {
     pub moving: usize,
     /// The ones that have no leader, or could get none.
     pub unavailable: usize,
+    /// The ones that are placed on fewer of the cluster's nodes than they should have copies.
+    pub lacking_copies: usize,
     /// The dropped ones that can be brought back.
     pub dropped: usize,
 }
@@ -75,6 +76,8 @@ pub struct ClusterNode {
     pub drained: bool,
     /// How many placed databases count on it, or are about to.
     pub placed: usize,
+    /// How many dropped ones have their files there. A drain does not move those.
+    pub dropped: usize,
     /// Whether it has answered within the last lease.
     pub answers: bool,
     /// How many databases it has.
@@ -195,9 +198,10 @@ impl Cluster {
         let mut placed = Vec::new();
         let mut leads = BTreeMap::<String, usize>::new();
         for (key, record) in &records {
-            let database = describe(ElectionInput { database: key, record, nodes }, details);
+            let situation = ElectionInput { database: key, record, nodes };
+            let database = describe(situation, details);
             let problems = if nodes[0].belongs() {
-                database_problems(key, &database, details, &status)
+                database_problems(situation, &database, details, &status)
             } else {
                 Vec::new()
             };
@@ -215,6 +219,7 @@ impl Cluster {
             status.placed.open += usize::from(!database.closed);
             status.placed.moving += usize::from(record.is_moving());
             status.placed.unavailable += usize::from(database.leader.is_none());
+            status.placed.lacking_copies += usize::from(lacks_copies(situation));
             let urgency =
                 (asked != Some(&database.name), database.leader.is_some(), problems.is_empty());
             placed.push((urgency, database));
@@ -237,6 +242,11 @@ impl Cluster {
                 zone: node.traits.as_ref().map(|it| it.zone.clone()).unwrap_or_default(),
                 drained: settings.drained.contains(name),
                 placed: records.values().filter(is_placed_here).count(),
+                dropped: manager
+                    .directory()
+                    .dropped()
+                    .filter(|it| it.record.needs_copy_at(name))
+                    .count(),
                 answers: node.answers,
                 databases: node.copies.keys().filter(|key| records.contains_key(*key)).count(),
                 leads: leads.get(name).copied().unwrap_or_default(),
@@ -255,9 +265,7 @@ impl Cluster {
         status: &mut ClusterStatus,
     ) {
         let directory = self.0.manager.directory();
-        let is_kept =
-            |it: &&PlacedRecord| matches!(it.placement().existence, Existence::Dropped(_));
-        status.placed.dropped = directory.placed.values().filter(is_kept).count();
+        status.placed.dropped = directory.dropped().count();
         for node in nodes {
             let name = &node.contact.name;
             for (key, copy) in node.copies.iter() {
@@ -386,8 +394,20 @@ fn is_idle(situation: ElectionInput<'_>) -> bool {
         && copies.all(|copy| !copy.is_wanted || copy.is_opening)
 }
 
-/// The leader that an idle database would get, if enough members have their copies.
+/// A removed node stays placed until another can take its copy.
+fn lacks_copies(situation: ElectionInput<'_>) -> bool {
+    let Some(placement) = &situation.record.placement else { return false };
+    let is_placed = |node: &&Neighbour| node.belongs() && placement.has(&node.contact.name);
+    situation.nodes.iter().filter(is_placed).count() < placement.copies
+}
+
+/// The leader that an idle database would get, if the manager can grant an epoch and enough members have their copies.
 fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
+    let voters = || situation.nodes.iter().filter(|node| node.is_voter);
+    let has_majority = 2 * voters().filter(|node| node.answers).count() > voters().count();
+    if !has_majority || situation.is_fill_cut_off() {
+        return None;
+    }
     let Some(last) = &situation.record.complete else {
         let nodes = &situation.record.placement.as_ref()?.nodes;
         return nodes
@@ -397,9 +417,8 @@ fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
     };
     let is_usable =
         |member: &Contact| situation.copy_of(member).is_some_and(|copy| !copy.activity.is_out());
-    let usable: Vec<&Contact> =
-        [&last.leader].into_iter().chain(last.followers()).filter(|it| is_usable(it)).collect();
-    (last.is_covered_by(is_usable) && usable.len() > last.needed).then(|| usable[0].name.clone())
+    let first = [&last.leader].into_iter().chain(last.followers()).find(|it| is_usable(it))?;
+    last.can_go_on_with(is_usable).then(|| first.name.clone())
 }
 
 pub(super) fn describe(situation: ElectionInput<'_>, details: &DetailsByNode) -> ClusterDatabase {
@@ -461,13 +480,12 @@ fn advises_loss(hint: &str) -> bool {
 }
 
 /// The first thing that is wrong with a database, from the heartbeats alone.
-pub(super) fn problem_of(database: &ClusterDatabase) -> Option<String> {
-    let problems = database_problems(
-        &database.name,
-        database,
-        &DetailsByNode::new(),
-        &ClusterStatus::default(),
-    );
+pub(super) fn problem_of(
+    situation: ElectionInput<'_>,
+    database: &ClusterDatabase,
+) -> Option<String> {
+    let problems =
+        database_problems(situation, database, &DetailsByNode::new(), &ClusterStatus::default());
     let down = database.members.iter().find(|member| member.state == "down");
     let first = problems.into_iter().next().map(|(what, _)| what);
     first.or_else(|| down.map(|member| format!("the copy at {} is away", member.node)))
@@ -475,11 +493,12 @@ pub(super) fn problem_of(database: &ClusterDatabase) -> Option<String> {
 
 /// What is wrong, and what to do about it.
 fn database_problems(
-    key: &str,
+    situation: ElectionInput<'_>,
     database: &ClusterDatabase,
     details: &DetailsByNode,
     status: &ClusterStatus,
 ) -> Vec<(String, String)> {
+    let key = situation.database;
     // Giving up on members is advice only if some are gone, as a majority of the voters sees it.
     let is_gone = |member: &ClusterMember| matches!(member.state.as_str(), "down" | "joining");
     let may_advise_loss = status.manager.is_some() && database.members.iter().any(is_gone);
@@ -495,6 +514,10 @@ fn database_problems(
     let is_member =
         |member: &ClusterMember| !matches!(member.state.as_str(), "down" | "joining" | "disputed");
     match (&database.leader, obstacle) {
+        _ if situation.is_fill_cut_off() => note(
+            "its creation was cut off, so it serves no client and does not move",
+            "drop it, and create it again",
+        ),
         (None, Some((_, error))) => {
             note(&format!("no writes: {}", error.message), &safe(&error.hint))
         }
@@ -524,6 +547,12 @@ fn database_problems(
             note(&format!("{node} cannot begin an epoch: {}", error.message), &error.hint)
         }
         (Some(_), None) => {}
+    }
+    if lacks_copies(situation) {
+        note(
+            "it has fewer copies than promised",
+            "the cluster adds them if it has a node to spare; else add one, or ask for fewer with `syncline database move --copies`",
+        );
     }
     if database.degraded {
         note(

@@ -117,6 +117,12 @@ impl Grant {
         is_chosen(&self.leader)
             || self.members.iter().filter(|member| !is_chosen(member)).count() <= self.needed
     }
+
+    /// Whether these members alone can begin the next epoch without loss, and acknowledge writes in it.
+    pub fn can_go_on_with(&self, is_there: impl Fn(&Contact) -> bool) -> bool {
+        let present = self.members.iter().filter(|member| is_there(member)).count();
+        present > self.needed && self.is_covered_by(is_there)
+    }
 }
 
 /// Steps 1 and 2: the record in which `wanted` is being tried, with a term above all that are known. The first ballot

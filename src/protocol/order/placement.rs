@@ -3,6 +3,8 @@
 //! A placement is a wish, and an epoch is a fact. Changing a placement moves no data and risks no write: the leader then
 //! asks for epochs with other members, by the rules of `grant`. Both are in one record, so a candidate cannot complete an
 //! epoch that it proposed before a drop.
+//!
+//! The exception is a record that was rebuilt from copies. Until its first epoch, no node may leave its placement.
 
 use std::fmt;
 
@@ -69,6 +71,9 @@ pub struct Placement {
     pub is_pinned: bool,
     /// The serial under which the register took it over from its copies, if it did.
     pub adopted_at: Option<u64>,
+    /// It has one copy only because its node is in no cluster. A cluster gives it the template's number.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub grows_in_cluster: bool,
 }
 
 impl Placement {

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::cluster::change_log::ChangeLog;
 use crate::engine::cluster::raft::Register;
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Placement, is_key};
+use crate::protocol::order::placement::{Existence, Placement, is_key};
 
 pub(crate) const SETTINGS_KEY: &str = "/cluster";
 
@@ -75,6 +75,11 @@ impl Directory {
 
     pub fn live(&self) -> impl Iterator<Item = (&String, &PlacedRecord)> {
         self.placed.iter().filter(|(_, placed)| !placed.placement().is_dropped())
+    }
+
+    /// Those that can still be brought back.
+    pub fn dropped(&self) -> impl Iterator<Item = &PlacedRecord> {
+        self.placed.values().filter(|it| matches!(it.placement().existence, Existence::Dropped(_)))
     }
 
     pub fn settings(&self) -> ClusterSettings {

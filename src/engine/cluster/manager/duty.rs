@@ -38,6 +38,7 @@ use crate::change::{Epoch, Version};
 use crate::protocol::acknowledge::Level;
 use crate::protocol::acknowledge::confirmations::needed_of;
 use crate::protocol::order::grant::{EpochRecord, Grant, Mandate};
+use crate::protocol::order::placement::Existence;
 use crate::protocol::order::placement::Placement;
 
 /// What one node knows about one database.
@@ -329,6 +330,14 @@ impl<'a> ElectionInput<'a> {
             preference: preference.unwrap_or(usize::MAX),
             placement: placement.unwrap_or(usize::MAX),
         }
+    }
+
+    /// Whether a placed database waits for rows that no request brings any more. A fill keeps its copies open.
+    pub fn is_fill_cut_off(&self) -> bool {
+        let mut copies = self.nodes.iter().filter_map(|node| self.copy_at(node));
+        self.record.placement.as_ref().is_some_and(|it| it.existence == Existence::Filling)
+            && self.record.complete.is_some()
+            && copies.all(|copy| copy.activity.is_inactive())
     }
 
     /// The member that should take over from the leader of the last epoch, as soon as it has caught up.

@@ -93,9 +93,7 @@ impl Placed {
                     placement.nodes.push(node.contact.name.clone());
                 }
             }
-            if self.is_alone {
-                placement.copies = 1;
-            }
+            self.fit_copies(placement);
             placement.serial += 1;
             placement.adopted_at = Some(placement.serial);
         }
@@ -105,8 +103,27 @@ impl Placed {
         self.record_with_name(0, &record).await.map(drop)
     }
 
+    /// Places the copies that are missing. The mover would wait for a first epoch, which waits for enough members.
+    fn fit_copies(&self, placement: &mut Placement) {
+        if self.is_alone {
+            placement.grows_in_cluster |= placement.copies > 1;
+            placement.copies = 1;
+            return;
+        }
+        let wanted =
+            if placement.grows_in_cluster { self.options.copies } else { placement.copies };
+        if placement.nodes.len() < wanted {
+            placement.nodes = self.planner().resize(placement, wanted);
+        }
+        // In a cluster of one node, a database that needs a follower would take no writes.
+        if placement.nodes.len() > 1 {
+            placement.grows_in_cluster = false;
+            placement.copies = wanted;
+        }
+    }
+
     /// Records this node's copy because an operator says so: also if its other nodes are gone, or it is from another
-    /// cluster. Returns its key; none if this node has no such copy.
+    /// cluster. A dropped one is recorded as dropped. Returns its key; none if this node has no such copy.
     pub(super) async fn adopt_by_hand(
         &self,
         name: &str,
@@ -116,7 +133,10 @@ impl Placed {
             let placement = placement_of(stored);
             placement.name == name && id.is_none_or(|id| id == placement.id.to_string())
         };
-        let Some(stored) = self.unrecorded().into_iter().find(is_meant) else { return Ok(None) };
+        let meant = self.unrecorded().into_iter().filter(is_meant);
+        let Some(stored) = meant.min_by_key(|it| placement_of(it).is_dropped()) else {
+            return Ok(None);
+        };
         let key = placement_of(&stored).key();
         self.adopt(stored, &self.manager.presence.nodes()).await?;
         Ok(Some(key))

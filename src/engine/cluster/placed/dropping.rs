@@ -38,18 +38,18 @@ pub(in crate::engine::cluster) struct PreparedPart {
 impl Placed {
     pub(crate) async fn drop_database(&self, name: &str) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
-        let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        let (key, _) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
         self.ensure_no_transaction_depends(&key).await?;
 
         let now = self.options.template.clock.now();
-        // Half of another database's rows are not worth bringing back.
-        let was_filling = placed.placement().existence == Existence::Filling;
-        let dropped = if was_filling { Existence::Purged } else { Existence::Dropped(now) };
         let drop = |record: &mut EpochRecord| {
             let placement = record.placement.as_mut().ok_or_else(|| unknown_database(name))?;
-            if !placement.is_dropped() {
-                placement.existence = dropped;
-            }
+            placement.existence = match placement.existence {
+                Existence::Live => Existence::Dropped(now),
+                // Half of another database's rows are not worth bringing back.
+                Existence::Filling => Existence::Purged,
+                dropped => dropped,
+            };
             Ok(())
         };
         let record =
@@ -150,7 +150,7 @@ impl Placed {
     }
 
     /// Brings back the last dropped database of this name, or the one with `id`. If the register has none, it takes over
-    /// this node's copy of that name.
+    /// this node's copy of that name as it is: the operator cannot know whether that was dropped.
     pub(crate) async fn undrop(&self, name: &str, id: Option<&str>) -> Result<DatabaseEntry> {
         self.prepare_change().await?;
         let newest = {
@@ -165,13 +165,24 @@ impl Placed {
             dropped.max()
         };
         let key = match newest {
-            Some((_, key)) => key,
+            Some((_, key)) => {
+                self.ensure_below_limit()?;
+                self.revive(&key).await?;
+                tracing::info!(database = key, "brought back");
+                key
+            }
             None => self.adopt_by_hand(name, id).await?.ok_or_else(|| nothing_to_undrop(name))?,
         };
-        self.revive(&key).await?;
         self.wait_until_stored(&key).await?;
-        tracing::info!(database = key, "brought back");
-        self.entry_of(&key)
+
+        // Its copies report themselves as dropped for a moment. If it stays unavailable, the entry says why.
+        let patience = Patience::of(3 * self.lease());
+        loop {
+            let entry = self.entry_of(&key)?;
+            if entry.state != "unavailable" || !patience.pause().await {
+                return Ok(entry);
+            }
+        }
     }
 
     async fn revive(&self, key: &str) -> Result<()> {

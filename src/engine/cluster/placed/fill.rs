@@ -19,7 +19,7 @@ use crate::engine::coordination::spanning::Location;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::error::{Error, Kind, Result};
-use crate::protocol::order::placement::{Existence, Placement, name_in};
+use crate::protocol::order::placement::{Existence, Placement};
 use crate::store::sqlite::SqliteStore;
 use crate::wire_error::WireError;
 
@@ -73,13 +73,16 @@ impl Placed {
         if record.placement.is_none_or(|placement| placement.existence != Existence::Filling) {
             return Err(unknown_database(key));
         }
+        // Holding it keeps the copies open, which tells a slow fill from one that was cut off.
+        let _open = self.open_here(key).await?;
         let rows = match source {
             FillSource::Database(name) => self.rows_of(&name).await?,
             FillSource::Backup { place, at } => {
                 Rows::Backup(place, at.map_or(Moment::Newest, Moment::At))
             }
         };
-        let database = self.open_here(name_in(key)).await?;
+        // By its key: it may have been dropped during that wait, and its name given to another database.
+        let database = self.open_here(key).await?;
 
         // The difference is made in format 2, which a leader begins between two groups.
         let patience = self.effect_patience();

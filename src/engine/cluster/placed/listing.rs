@@ -62,17 +62,15 @@ impl Cluster {
         self.0.hosted.get(name)?;
         let (_, record) = self.0.manager.record(name).ok()?;
         let nodes = self.0.manager.presence.nodes();
-        let described = describe(
-            ElectionInput { database: name, record: &record, nodes: &nodes },
-            &Default::default(),
-        );
+        let input = ElectionInput { database: name, record: &record, nodes: &nodes };
+        let described = describe(input, &Default::default());
         let members: Vec<String> =
             described.members.iter().map(|member| member.node.clone()).collect();
         Some(DatabaseEntry {
             copies: members.len(),
             nodes: members.clone(),
             members,
-            problem: problem_of(&described),
+            problem: problem_of(input, &described),
             leader: described.leader,
             prefer: record.prefer,
             ..DatabaseEntry::default()
@@ -194,6 +192,7 @@ impl Placed {
         let described = describe(input, &Default::default());
         let is_new = record.is_new() && !self.is_alone;
         let state = match () {
+            () if input.is_fill_cut_off() => "unavailable",
             () if is_new || placement.existence == Existence::Filling => "creating",
             () if described.leader.is_none() => "unavailable",
             () if record.is_moving() => "moving",
@@ -201,7 +200,7 @@ impl Placed {
             () => "open",
         };
         entry.state = state.into();
-        entry.problem = problem_of(&described).filter(|_| state != "creating");
+        entry.problem = problem_of(input, &described).filter(|_| state != "creating");
         entry.leader = described.leader;
         entry
     }

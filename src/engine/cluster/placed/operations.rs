@@ -117,7 +117,7 @@ impl Placed {
         sites
     }
 
-    fn planner(&self) -> Planner {
+    pub(super) fn planner(&self) -> Planner {
         // `sites` locks the directory, too.
         let sites = self.sites();
         let directory = self.manager.directory();
@@ -291,6 +291,15 @@ impl Placed {
         self.change_record(key, change).await
     }
 
+    pub(super) fn ensure_below_limit(&self) -> Result<()> {
+        if self.manager.directory().live_count() < self.options.limit {
+            return Ok(());
+        }
+        let message = format!("there are {} databases already", self.options.limit);
+        Err(Error::invalid(codes::DATABASES_FULL, message)
+            .hint("drop some, or raise limits.databases"))
+    }
+
     /// Returns when the database takes writes. After an error of another kind than `Unknown`, it does not exist.
     pub(crate) async fn create(&self, name: &str, request: CreateRequest) -> Result<DatabaseEntry> {
         check_name(name)?;
@@ -310,11 +319,7 @@ impl Placed {
         if self.lookup(name).await?.is_some() {
             return Err(name_taken(name));
         }
-        if self.manager.directory().live_count() >= self.options.limit {
-            let message = format!("there are {} databases already", self.options.limit);
-            return Err(Error::invalid(codes::DATABASES_FULL, message)
-                .hint("drop some, or raise limits.databases"));
-        }
+        self.ensure_below_limit()?;
 
         let id = PlacedId(random()?);
         let placement = Placement {
@@ -327,6 +332,7 @@ impl Placed {
             nodes: self.choose_nodes(id, &request, copies)?,
             is_pinned: !request.to.is_empty(),
             adopted_at: None,
+            grows_in_cluster: self.is_alone && request.copies.is_none() && request.to.is_empty(),
         };
         let key = placement.key();
         let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
@@ -479,7 +485,12 @@ impl Placed {
         } else {
             self.check_nodes(&to, copies, &present.nodes)?;
         }
+        // A record never loses its epoch, so this look from before the swap errs only towards refusing.
+        let has_epoch = placed.record.complete.is_some();
         let change = |placement: &mut Placement| {
+            if !has_epoch {
+                ensure_no_node_leaves(placement, &nodes)?;
+            }
             placement.copies = wanted;
             placement.nodes.clone_from(&nodes);
             placement.is_pinned = !to.is_empty();
@@ -492,6 +503,18 @@ impl Placed {
     pub(super) fn copy_timeout(&self) -> Duration {
         self.options.template.limits.schema_statement.max(Duration::from_secs(3600))
     }
+}
+
+/// Before the first epoch of a rebuilt register, only the placement says where the rows are. Other nodes would begin
+/// that epoch with empty copies.
+fn ensure_no_node_leaves(placement: &Placement, next: &[String]) -> Result<()> {
+    let Some(node) = placement.nodes.iter().find(|node| !next.contains(node)) else {
+        return Ok(());
+    };
+    let message = format!("{} has had no epoch yet, and {node} may have its data", placement.name);
+    Err(Error::diverged(codes::LOSS_POSSIBLE, message).hint(
+        "start its nodes, and move it when it has a leader; if one is gone, `syncline promote --accept-loss` goes on without it",
+    ))
 }
 
 /// A change that the manager has not confirmed may still take effect.

@@ -72,3 +72,16 @@ fn of_two_creations_of_one_name_one_succeeds() {
     }
     assert_eq!(voters.settled(0).placed.databases, 5);
 }
+
+#[test]
+fn a_node_does_not_leave_silently_with_the_only_copy_of_a_dropped_database() {
+    let mut voters = Voters::for_tenants(4, "");
+    voters.create(0, "shop", &[3]);
+    voters.manage(0, "DELETE", "shop", Json::Null).unwrap();
+    assert!(voters.operate(0, "cluster drain URL n3").contains("1 dropped database"));
+    voters.assert_refused(0, "cluster remove URL n3", "shop could not be brought back");
+
+    voters.kill(3);
+    voters.operate(0, "cluster remove URL n3");
+    voters.assert_refused(0, "database undrop URL shop", "is unavailable");
+}

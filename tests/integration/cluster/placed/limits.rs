@@ -35,6 +35,10 @@ fn names_and_numbers_past_the_limits_are_refused_and_leave_nothing() {
     assert_refused(voters.manage(2, "PUT", "c", Json::Null), "DATABASES_FULL");
     let key = format!("a@{}", voters.wait_entry(0, "a", |_| true).id.unwrap());
     assert_refused(run_on(voters.group.nodes[0].listen, &key, "SELECT 1", &[]), "DATABASE_UNKNOWN");
+
+    voters.manage(0, "DELETE", "a", Json::Null).unwrap();
+    voters.create(0, "c", &[]);
+    assert_refused(voters.manage(0, "POST", "a/undrop", Json::Null), "DATABASES_FULL");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Databases that are created at run time. `cli::database` has their commands.
 
 mod dropping;
+mod filling;
 mod limits;
 mod moving;
 mod relayed;

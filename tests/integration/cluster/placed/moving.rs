@@ -135,3 +135,15 @@ fn a_creation_does_without_a_node_whose_disk_hangs() {
         pinned.is_err_and(|refusal| refusal.contains("stalled"))
     });
 }
+
+#[test]
+fn a_copy_that_no_node_can_replace_is_reported() {
+    let mut voters = Voters::for_tenants(4, "");
+    voters.create(0, "shop", &[0, 1, 2, 3]);
+    voters.kill(3);
+    voters.operate(0, "cluster remove URL n3");
+    let status = voters.wait_problem(0, "fewer copies than promised");
+    assert_eq!(status.placed.lacking_copies, 1);
+    voters.operate(0, "database move URL shop --copies 3 --anywhere");
+    assert_eq!(voters.settled(0).placed.lacking_copies, 0);
+}

@@ -6,6 +6,7 @@ use super::{BRIEF, assert_refused};
 use crate::support::client::run_on;
 use crate::support::process::Node;
 use crate::support::program::exit_and_text;
+use crate::support::retry;
 use crate::support::tenants::{admin, has_rows_of};
 use crate::support::voters::Voters;
 
@@ -57,6 +58,34 @@ fn a_cluster_that_is_formed_anew_finds_every_database_and_no_dropped_one() {
 }
 
 #[test]
+fn an_idle_database_is_unavailable_without_the_manager() {
+    let mut voters = Voters::for_tenants(3, BRIEF);
+    voters.create(0, "shop", &[0]);
+    voters.wait_entry(0, "shop", |entry| entry.state == "closed");
+    voters.kill(1);
+    voters.kill(2);
+    voters.wait(0, "it is counted", |status| status.placed.unavailable == 1);
+}
+
+#[test]
+fn a_database_that_was_found_again_does_not_move_before_its_first_epoch() {
+    let mut voters = Voters::for_tenants(3, "");
+    voters.create(0, "shop", &[0, 1]);
+    voters.write_to(0, "shop", "INSERT INTO t VALUES (1)");
+    // While it is dropped, it gets no epoch.
+    voters.manage(0, "DELETE", "shop", Json::Null).unwrap();
+    voters.all().for_each(|i| reset(&mut voters, i));
+    let mut voters = voters.started_empty();
+    voters.kill(1);
+    retry("it is back", || voters.manage(0, "POST", "shop/undrop", Json::Null));
+    assert_refused(voters.manage(0, "POST", "shop/move", json!({"to": ["n2"]})), "LOSS_POSSIBLE");
+
+    voters.start(1);
+    voters.operate(0, "database move URL shop --to n2");
+    assert_eq!(voters.rows_of(2, "shop"), [1]);
+}
+
+#[test]
 fn a_node_with_a_new_disk_gets_its_copies_back() {
     let mut voters = Voters::for_tenants(3, BRIEF);
     voters.create(0, "shop", &[0, 1, 2]);
@@ -81,6 +110,8 @@ fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
     single.wait_ready();
     admin(single.admin, "PUT", "/v1/databases/stray", &json!({})).unwrap();
     run_on(single.listen, "stray", "CREATE TABLE t AS SELECT 7 AS n", &[]).unwrap();
+    admin(single.admin, "PUT", "/v1/databases/gone", &json!({})).unwrap();
+    admin(single.admin, "DELETE", "/v1/databases/gone", &Json::Null).unwrap();
     single.kill();
     single.start();
     single.wait_ready();
@@ -96,7 +127,9 @@ fn a_copy_from_another_cluster_is_neither_served_nor_deleted() {
     voters.wait_problem(1, "neither served nor deleted");
     assert!(run_on(voters.group.nodes[0].listen, "stray", "SELECT 1", &[]).is_err());
     voters.manage(0, "POST", "stray/undrop", Json::Null).unwrap();
-    voters.manage(0, "POST", "stray/move", json!({"copies": 3})).unwrap();
+    voters.assert_refused(0, "database undrop URL gone", "had been dropped");
+    assert_refused(voters.manage(1, "GET", "gone", Json::Null), "DATABASE_UNKNOWN");
+    // It had one copy only because its node was alone.
     voters.wait_entry(1, "stray", |entry| entry.members.len() == 3);
     voters.kill(0);
     assert_eq!(voters.rows_of(1, "stray"), [7]);
