@@ -6,17 +6,26 @@
 //!
 //! The `sqlite3` shell goes on after an error. So the script checks its result before it commits, and rolls back otherwise.
 
+use std::collections::HashMap;
+
+use super::mirror::plan::PLAIN_TABLE;
 use super::raw::Db;
 use super::{SqliteStore, connection};
 use crate::change::layout::MIRROR_SCHEMA_TABLE;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::error::Result;
 
+const GENERATED: &str = "hidden > 0";
+const NOT_GENERATED: &str = "hidden = 0";
+
 /// An object as the source has it.
 struct Original {
     kind: String,
     name: String,
     sql: String,
+    /// The table or view that it belongs to, in lower case.
+    owner: String,
+    is_plain_table: bool,
 }
 
 #[derive(Default)]
@@ -40,7 +49,7 @@ impl SqliteStore {
             return Ok(None);
         }
         let mut script = Script::default();
-        for original in originals(self.db)? {
+        for original in without_outdated(self.db, originals(self.db)?)? {
             if !has_object(self.db, &original.kind, &original.name)? {
                 // A virtual table has created its shadow tables by now.
                 let table = original.sql.strip_prefix("CREATE TABLE ");
@@ -122,7 +131,7 @@ impl Script {
 /// What the copy does not have in these words, in an order in which it can be created.
 fn originals(db: Db) -> Result<Vec<Original>> {
     let sql = format!(
-        "SELECT type, name, sql FROM main.{MIRROR_SCHEMA_TABLE} \
+        "SELECT type, name, sql, lower(tbl_name), reason FROM main.{MIRROR_SCHEMA_TABLE} \
          WHERE sql <> '' AND sql NOT IN (SELECT sql FROM main.sqlite_schema WHERE sql NOT NULL) \
          ORDER BY type <> 'table', type = 'trigger', sql NOT GLOB 'CREATE VIRTUAL *', name"
     );
@@ -131,14 +140,42 @@ fn originals(db: Db) -> Result<Vec<Original>> {
             kind: row.text(0)?.into(),
             name: row.text(1)?.into(),
             sql: row.text(2)?.into(),
+            owner: row.text(3)?.into(),
+            is_plain_table: row.text(4)?.starts_with(PLAIN_TABLE),
         })
     })
 }
 
+/// Once the database is no mirror any more, clients change its schema. The script must not undo that.
+fn without_outdated(db: Db, originals: Vec<Original>) -> Result<Vec<Original>> {
+    let mut is_current_by_owner = HashMap::new();
+    let mut current = Vec::new();
+    for original in originals {
+        let sql = "SELECT 1 FROM main.sqlite_schema WHERE lower(name) = ?1";
+        let has_owner = db.query_i64(sql, &[ValueRef::Text(&original.owner)])?.is_some();
+        let is_current = match original.kind.as_str() {
+            "table" if original.is_plain_table => {
+                present_columns(db, &original)? == original_columns(&original, NOT_GENERATED)?
+            }
+            "table" | "view" => !has_owner,
+            _ => is_current_by_owner.get(&original.owner).copied().unwrap_or(has_owner),
+        };
+        is_current_by_owner.insert(original.owner.clone(), is_current);
+        if is_current {
+            current.push(original);
+        }
+    }
+    Ok(current)
+}
+
+fn present_columns(db: Db, original: &Original) -> Result<Vec<String>> {
+    texts(db, "SELECT name FROM pragma_table_info(?1, 'main')", &original.name)
+}
+
 /// The rowid and the quoted columns of the copy's table, without those that the original generates.
 fn columns_to_keep(db: Db, original: &Original) -> Result<Vec<String>> {
-    let stored = texts(db, "SELECT name FROM pragma_table_info(?1, 'main')", &original.name)?;
-    let generated = generated_columns(original)?;
+    let stored = present_columns(db, original)?;
+    let generated = original_columns(original, GENERATED)?;
     let sql = "SELECT NOT wr FROM pragma_table_list(?1) WHERE schema = 'main'";
     let has_rowid = db.query_i64(sql, &[ValueRef::Text(&original.name)])? == Some(1);
 
@@ -150,7 +187,7 @@ fn columns_to_keep(db: Db, original: &Original) -> Result<Vec<String>> {
 }
 
 /// SQLite refuses to create a table with an unknown function or collation, but reads it from a schema.
-fn generated_columns(original: &Original) -> Result<Vec<String>> {
+fn original_columns(original: &Original, condition: &str) -> Result<Vec<String>> {
     let scratch = connection::in_memory()?;
     let db = Db::of(&scratch);
     db.execute_batch("CREATE TABLE stand_in (x); PRAGMA writable_schema = ON")?;
@@ -159,7 +196,7 @@ fn generated_columns(original: &Original) -> Result<Vec<String>> {
         &[ValueRef::Text(&original.name), ValueRef::Text(&original.sql)],
     )?;
     db.execute_batch("PRAGMA writable_schema = RESET")?;
-    texts(db, "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden > 0", &original.name)
+    texts(db, &format!("SELECT name FROM pragma_table_xinfo(?1) WHERE {condition}"), &original.name)
 }
 
 fn has_object(db: Db, kind: &str, name: &str) -> Result<bool> {

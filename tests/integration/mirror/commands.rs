@@ -215,3 +215,25 @@ fn an_old_follower_is_refused_until_its_rolling_upgrade() {
     old.restart();
     assert_eq!(old.ids(), [7]);
 }
+
+#[test]
+fn an_export_does_not_undo_what_clients_did_to_a_former_mirror() {
+    let site = Site::new();
+    let (_application, a) = mirror(&site, OWN_SCHEMA, "mirror.exclude = ['cache']");
+    let b = site.follower("b", &a, "");
+    b.promote(false).unwrap();
+    for change in [
+        "DROP TABLE child",
+        "DROP TABLE parent",
+        "ALTER TABLE clustered ADD more",
+        "CREATE TABLE cache (k, v)",
+    ] {
+        b.sql(change);
+    }
+    let output = syncline(&["export", &b.url(), "--to", site.path("new.db").to_str().unwrap()]);
+    let sql = String::from_utf8(output.stdout).unwrap();
+    assert!(sql.contains("CREATE TABLE \"it's\""), "{sql}");
+    for table in ["child", "parent", "clustered", "cache"] {
+        assert!(!sql.contains(table), "{sql}");
+    }
+}

@@ -27,6 +27,9 @@ use crate::store::sqlite::schema::{self, Schema, SchemaEntry, apply_schema, has_
 
 const EXCLUDED: &str = "excluded";
 
+/// Begins the reason for a table that the copies have in a plainer form.
+pub(crate) const PLAIN_TABLE: &str = "a plain table of its stored columns and key";
+
 /// Objects that could be created, but then refused the source's rows. Each has the reason.
 pub(crate) type Unfit = HashMap<Object, String>;
 
@@ -145,7 +148,7 @@ impl Plan {
             self.create(&Object { sql: plain_sql(&shape), ..object.clone() })?;
         }
         self.tables.push((entry.clone(), shape));
-        Ok(obstacle.map(|why| format!("a plain table of its stored columns and key: {why}")))
+        Ok(obstacle.map(|why| format!("{PLAIN_TABLE}: {why}")))
     }
 
     fn create_if_fit(&self, object: &Object, unfit: &Unfit) -> Result<(), String> {
