@@ -141,6 +141,21 @@ def test_a_round_beyond_the_commit_limit_is_a_fill(scene):
     scene.command("backup", "verify", scene.folder / "backup")
 
 
+def test_a_fill_between_other_writes_leaves_no_gap_in_the_backup(scene):
+    app = scene.create_notes()
+    mirror = scene.unstarted_mirror({"backup": {"to": scene.folder / "backup", "every": "2s"}})
+    mirror.limits["commit"] = "1MiB"
+    scene.restore(scene.start_mirror(mirror))
+    for size in (10, 10, 20_000):
+        app.query("UPDATE notes SET body = randomblob(?)", size)
+        scene.wait_until("the mirror has the change", mirror.force_round)
+    app.insert("notes", notes(1))
+    mirror.force_round()
+    assert mirror.status()["mirror"]["fills"] == 2
+    assert_same(state_of_file(scene.restore(mirror)), app.state(), "the backup")
+    scene.command("backup", "verify", scene.folder / "backup")
+
+
 @on_versions(OLD, NEWEST)
 def test_an_open_connection_to_a_copy_file_sees_a_fill(scene):
     app = scene.create_notes()
@@ -227,6 +242,33 @@ def test_a_failover_from_a_dead_mirror_copies_nothing(scene):
 
 def test_a_planned_failover_copies_nothing(scene):
     fail_over(scene, is_planned=True)
+
+
+def test_failing_back_onto_the_old_file_needs_a_decision(scene):
+    scene.create_notes().close()
+    new_source = scene.folder / "new.db"
+    old = scene.mirror()
+    standby = scene.follower(old, "standby", mirror={"source": new_source})
+    assert "SOURCE_MISSING" in scene.command("promote", standby.admin_url, exits=2)
+    assert old.status()["role"] == "writer"
+
+    # An export may have been written to before the promotion.
+    scene.command("export", standby.url, "--to", new_source)
+    app = scene.connect(new_source)
+    app.script("UPDATE notes SET body = 'paid'")
+    scene.command("promote", standby.admin_url)
+    scene.assert_mirrored(app, standby, old)
+
+    scene.command("promote", old.admin_url)
+    scene.wait_for_state(old, "restored", "too old")
+    scene.assert_copies(app.state(), old, standby)
+    scene.wait_for_close(old)
+    scene.source.rename(scene.folder / "stale.db")
+    scene.command("export", old.url, "--to", scene.source)
+    scene.wait_for_state(old, "ok")
+    app = scene.connect()
+    app.insert("notes", notes(1))
+    scene.assert_mirrored(app, old, standby)
 
 
 def test_a_follower_without_a_source_becomes_an_ordinary_leader(scene):

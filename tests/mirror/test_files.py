@@ -162,6 +162,54 @@ def test_a_table_dropped_while_the_mirror_is_down(scene):
     mirrored.assert_needs_decision()
 
 
+def test_new_rows_and_a_restart_are_no_decision(scene):
+    mirrored = Mirrored(scene)
+    mirrored.close_file()
+    mirrored.older.replace(scene.source)
+    mirrored.assert_stops("restored")
+    scene.connect().insert("notes", notes(600))
+    mirrored.mirror.stop()
+    mirrored.mirror.start()
+    mirrored.assert_needs_decision()
+    # The decision holds.
+    mirrored.mirror.stop()
+    app = scene.connect()
+    app.insert("notes", notes(1))
+    scene.assert_mirrored(app, scene.start_mirror(mirrored.mirror))
+
+
+def test_a_file_that_is_repaired_in_place_needs_no_decision(scene):
+    mirrored = Mirrored(scene)
+    content = mirrored.close_file()
+    mirrored.older.replace(scene.source)
+    mirrored.assert_stops("restored")
+    scene.wait_for_close(mirrored.mirror)
+    with mirrored.mirror.stalled():
+        scene.source.write_bytes(content)
+    mirrored.assert_goes_on()
+
+
+def replace_keys_while_down(scene, key_type, body_bytes):
+    app = scene.create(f"CREATE TABLE named (id {key_type} PRIMARY KEY, body)")
+    app.insert("named", [(number, "") for number in range(100)])
+    mirror = scene.unstarted_mirror()
+    mirror.limits["commit"] = "1MiB"
+    scene.start_mirror(mirror).stop()
+    app.query("UPDATE named SET body = randomblob(?)", body_bytes)
+    scene.assert_mirrored(app, scene.start_mirror(mirror))
+    mirror.stop()
+    app.query("UPDATE named SET id = id + 1000, body = randomblob(?)", body_bytes)
+    scene.wait_for_state(mirror.start(), "restored", "lacks 100 of")
+
+
+def test_other_keys_under_the_same_rowids_are_a_loss(scene):
+    replace_keys_while_down(scene, "TEXT", 10)
+
+
+def test_other_keys_in_a_fill_are_a_loss(scene):
+    replace_keys_while_down(scene, "INTEGER", 20_000)
+
+
 def test_deletes_that_the_mirror_watches_need_no_decision(scene):
     mirrored = Mirrored(scene)
     mirrored.app.script("DELETE FROM notes")

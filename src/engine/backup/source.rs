@@ -49,6 +49,8 @@ impl Database {
         progress: &mut (dyn FnMut(u64, u64) -> Result<()> + Send),
     ) -> Result<()> {
         let mut snapshot = self.shared().serving.snapshot()?;
+        let version = snapshot.position()?.version;
+        lock(&self.shared().backup).snapshot = Some(version);
         let needed = snapshot.bytes_without_log()? + SPARE_BYTES;
         // A copy that fills the disk would stop the writes that it is meant to protect.
         if capacity(&self.scratch_folder()?).is_ok_and(|disk| disk.free < needed) {

@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use super::Database;
 use super::verdict::Verdict;
 use crate::background::Background;
-use crate::change::Position;
+use crate::change::{Position, Timestamp};
 use crate::engine::follow::follower::Upstream;
 use crate::engine::sql::program::ClassifiedProgram;
 use crate::engine::state::Shared;
@@ -106,6 +106,16 @@ pub(crate) trait WriteOrder: Sync {
         _within: Duration,
     ) -> Option<BoxFuture<'a, Result<()>>> {
         None
+    }
+
+    /// Fails if this follower could not read an application's database as the leader.
+    fn ensure_source_exists(&self, _shared: &Shared) -> Result<()> {
+        Ok(())
+    }
+
+    /// Called before a follower leads, with the time of its copy's last commit.
+    fn take_over_source(&self, _shared: &Shared, _last_commit: Timestamp) -> Result<()> {
+        Ok(())
     }
 
     /// Adds what is wrong with the application's database.

@@ -35,6 +35,7 @@ use crate::engine::state::membership::PinnedSource;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::protocol::order::promotion::{LossRisk, contacts, plan, rivals};
+use crate::store::Source;
 use crate::transport::message::PeerRequest;
 
 /// How long a node may take to be sealed. A leader finishes its open transactions first.
@@ -105,6 +106,11 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
     let asked = discover_nodes(shared);
     let first = plan(&asked);
     policy.check(first.doubt.as_ref())?;
+    let was_follower = !asked[0].record.leads;
+    // A mirror that works must not give way to one that cannot.
+    if was_follower && asked.iter().any(|node| node.record.leads) {
+        database.preset().order.ensure_source_exists(shared)?;
+    }
     // Two operators can reach the same term at the same time. The tag tells their promotions apart.
     let promotion = Promotion { term: first.term, tag: Tag(random()?) };
     let promise = Promise { promotion, candidate: asked[0].contact.clone() };
@@ -132,11 +138,15 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
         }
 
         // Step 4. The furthest sealed node has every acknowledged write.
-        let replica = take_replica(database, promotion, plan.furthest)?;
+        let mut replica = take_replica(database, promotion, plan.furthest)?;
 
         // Step 5. The follower's thread has ended, so a node that cannot lead now has to restart.
-        lead(database, replica, Some((promotion, roster)))
-            .inspect_err(|error| shared.storage_failed(error))
+        let stop_node = |error: &Error| shared.storage_failed(error);
+        if was_follower {
+            let last_commit = replica.store.standing().inspect_err(stop_node)?.at;
+            database.preset().order.take_over_source(shared, last_commit).inspect_err(stop_node)?;
+        }
+        lead(database, replica, Some((promotion, roster))).inspect_err(stop_node)
     })
 }
 

@@ -17,11 +17,13 @@
 //! | --- | --- |
 //! | `thread` | when a round or a recount runs, and what follows a failure |
 //! | `round` | one commit, or a fill under a new epoch |
+//! | `guard` | which differences need an operator's decision |
 //! | `state`, `status` | what other threads ask of the mirror; what they see of it |
 //! | `preset`, `operations` | how it differs from other leaders; its start, `verify` and `resolve` |
 //!
 //! Left out: waiting for anything. The application has its answer before the mirror has the commit.
 
+mod guard;
 mod operations;
 mod preset;
 mod round;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::state::{Command, MirrorState};
-use super::{status, thread};
+use super::state::{Command, MirrorState, options_of};
+use super::{guard, status, thread};
 use crate::background::Background;
+use crate::change::Timestamp;
 use crate::codes;
 use crate::engine::database::preset::WriteOrder;
 use crate::engine::database::verdict::Verdict;
@@ -44,6 +45,20 @@ impl WriteOrder for BySource {
                 () = timer(within) => Err(behind()),
             }
         }))
+    }
+
+    fn ensure_source_exists(&self, shared: &Shared) -> Result<()> {
+        let source = &options_of(shared).source;
+        if source.exists() {
+            return Ok(());
+        }
+        let message = format!("this node would mirror {}, which does not exist", source.display());
+        Err(Error::invalid(codes::SOURCE_MISSING, message)
+            .hint("nothing has changed; first write that file with `syncline export`"))
+    }
+
+    fn take_over_source(&self, shared: &Shared, last_commit: Timestamp) -> Result<()> {
+        guard::suspect_if_older(shared, last_commit)
     }
 
     fn judge_source(&self, shared: &Shared, verdict: &mut Verdict) {

@@ -2,23 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-use crate::change::{DatabaseDigest, Version};
-use crate::codes;
+use super::guard::Guard;
+use crate::change::Version;
 use crate::engine::leader::own_disk_leader::OwnDiskLeader;
 use crate::engine::replica::refill::Refill;
+use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::protocol::acknowledge::Level;
-use crate::store::sqlite::SqliteStore;
-use crate::store::sqlite::watch::{
-    RoundError, RoundOptions, RoundReport, RowLoss, ScanCause, SourceWatch,
-};
-use crate::sync::MaxDelete;
+use crate::store::sqlite::watch::{RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch};
+use crate::store::sqlite::{Db, SqliteStore};
+
+const BACKUP_WAIT: Duration = Duration::from_secs(5);
+const BACKUP_POLL: Duration = Duration::from_millis(5);
 
 pub(super) struct Round {
     pub options: RoundOptions,
-    /// None if it may delete any number of rows.
-    pub max_delete: Option<MaxDelete>,
+    /// The file may be another one than in the last round.
+    pub is_guarded: bool,
 }
 
 /// A round that is durable.
@@ -85,10 +86,12 @@ impl Round {
         leader: &mut (dyn Leader + 'static),
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
-        let at = leader.shared().now();
+        let shared = leader.shared().clone();
+        let at = shared.now();
         let store = leader.store();
         store.begin_unit(false).map_err(RoundError::Copy)?;
-        let guard = self.guard(store);
+        let written = store.db();
+        let guard = self.guard(&shared, store, written);
         let report = watch.round(store, self.options)?;
         if let Some(guard) = guard {
             guard.check(&report, store)?;
@@ -104,44 +107,47 @@ impl Round {
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
         tracing::info!(database = %leader.shared().options.name, "loading the whole source");
-        let guard = self.guard(leader.store());
+        let shared = leader.shared().clone();
         let mut refill =
             Refill::begin(leader.shared(), watch.encoding()).map_err(RoundError::Copy)?;
+        let guard = self.guard(&shared, leader.store(), refill.store.db());
         let report = watch.round(&mut refill.store, self.options)?;
         if let Some(guard) = guard {
             guard.check(&report, &mut refill.store)?;
         }
+        wait_for_backup(&shared);
         OwnDiskLeader::of(leader).switch_to(refill).map_err(RoundError::Copy)?;
         Ok(report)
     }
 
-    fn guard(&self, copy: &mut SqliteStore) -> Option<DeleteGuard> {
-        #[cfg(feature = "planted")]
-        if crate::planted("mirror-no-guard") {
+    fn guard<'a>(
+        &self,
+        shared: &'a Shared,
+        served: &mut SqliteStore,
+        written: Db,
+    ) -> Option<Guard<'a>> {
+        if !self.is_guarded {
             return None;
         }
-        Some(DeleteGuard { limit: self.max_delete?, before: copy.present_digests().clone() })
+        let before = served.present_digests().clone();
+        Some(Guard { shared, before, changes_before: written.total_changes() })
     }
 }
 
-/// Keeps a file that was replaced or emptied from emptying the copies.
-struct DeleteGuard {
-    limit: MaxDelete,
-    before: DatabaseDigest,
-}
-
-impl DeleteGuard {
-    fn check(&self, round: &RoundReport, copy: &mut SqliteStore) -> Result<()> {
-        let RowLoss { deleted, before } = round.loss(&self.before, copy.present_digests());
-        if !self.limit.exceeded_by(deleted, before) {
-            return Ok(());
+/// A fill empties the log, and no commit leads to it. So a backup has a gap unless it has stored the version before the
+/// fill, and takes its next snapshot of the fill itself. This waits a moment for either.
+pub(super) fn wait_for_backup(shared: &Shared) {
+    let version = shared.position().version;
+    let deadline = Instant::now() + BACKUP_WAIT;
+    while version > Version(0) && Instant::now() < deadline {
+        let view = lock(&shared.backup);
+        if !view.is_about_to_take(version) {
+            return;
         }
-        let message = format!(
-            "the mirror has stopped: its source lacks {deleted} of the copy's {before} rows, more than mirror.max_delete = {}",
-            self.limit
-        );
-        Err(Error::diverged(codes::RESTORED, message).hint(
-            "`syncline export` saves the copy's rows. If the file is right, `syncline resolve --keep source` deletes them at every copy",
-        ))
+        if let Some(thread) = &view.thread {
+            thread.unpark();
+        }
+        drop(view);
+        std::thread::sleep(BACKUP_POLL);
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::change::Timestamp;
 use crate::codes;
-use crate::engine::options::Role;
+use crate::engine::options::{MirrorOptions, Role};
 use crate::engine::state::freshness::Freshness;
 use crate::engine::state::task::closing;
 use crate::engine::state::write_rules::WriteRules;
@@ -61,6 +61,10 @@ pub(super) struct MirrorState {
     /// When the copy last equalled the source.
     pub freshness: Freshness,
     pub progress: Arc<Progress>,
+}
+
+pub(super) fn options_of(shared: &Shared) -> &MirrorOptions {
+    shared.options.replication.mirror.as_ref().expect("the database has a source")
 }
 
 impl MirrorState {

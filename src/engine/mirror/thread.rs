@@ -8,8 +8,9 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::round::{Round, RoundSummary};
-use super::state::{Command, MirrorState, Request};
+use super::guard::clear_suspect;
+use super::round::{Round, RoundSummary, wait_for_backup};
+use super::state::{Command, MirrorState, Request, options_of};
 use crate::background::{Background, StopSignal};
 use crate::backoff::Backoff;
 use crate::change::Version;
@@ -84,8 +85,7 @@ struct Mirror<'a> {
 impl<'a> Mirror<'a> {
     fn new(shared: &'a Shared, queue: WriteQueue, stop: StopSignal) -> Mirror<'a> {
         let state = MirrorState::of(shared);
-        let options =
-            shared.options.replication.mirror.as_ref().expect("the database has a source");
+        let options = options_of(shared);
         let watch = SourceWatch::new(&options.source, &options.exclude, state.progress.clone());
         Mirror {
             shared,
@@ -172,6 +172,12 @@ impl<'a> Mirror<'a> {
                     requests,
                 });
             }
+            if round.scan.is_some() {
+                clear_suspect(self.shared)?;
+            }
+            if round.was_fill {
+                wait_for_backup(self.shared);
+            }
         } else if !has_news {
             self.state.freshness.observe(now.elapsed(), self.shared.now());
             if is_leaving {
@@ -186,12 +192,11 @@ impl<'a> Mirror<'a> {
         let source = || SourceStamp::at(&self.options.source);
         let is_due = now >= failure.retry_at || !self.requests.is_empty();
         match failure.error.code() {
-            // New rows in an emptied file must not make the decision for the operator.
-            codes::RESTORED => {
-                self.is_asked(Command::KeepSource) || !source().is_same_file(&failure.source)
-            }
-            codes::SOURCE_DAMAGED => {
-                self.is_asked(Command::Recount) || (is_due && source() != failure.source)
+            // The same bytes would fail in the same way.
+            codes::RESTORED | codes::SOURCE_DAMAGED => {
+                let is_asked =
+                    self.is_asked(Command::KeepSource) || self.is_asked(Command::Recount);
+                is_asked || (is_due && source() != failure.source)
             }
             _ => is_due,
         }
@@ -201,7 +206,7 @@ impl<'a> Mirror<'a> {
         let tail = lock(&self.watch).open()?;
         lock(&self.state.view).is_open = true;
         let is_guarded = lock(&self.watch).is_in_doubt() && !self.is_asked(Command::KeepSource);
-        let round = Round { options, max_delete: is_guarded.then_some(self.options.max_delete) };
+        let round = Round { options, is_guarded };
 
         let watch = self.watch.clone();
         let (reply, answer) = channel();

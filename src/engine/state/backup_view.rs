@@ -4,7 +4,7 @@ use std::thread::Thread;
 use std::time::Instant;
 
 use crate::backup::origin::BackupReport;
-use crate::change::Timestamp;
+use crate::change::{Timestamp, Version};
 
 #[derive(Default)]
 pub(crate) struct BackupView {
@@ -12,6 +12,17 @@ pub(crate) struct BackupView {
     pub last: Option<LastReport>,
     /// The thread of a configured backup. Unparking it makes it store at once.
     pub thread: Option<Thread>,
+    /// The version of the last snapshot that was begun, for a backup or an export.
+    pub snapshot: Option<Version>,
+}
+
+impl BackupView {
+    /// Whether a backup works, and has neither stored `version` nor begun a snapshot of it.
+    pub fn is_about_to_take(&self, version: Version) -> bool {
+        let Some(LastReport { report, .. }) = &self.last else { return false };
+        let is_stored = report.stored.is_some_and(|tip| tip.version >= version);
+        report.problem.is_none() && !is_stored && self.snapshot != Some(version)
+    }
 }
 
 #[derive(Clone)]

@@ -4,10 +4,10 @@
 
 use crate::change::{Value, ValueRef, quoted};
 use crate::error::Result;
-use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::apply::appliers::TableStatements;
 use crate::store::sqlite::apply::lookup::{KeyLookup, values};
 use crate::store::sqlite::schema::keys::key_names;
+use crate::store::sqlite::{Db, SqliteStore};
 
 /// What has become of a row that was put.
 pub(crate) struct Put {
@@ -77,8 +77,7 @@ impl SqliteStore {
         self.check_hook()
     }
 
-    /// Returns whether the row was there.
-    pub(crate) fn delete_mirrored(&mut self, table: &str, key: &[ValueRef<'_>]) -> Result<bool> {
+    pub(crate) fn delete_mirrored(&mut self, table: &str, key: &[ValueRef<'_>]) -> Result<()> {
         let (lookup, writes) = self.mirrored(table)?;
         let row = writes.row_with_key(key);
         let is_there =
@@ -87,7 +86,7 @@ impl SqliteStore {
             writes.run_delete(&row)?;
             self.check_hook()?;
         }
-        Ok(is_there)
+        Ok(())
     }
 
     pub(crate) fn each_mirrored_key(
@@ -99,4 +98,43 @@ impl SqliteStore {
         let sql = format!("SELECT {key} FROM main.{}", quoted(table));
         self.db.query(&sql, &[], |row| each(&values(row)?))
     }
+
+    /// How many declared primary keys of `old_table` in `old` this copy's `table` lacks. 0 unless both declare the same.
+    pub(crate) fn count_missing_keys(&self, table: &str, old: Db, old_table: &str) -> Result<u64> {
+        let key = declared_key(self.db, table)?;
+        if key.is_empty() || key != declared_key(old, old_table)? {
+            return Ok(0);
+        }
+        let conditions: Vec<String> = key.iter().map(|column| format!("{column} IS ?")).collect();
+        let find = format!(
+            "SELECT 1 FROM main.{} WHERE {} LIMIT 1",
+            quoted(table),
+            conditions.join(" AND ")
+        );
+        let mut find = self.db.prepare(&find)?;
+        let mut missing = 0;
+        let old_keys = format!("SELECT {} FROM main.{}", key.join(", "), quoted(old_table));
+        old.query(&old_keys, &[], |row| {
+            find.bind_all(&values(row)?)?;
+            missing += u64::from(!find.step()?);
+            find.reset();
+            Ok(())
+        })?;
+        Ok(missing)
+    }
+}
+
+/// The key's columns as SQL. Each has the collation of the key's index, without which a lookup would scan the table.
+fn declared_key(db: Db, table: &str) -> Result<Vec<String>> {
+    let sql = "SELECT c.name, concat((\
+                   SELECT i.coll FROM pragma_index_list(?1, 'main') l, pragma_index_xinfo(l.name, 'main') i \
+                   WHERE l.origin = 'pk' AND i.key AND i.cid = c.cid)) \
+               FROM pragma_table_xinfo(?1, 'main') c WHERE c.pk ORDER BY c.pk";
+    db.query_all(sql, &[ValueRef::Text(table)], |row| {
+        let column = quoted(row.text(0)?);
+        Ok(match row.text(1)? {
+            "" => column,
+            collation => format!("{column} COLLATE {}", quoted(collation)),
+        })
+    })
 }

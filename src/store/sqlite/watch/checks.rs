@@ -61,10 +61,6 @@ impl SourceStamp {
         SourceStamp { file: FileStamp::at(path), wal }
     }
 
-    pub fn is_same_file(&self, other: &SourceStamp) -> bool {
-        self.file.map(|file| file.inode) == other.file.map(|file| file.inode)
-    }
-
     pub fn wal_bytes(&self) -> u64 {
         self.wal.map_or(0, |wal| wal.bytes)
     }

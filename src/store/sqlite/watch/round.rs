@@ -63,7 +63,6 @@ pub(super) struct Baseline {
     settings: Option<[i32; 2]>,
     /// Of the last round.
     renames: Renames,
-    deletes: HashMap<TreeId, u64>,
 }
 
 impl Baseline {
@@ -78,7 +77,6 @@ impl Baseline {
             is_plan_new: true,
             settings: None,
             renames: Renames::new(),
-            deletes: HashMap::new(),
         })
     }
 
@@ -131,7 +129,6 @@ impl Baseline {
         copy: &mut SqliteStore,
     ) -> Result<(), RoundError> {
         self.renames.clear();
-        self.deletes.clear();
         if self.is_plan_new {
             self.match_trees(snapshot.db)?;
             self.renames = copy.migrate_tables(&self.plan).map_err(RoundError::of_copy)?;
@@ -148,9 +145,7 @@ impl Baseline {
 
         self.map.drain(Aside::GoneKeys, |id, key| {
             let table = &self.trees[&id].definition.name;
-            let was_there = copy.delete_mirrored(table, key).map_err(RoundError::of_copy)?;
-            *self.deletes.entry(id).or_default() += u64::from(was_there);
-            Ok::<_, RoundError>(())
+            copy.delete_mirrored(table, key).map_err(RoundError::of_copy)
         })?;
         self.map.drain(Aside::DeferredRows, |id, row| {
             let table = &self.trees[&id].definition.name;
@@ -180,28 +175,30 @@ impl Baseline {
         Ok(())
     }
 
-    /// What the last round has deleted, between these two states of the copy.
-    ///
-    /// A migration that rebuilds a table, and a VACUUM that renumbers its rows, lose only as many rows as it shrinks by.
-    pub fn loss(&self, before: &DatabaseDigest, after: &DatabaseDigest) -> RowLoss {
-        let mut deletes_by_key = HashMap::new();
-        for (id, deleted) in &self.deletes {
-            let shape = &self.trees[id].decoder.shape;
-            if !shape.keyed_by_rowid() {
-                deletes_by_key.insert(shape.name.as_str(), *deleted);
-            }
-        }
+    /// What the last round has deleted: as many rows as each table has shrunk by. Given the `old` copy, also the rows
+    /// whose primary keys have gone. A rebuilt table, and rows that a VACUUM has renumbered, are no loss.
+    pub fn loss(
+        &self,
+        before: &DatabaseDigest,
+        old: Option<Db>,
+        copy: &mut SqliteStore,
+    ) -> Result<RowLoss> {
+        let after = copy.present_digests().clone();
         let mut loss = RowLoss::default();
-        for (name, table) in before.tables() {
+        for (name, was) in before.tables() {
             if is_system_table(name) || self.plan.excludes(name) {
                 continue;
             }
-            let name = self.renames.get(name).map_or(name, String::as_str);
-            let shrunk_by = table.rows.saturating_sub(after.get(name).map_or(0, |it| it.rows));
-            loss.deleted += shrunk_by.max(deletes_by_key.get(name).copied().unwrap_or(0));
-            loss.before += table.rows;
+            let new_name = self.renames.get(name).map_or(name, String::as_str);
+            let is = after.get(new_name);
+            let mut deleted = was.rows.saturating_sub(is.map_or(0, |it| it.rows));
+            if let Some(old) = old.filter(|_| is.is_some_and(|is| is.digest != was.digest)) {
+                deleted = deleted.max(copy.count_missing_keys(new_name, old, name)?);
+            }
+            loss.deleted += deleted;
+            loss.before += was.rows;
         }
-        loss
+        Ok(loss)
     }
 }
 

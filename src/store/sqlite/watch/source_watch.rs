@@ -19,8 +19,8 @@ use crate::change::{DatabaseDigest, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::sqlite_format::FileHeader;
-use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::mirror::plan::{Plan, Unfit};
+use crate::store::sqlite::{Db, SqliteStore};
 use crate::store::{Encoding, Source};
 
 /// Why a round reads every page.
@@ -61,8 +61,13 @@ pub(crate) struct RoundReport {
 }
 
 impl RoundReport {
-    pub fn loss(&self, before: &DatabaseDigest, after: &DatabaseDigest) -> RowLoss {
-        self.baseline.loss(before, after)
+    pub fn loss(
+        &self,
+        before: &DatabaseDigest,
+        old: Option<Db>,
+        copy: &mut SqliteStore,
+    ) -> Result<RowLoss> {
+        self.baseline.loss(before, old, copy)
     }
 }
 

@@ -67,7 +67,7 @@ impl Copies {
                 };
             }
         };
-        let loss = report.loss(&before, self.copy.present_digests());
+        let loss = report.loss(&before, Some(self.follower.db()), &mut self.copy).unwrap();
         self.copy.commit_unit(Timestamp(1), None).unwrap();
         let commits = self.copy.group_commits().to_vec();
         self.copy.commit().unwrap();
