@@ -271,6 +271,19 @@ def test_failing_back_onto_the_old_file_needs_a_decision(scene):
     scene.assert_mirrored(app, old, standby)
 
 
+def test_an_export_from_before_a_migration_needs_a_decision(scene):
+    app = scene.create_notes()
+    new_source = scene.folder / "new.db"
+    old = scene.mirror()
+    standby = scene.follower(old, "standby", mirror={"source": new_source})
+    scene.command("export", standby.url, "--to", new_source)
+    app.script("CREATE INDEX by_body ON notes (body)")
+    scene.catch_up(old, standby)
+    scene.command("promote", standby.admin_url)
+    scene.wait_for_state(standby, "restored", "too old")
+    scene.assert_copies(app.state(), old, standby)
+
+
 def test_a_follower_without_a_source_becomes_an_ordinary_leader(scene):
     app = scene.create_notes()
     mirror = scene.mirror()

@@ -39,9 +39,6 @@ impl Guard<'_> {
         if crate::planted("mirror-no-guard") {
             return Ok(());
         }
-        if copy.present_digests().total() == self.before.total() {
-            return Ok(());
-        }
         let limit = options_of(self.shared).max_delete;
         let RowLoss { deleted, before } = self.loss(round, copy)?;
         let why = if limit.exceeded_by(deleted, before) {
@@ -49,15 +46,24 @@ impl Guard<'_> {
             format!(
                 "lacks {deleted} of the copy's {before} rows, more than mirror.max_delete = {limit}"
             )
-        } else if is_suspect(self.shared)? {
+        } else if is_suspect(self.shared)? && self.differs(copy)? {
             "differs from the copy, and either has stopped it before or is too old to be an export of the copy".to_owned()
         } else {
             return Ok(());
         };
         Err(Error::diverged(codes::RESTORED, format!("the mirror has stopped: its source {why}")).hint(
-            "if the copy is right, put a `syncline export` in the file's place. If the file is right, \
+            "if the copy is right, move the file away and `syncline export` to its path. If the file is right, \
              `syncline resolve --keep source` makes every copy equal to it",
         ))
+    }
+
+    /// The digest leaves out indexes, views, triggers and settings.
+    fn differs(&self, copy: &mut SqliteStore) -> Result<bool> {
+        if copy.present_digests().total() != self.before.total() {
+            return Ok(true);
+        }
+        let served = self.shared.serving.snapshot()?;
+        Ok(!copy.has_schema_of(served.db)?)
     }
 
     /// Comparing keys reads whole tables. It is left out if the round has written too few rows to exceed the limit.

@@ -13,9 +13,9 @@ use super::plan::Plan;
 use crate::change::layout::{MIRROR_SCHEMA_TABLE, is_system_table};
 use crate::change::{Object, SchemaStep, ValueRef};
 use crate::error::{Kind, Result};
-use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::capture::CaptureMode;
-use crate::store::sqlite::schema::has_rows;
+use crate::store::sqlite::schema::{self, has_rows};
+use crate::store::sqlite::{Db, SqliteStore};
 
 /// The new name of each table that has one, by its old name.
 pub(crate) type Renames = HashMap<String, String>;
@@ -47,6 +47,14 @@ impl SqliteStore {
     pub(crate) fn missing_objects(&self, plan: &Plan) -> Vec<Object> {
         let present: HashSet<_> = self.objects().map(|it| (it.kind, &it.name)).collect();
         plan.objects().filter(|it| !present.contains(&(it.kind, &it.name))).cloned().collect()
+    }
+
+    /// Whether `other` has the same objects, `user_version` and `application_id`.
+    pub(crate) fn has_schema_of(&self, other: Db) -> Result<bool> {
+        let entries = schema::entries(other)?;
+        let others: HashSet<&Object> = entries.iter().map(|entry| &entry.object).collect();
+        let own: HashSet<&Object> = self.objects().collect();
+        Ok(own == others && schema::settings(self.db)? == schema::settings(other)?)
     }
 
     pub(crate) fn mirror_step(&mut self, step: &SchemaStep) -> Result<()> {
