@@ -7,18 +7,21 @@ import sys
 import time
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from statistics import median, quantiles
+from random import Random
+from statistics import mean, median, quantiles
 
 from bank import Bank, events_after, watch_lags
 from figures import cpu_seconds, publish
 from node import wait_until
-from replicators import Alone, FastLitestream, Litestream, Mirror
+from replicators import Alone, BusyCore, FastLitestream, Litestream, Mirror, SlowMirror
 from scene import Scene
 
 Lag = namedtuple("Lag", "p50 p99 cpu")
 Rate = namedtuple("Rate", "commits wal_bytes")
+
+TURNS_PER_RUN = 8
 
 
 class Comparison:
@@ -68,10 +71,19 @@ class Comparison:
             cpu = (cpu_seconds(running.process) - cpu_before) / (time.monotonic() - began)
         return Lag(1000 * median(lags), 1000 * quantiles(lags, n=100)[98], 100 * cpu)
 
-    def measure_rate(self, replicator, synchronous):
-        with self.beside(replicator) as (bank, _):
-            bank.query(f"PRAGMA synchronous = {synchronous}")
-            return Rate(*bank.run_unpaced(self.settings.seconds))
+    def measure_rates(self, replicators, synchronous):
+        """A disk's speed drifts by more than a mirror costs, so the applications take many short turns."""
+        turns = {replicator: [] for replicator in replicators}
+        random = Random(0)
+        with ExitStack() as stack:
+            pairs = [stack.enter_context(self.beside(replicator)) for replicator in replicators]
+            for bank, _ in pairs:
+                bank.query(f"PRAGMA synchronous = {synchronous}")
+            for _ in range(TURNS_PER_RUN * self.settings.runs):
+                for bank, running in random.sample(pairs, len(pairs)):
+                    with running.turn():
+                        turns[type(running)].append(Rate(*bank.run_unpaced(self.settings.seconds / 2)))
+        return [Rate(mean(rate.commits for rate in rates), rates[-1].wal_bytes) for rates in turns.values()]
 
     def publish_disturbance(self):
         alone, ours, theirs, fast = map(self.measure_disturbance, [Alone, Mirror, Litestream, FastLitestream])
@@ -106,13 +118,14 @@ class Comparison:
         )
 
     def publish_rate(self, synchronous):
-        alone, ours, theirs = self.medians(self.measure_rate, [Alone, Mirror, Litestream], synchronous)
+        alone, ours, slow, busy = self.measure_rates([Alone, Mirror, SlowMirror, BusyCore], synchronous)
         publish(
             f"the application at full speed, `synchronous = {synchronous}`, {self.sync}",
             f"{ours.commits:,.0f}/s",
             f"{alone.commits:,.0f}/s alone",
             ours.commits / alone.commits,
-            f"WAL {wal_size(ours)}, alone {wal_size(alone)}; Litestream: {theirs.commits:,.0f}/s, {wal_size(theirs)}",
+            f"WAL {wal_size(ours)}; {slow.commits / alone.commits:.2f} at {SlowMirror.interval} "
+            f"(WAL {wal_size(slow)}); {busy.commits / alone.commits:.2f} beside a busy loop",
         )
 
 
@@ -125,7 +138,7 @@ def main():
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("--delay-us", type=int, default=0, help="added to each fsync, except Litestream's")
     parser.add_argument("--runs", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=2, help="of one measurement of a rate")
+    parser.add_argument("--seconds", type=float, default=2, help="scales each measurement")
     settings = parser.parse_args()
     if settings.delay_us:
         shim = subprocess.check_output([Path(__file__).parents[2] / "tests/shim/build"], text=True).strip()

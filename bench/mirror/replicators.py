@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from contextlib import contextmanager, nullcontext
 
 from node import wait_until
 
@@ -10,15 +11,42 @@ class Alone:
     def __init__(self, scene):
         pass
 
+    def turn(self):
+        return nullcontext()
+
+
+class BusyCore(Alone):
+    """Shows what any second process costs on this machine. It touches no file."""
+
+    @contextmanager
+    def turn(self):
+        with subprocess.Popen(["sh", "-c", "while :; do :; done"]) as loop:
+            try:
+                yield
+            finally:
+                loop.kill()
+
 
 class Mirror:
+    interval = "10ms"
+
     def __init__(self, scene):
         self.scene = scene
-        self.node = scene.mirror(every="10ms")
+        self.node = scene.mirror(every=self.interval)
         self.process = self.node.process
 
     def start_copy(self):
         return self.scene.follower(self.node, copy_file=self.scene.folder / "copy.db").copy_path()
+
+    @contextmanager
+    def turn(self):
+        """Its last round must not slow down the application that comes next."""
+        yield
+        self.node.force_round()
+
+
+class SlowMirror(Mirror):
+    interval = "200ms"
 
 
 class Litestream:
