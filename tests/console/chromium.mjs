@@ -51,7 +51,7 @@ export class Chromium {
     const { browserContextId } = await this.send("Target.createBrowserContext");
     const { targetId } = await this.send("Target.createTarget", { url: "about:blank", browserContextId });
     const { sessionId } = await this.send("Target.attachToTarget", { targetId, flatten: true });
-    const page = new Page(this, sessionId);
+    const page = new Page(this, sessionId, browserContextId);
     await page.begin();
     return page;
   }
@@ -67,8 +67,8 @@ export class Chromium {
 }
 
 export class Page {
-  constructor(browser, session) {
-    Object.assign(this, { browser, session, requests: [], complaints: [], dialogs: [] });
+  constructor(browser, session, context) {
+    Object.assign(this, { browser, session, context, requests: [], complaints: [], dialogs: [] });
     browser.listeners.set(session, (method, params) => this.hear(method, params));
   }
 
@@ -78,6 +78,11 @@ export class Page {
 
   async begin() {
     for (const part of ["Page", "Runtime", "Log", "Network", "Audits"]) await this.send(`${part}.enable`);
+  }
+
+  /** An open page asks its node every second, and draws the answer. */
+  close() {
+    return this.browser.send("Target.disposeBrowserContext", { browserContextId: this.context });
   }
 
   /** Keeps what the page asked for, and whatever went wrong in it. */

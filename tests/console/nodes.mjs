@@ -9,13 +9,24 @@ import { join } from "node:path";
 
 const PATIENCE = 60_000;
 
-/** A port that was free a moment ago. */
-export function freePort() {
-  return new Promise((found) => {
-    const socket = createSocket().listen(0, "127.0.0.1", () => {
-      const { port } = socket.address();
-      socket.close(() => found(port));
-    });
+/** These lie above the ports of the other tests, and below those that the system gives to outgoing connections. */
+const FIRST_PORT = 30_000;
+const PORTS = 2_700;
+let portsTried = process.pid * 100;
+
+/** A free port that no earlier call has returned. It stays free while its node restarts. */
+export async function freePort() {
+  for (let tries = 0; tries < PORTS; tries++) {
+    const port = FIRST_PORT + (portsTried++ % PORTS);
+    if (await isFree(port)) return port;
+  }
+  throw new Error("no port is free");
+}
+
+function isFree(port) {
+  return new Promise((answer) => {
+    const socket = createSocket().on("error", () => answer(false));
+    socket.listen(port, "127.0.0.1", () => socket.close(() => answer(true)));
   });
 }
 

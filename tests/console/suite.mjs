@@ -49,6 +49,7 @@ async function test(name, { browser, url, size = WIDE, dark = false, silent = tr
     await page.shoot(join(folder, `FAILED-${failed}.png`)).catch(() => {});
     console.log(`FAIL ${name} ${took()}: ${error.message}`);
   }
+  await page.close();
 }
 
 /** A picture of the whole page. */
@@ -92,11 +93,12 @@ async function ofTheWriter(browser, { writer, reader }) {
   await test("a recount proves the rows, and the page says when", at, async (page) => {
     await page.click("#verify");
     await page.until(shows("#verified", "Every stored row was read"));
-    await page.until(`/^[\\d,]+$/.test(document.querySelector("#proved").innerText)`);
+    const counted = digits(await page.text("#verified"));
+    check(Number((await writer.status()).verified) >= counted, "the node knows of this recount");
+    // Until its next look at the status, the page may show a recount that the node made by itself.
+    await until("the page shows the node's version", async () => digits(await page.text("#proved")) === Number((await writer.status()).verified));
     await page.until(shows("#proved-more", "recounted"));
     await page.until(shows("#events", "rows agree at version"));
-    const { verified } = await writer.status();
-    check(digits(await page.text("#proved")) === Number(verified), "the version is the node's");
   });
 }
 
