@@ -70,6 +70,9 @@ def judge(program, case):
             remark = case.test(scene)
             for node in scene.nodes:
                 assert "panicked" not in node.log(), f"{node.folder.name} panicked"
+                # The next round compares every row, so the copies alone would hide a wrong walk of the pages.
+                if not case.name.startswith("files::"):
+                    assert "SOURCE_DAMAGED" not in node.log(), f"{node.folder.name} said SOURCE_DAMAGED of a sound file"
         except Skipped as reason:
             return "skip", str(reason)
         except Exception as error:
