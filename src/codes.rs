@@ -336,6 +336,9 @@ codes! {
     DATABASE_NAME_INVALID, retry: No,
         "the name is malformed, or is a path of the API",
         "choose another name";
+    DATABASE_NAME_NOT_FREE, retry: Yes,
+        "nodes that do not answer may still serve a dropped database of this name",
+        "start them, or stop them for good and remove them from the cluster";
     DATABASE_TWICE, retry: No,
         "two databases have the same name",
         "rename one";
@@ -369,7 +372,7 @@ codes! {
          snapshot";
     DROP_PENDING, retry: Unknown,
         "the drop is recorded, but nodes that do not answer may still serve the database",
-        "they stop when they reach the cluster; use the name again only if they are down";
+        "they stop when they reach the cluster; the name is free then, or once they are removed";
     DURATION_INVALID, retry: No,
         "the text is not a duration",
         "write a number and a unit: 500ms, 2s, 5m, 1h or 7d";

@@ -51,7 +51,11 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
         State::Cancelled => ("cancelled", "is not drained: another operator has undone the drain"),
     };
     if *json {
-        print_line(json!({"type": "drain", "node": name, "state": word}))?;
+        let mut result = json!({"type": "drain", "node": name, "state": word});
+        if let State::Drained { dropped } = state {
+            result["dropped"] = dropped.into();
+        }
+        print_line(result)?;
     } else {
         print_line(format_args!("{name} {sentence}"))?;
     }

@@ -169,11 +169,12 @@ impl Supervisor {
         let earlier =
             |(name, sent): (String, Instant)| Some((name, sent.checked_sub(presence.interval())?));
         self.reported = presence.answered().into_iter().filter_map(earlier).collect();
+        // Likewise, or a process that is paused in between would take old reports for new ones.
+        let now = Instant::now();
         let known = std::mem::replace(&mut self.nodes, presence.nodes());
         // Comparing thousands of reports is slow, so it comes last.
         let has_changed = !is_full || self.has_skipped || has_new_records || known != self.nodes;
         self.has_skipped = !is_full;
-        let now = Instant::now();
         for one in all.iter_mut().filter(is_due) {
             if has_changed || one.unconfirmed_since.is_some() || one.due_since.is_some() {
                 self.judge_leader(one, now);
@@ -297,7 +298,13 @@ impl Supervisor {
         let shared = one.hosted.database.shared();
         let term = last.promotion.term;
         let is_active = matches!(own.activity, Activity::Leader | Activity::Follower);
-        if is_active && own.term == term && last.lists(own.id) {
+        // A follower's call may have waited while the leader was paused or cut off. Only answers are known to be recent,
+        // so calls keep a copy serving, but do not let it begin.
+        let answering = last.followers().filter(|member| {
+            confirming.contains(&member.id) && situation.node(&member.name).is_some()
+        });
+        let is_recent = one.hosted.is_serving() || answering.count() >= last.needed;
+        if is_active && own.term == term && last.lists(own.id) && is_recent {
             one.hosted.note_in_step(now);
         }
         let loyal_at = |member: &Contact| {

@@ -74,6 +74,9 @@ pub struct Placement {
     /// It has one copy only because its node is in no cluster. A cluster gives it the template's number.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub grows_in_cluster: bool,
+    /// It is dropped, but a copy may still serve it. Until that has ended, no other database gets its name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_drop_pending: bool,
 }
 
 impl Placement {

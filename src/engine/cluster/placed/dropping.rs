@@ -5,7 +5,8 @@
 //! 1. Enough members close their copies that the leader can acknowledge nothing more: the leader itself, or N − w of N.
 //! 2. Any other member closes its copy, or its evidence of a confirmed leader runs out.
 //!
-//! Only then is the drop answered. Its name is free from the swap on.
+//! Only then is the drop answered, and its name free. If that takes too long, the record keeps `is_drop_pending`, and
+//! whoever wants the name waits again. A node that was removed counts as closed: the operator has vouched for it.
 
 use std::time::Instant;
 
@@ -23,7 +24,7 @@ use crate::engine::database::Database;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Existence, name_in};
+use crate::protocol::order::placement::{Existence, PlacedId, Placement, key_of, name_in};
 
 /// A copy serves for a lease after it has seen its leader confirmed, by reports that may be a lease old.
 const EVIDENCE_LEASES: u32 = 3;
@@ -50,11 +51,12 @@ impl Placed {
                 Existence::Filling => Existence::Purged,
                 dropped => dropped,
             };
+            placement.is_drop_pending = true;
             Ok(())
         };
         let record =
             self.change_record(&key, drop).await.map_err(|error| outcome_unknown(name, error))?;
-        self.wait_until_fenced(&key, &record).await?;
+        self.finish_drop(&key, &record).await.map_err(|nodes| drop_pending(name, &nodes))?;
         self.wait_until_stored(&key).await?;
 
         // A transaction may have been decided here between the first look and the fence. No other can be from now on.
@@ -66,7 +68,42 @@ impl Placed {
         self.entry_of(&key)
     }
 
-    async fn wait_until_fenced(&self, key: &str, record: &EpochRecord) -> Result<()> {
+    /// Fails while an earlier database of this name may still be served.
+    pub(super) async fn finish_drops_before(&self, next: &Placement) -> Result<()> {
+        let name = &next.name;
+        let mut pending = Vec::new();
+        let keys = key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX));
+        for (key, earlier) in self.manager.directory().placed.range(keys) {
+            if earlier.placement().is_drop_pending && earlier.placement().id != next.id {
+                pending.push((key.clone(), earlier.record.clone()));
+            }
+        }
+        for (key, record) in pending {
+            self.finish_drop(&key, &record).await.map_err(|nodes| name_not_free(name, &nodes))?;
+        }
+        Ok(())
+    }
+
+    /// Fails with the nodes that may still serve it.
+    async fn finish_drop(&self, key: &str, dropped: &EpochRecord) -> Result<(), Vec<String>> {
+        self.wait_until_fenced(key, dropped).await?;
+        let finish = |record: &mut EpochRecord| {
+            // It may have been brought back and dropped again meanwhile.
+            if let Some(placement) = &mut record.placement
+                && record.complete == dropped.complete
+            {
+                placement.is_drop_pending = false;
+            }
+            Ok(())
+        };
+        // A mark that stays costs the next database of this name only another look at the copies.
+        if let Err(error) = self.change_record(key, finish).await {
+            tracing::debug!(database = key, "the end of a drop is not recorded: {error}");
+        }
+        Ok(())
+    }
+
+    async fn wait_until_fenced(&self, key: &str, record: &EpochRecord) -> Result<(), Vec<String>> {
         let Some(last) = &record.complete else { return Ok(()) };
         let patience = self.effect_patience();
         let mut fenced_at = None;
@@ -82,22 +119,19 @@ impl Placed {
             if last.members.iter().all(has_closed) {
                 return Ok(());
             }
-            if last.is_covered_by(has_closed) {
+            let cluster = [self.manager.voters(), self.manager.learners()].concat();
+            let is_out = |member: &Contact| {
+                has_closed(member) || cluster.iter().all(|node| node.name != member.name)
+            };
+            if last.is_covered_by(is_out) {
                 let since = *fenced_at.get_or_insert_with(Instant::now);
                 if since.elapsed() >= self.lease() * EVIDENCE_LEASES {
                     return Ok(());
                 }
             }
             if !patience.pause().await {
-                let open = last.members.iter().filter(|member| !has_closed(member));
-                let names: Vec<&str> = open.map(|member| member.name.as_str()).collect();
-                let message = format!(
-                    "the drop is recorded, but {} may still serve {}",
-                    names.join(", "),
-                    name_in(key)
-                );
-                return Err(Error::new(Kind::Unknown, codes::DROP_PENDING, message)
-                    .hint("they stop as soon as they reach the cluster; use the name again only if they are down"));
+                let open = last.members.iter().filter(|member| !is_out(member));
+                return Err(open.map(|member| member.name.clone()).collect());
             }
         }
     }
@@ -197,6 +231,7 @@ impl Placed {
                 Existence::Purged => return Err(nothing_to_undrop(name)),
                 Existence::Dropped(_) => placement.existence = Existence::Live,
             }
+            placement.is_drop_pending = false;
             placement.serial += 1;
             if self
                 .record_with_name(revision, &record)
@@ -210,6 +245,18 @@ impl Placed {
             }
         }
     }
+}
+
+fn drop_pending(name: &str, nodes: &[String]) -> Error {
+    let message = format!("the drop is recorded, but {} may still serve {name}", nodes.join(", "));
+    Error::new(Kind::Unknown, codes::DROP_PENDING, message)
+        .hint("they stop as soon as they reach the cluster; the name is free then, or once they are removed")
+}
+
+fn name_not_free(name: &str, nodes: &[String]) -> Error {
+    let message = format!("{} may still serve the dropped database {name:?}", nodes.join(", "));
+    Error::retry(codes::DATABASE_NAME_NOT_FREE, message)
+        .hint("nothing has changed; start those nodes, or stop them for good and `syncline cluster remove` them")
 }
 
 fn nothing_to_undrop(name: &str) -> Error {

@@ -151,7 +151,10 @@ impl Placed {
         let mut placement = placed.placement().clone();
         placement.existence = Existence::Purged;
         placement.serial += 1;
-        let tombstone = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
+        // The last epoch says who may still serve it.
+        let complete = placed.record.complete.clone().filter(|_| placement.is_drop_pending);
+        let tombstone =
+            EpochRecord { placement: Some(placement), complete, ..EpochRecord::default() };
         Some(Swap::new(key, placed.revision, &tombstone))
     }
 }

@@ -236,7 +236,7 @@ impl Placed {
             Some(holder) if holder == key => return Ok(true),
             Some(_) => return Err(name_taken(&placement.name)),
             None if is_configured => return Err(name_taken(&placement.name)),
-            None => {}
+            None => self.finish_drops_before(placement).await?,
         }
         let with = Some(Box::new(Swap::new(&guard, guard_revision, &key)));
         match self
@@ -333,6 +333,7 @@ impl Placed {
             is_pinned: !request.to.is_empty(),
             adopted_at: None,
             grows_in_cluster: self.is_alone && request.copies.is_none() && request.to.is_empty(),
+            is_drop_pending: false,
         };
         let key = placement.key();
         let record = EpochRecord { placement: Some(placement), ..EpochRecord::default() };
