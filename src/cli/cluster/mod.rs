@@ -22,6 +22,8 @@ use crate::engine::Cluster;
 use crate::engine::ClusterStatus;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// For its status, a node waits at most a lease for the others.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
@@ -104,6 +106,7 @@ async fn cluster_at(
 ) -> Result<Option<ClusterStatus>, Failure> {
     match fetch(client, target).await {
         Ok(cluster) => Ok(Some(cluster)),
+        Err(silence @ client::Failure::Unreachable { .. }) => Err(silence.into()),
         // An older node lacks the route, and a token for one database may not use it.
         Err(refused) if client.status().await?.cluster => Err(refused.into()),
         Err(_) => Ok(None),
@@ -123,7 +126,7 @@ fn database_in(
 }
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
-    let client = target.node.client(TIMEOUT)?;
+    let client = target.node.client(STATUS_TIMEOUT)?;
     let Some(mut cluster) = cluster_at(&client, target).await? else {
         return by_hand::show(target, as_json).await;
     };

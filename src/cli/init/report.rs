@@ -43,7 +43,9 @@ impl Report {
             text += &format!(
                 "A node that runs from a copy of its folder needs its new {NODE_CERTIFICATE}. No node needs a restart.\n"
             );
-        } else if !arguments.add {
+        } else if arguments.add {
+            text += "First copy what you have added to the other nodes' configurations, such as [backup] and [template].\n";
+        } else {
             let folder = arguments.out.display();
             text += &format!("Keep {folder} private: its {CA_KEY} signs certificates.\n");
         }

@@ -222,6 +222,7 @@ impl Hosted {
         CopyReport {
             is_wanted,
             is_opening,
+            has_backup: !self.is_placed() && shared.options.backup.is_some(),
             closed_at: None,
             id: state.file.id,
             term: term_of(position.epoch),

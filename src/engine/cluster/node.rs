@@ -115,6 +115,7 @@ impl Cluster {
             zone: placed.zone.clone(),
             advertise: placed.template.advertise.clone(),
             takes_copies: placed.takes_copies,
+            has_backup: placed.template.backup.is_some(),
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
         });

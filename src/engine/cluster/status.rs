@@ -165,7 +165,16 @@ impl Cluster {
         let mut details: DetailsByNode =
             join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
         details.insert(manager.contact.name.clone(), self.details());
-        self.status_from(&nodes, &details, database)
+        let mut status = self.status_from(&nodes, &details, database);
+        // The heartbeats would show such a node as well for up to a lease.
+        for node in nodes.iter().filter(|node| node.answers && node.belongs()) {
+            let name = &node.contact.name;
+            if !details.contains_key(name) {
+                let hint = "it may have just failed or stalled, so its copies are shown as they were; ask again";
+                status.note(None, &format!("{name} did not answer just now"), hint);
+            }
+        }
+        status
     }
 
     /// The same from the beats alone, without versions.
@@ -401,6 +410,20 @@ fn lacks_copies(situation: ElectionInput<'_>) -> bool {
     situation.nodes.iter().filter(is_placed).count() < placement.copies
 }
 
+/// The nodes whose copies lack a backup although another node has one. Only the leader backs up.
+fn nodes_without_backup(situation: ElectionInput<'_>) -> Vec<&str> {
+    let has_backup = |node: &Neighbour| match situation.record.placement {
+        Some(_) => node.traits.as_ref().is_some_and(|it| it.has_backup),
+        None => situation.copy_at(node).is_some_and(|it| it.has_backup),
+    };
+    let nodes = || situation.nodes.iter().filter(|node| node.belongs());
+    if !nodes().any(has_backup) {
+        return Vec::new();
+    }
+    let lacking = nodes().filter(|node| situation.copy_at(node).is_some() && !has_backup(node));
+    lacking.map(|node| node.contact.name.as_str()).collect()
+}
+
 /// The leader that an idle database would get, if the manager can grant an epoch and enough members have their copies.
 fn next_leader(situation: ElectionInput<'_>) -> Option<String> {
     let voters = || situation.nodes.iter().filter(|node| node.is_voter);
@@ -583,6 +606,12 @@ fn database_problems(
             ),
             _ => {}
         }
+    }
+    for node in nodes_without_backup(situation) {
+        note(
+            &format!("no backup is made while {node} leads"),
+            "copy the other nodes' backup settings into its configuration, and restart it",
+        );
     }
     problems
 }

@@ -145,3 +145,30 @@ fn an_unknown_file_under_the_name_of_the_next_copy_is_kept() {
     voters.wait_rows(follower, &[]);
     assert!(voters.copy_files(follower).iter().any(|(_, bytes)| bytes == b"an operator's"));
 }
+
+#[test]
+fn a_node_without_the_backup_of_the_others_is_a_problem() {
+    let backups = tempfile::tempdir().unwrap();
+    let backed_up = format!("{QUORUM}\n[backup]\nto = {:?}\n", backups.path());
+    let mut voters = Voters::configured(&[&backed_up, &backed_up, QUORUM]);
+    voters.all().for_each(|i| voters.start(i));
+    voters.create(0, "shop", &[2]);
+    voters.wait(0, "both databases are named", |status| {
+        status.problems.iter().any(|problem| {
+            problem.what == "no backup is made while n2 leads"
+                && problem.databases == ["main", "shop"]
+        })
+    });
+
+    voters.kill(2);
+    edit(&voters, 2, QUORUM, &backed_up);
+    voters.start(2);
+    voters.healthy();
+}
+
+#[test]
+fn all_is_not_well_right_after_a_node_has_stopped() {
+    let voters = Voters::configured(&[QUORUM; 3]).started();
+    voters.group.nodes[1].signal(libc::SIGSTOP);
+    voters.assert_refused(0, "cluster status URL", "n1 ");
+}

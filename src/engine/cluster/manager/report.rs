@@ -31,6 +31,9 @@ pub struct CopyReport {
     /// A placed copy has just opened, and gets a moment to find its leader before that counts as a problem.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_opening: bool,
+    /// Its node would back a database of the configuration up. For placed ones, see [`NodeTraits`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_backup: bool,
     /// Where a closed copy stands, if this process has had it open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub closed_at: Option<Version>,
@@ -86,6 +89,8 @@ pub struct NodeTraits {
     /// Where it serves clients.
     pub advertise: String,
     pub takes_copies: bool,
+    /// It backs up the placed databases that it leads.
+    pub has_backup: bool,
     pub is_disk_low: bool,
     pub is_disk_stalled: bool,
 }
