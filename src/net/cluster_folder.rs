@@ -104,10 +104,16 @@ impl NodeList {
         hosts.any(|host| host.eq_ignore_ascii_case(&target.host))
     }
 
-    /// The admin address of the node whose client address is `url`.
+    /// The admin address of the node whose client address is `url`. `localhost` stands for any loopback address.
     pub fn admin_of(&self, url: &str) -> Option<&str> {
-        let origin = Target::read(url).ok()?.origin();
-        let node = self.nodes.values().find(|node| node.client.eq_ignore_ascii_case(&origin))?;
+        let asked = Target::read(url).ok()?;
+        let is_asked = |client: Target| {
+            let is_same_host = client.host.eq_ignore_ascii_case(&asked.host)
+                || (client.is_loopback() && asked.host.eq_ignore_ascii_case("localhost"));
+            is_same_host && client.port == asked.port && client.is_secure == asked.is_secure
+        };
+        let node =
+            self.nodes.values().find(|node| Target::read(&node.client).is_ok_and(is_asked))?;
         Some(&node.admin)
     }
 }
@@ -180,6 +186,16 @@ mod tests {
         ] {
             assert!(!list.covers(url), "{url}");
         }
+    }
+
+    #[test]
+    fn localhost_finds_only_a_node_on_loopback() {
+        let remote: NodeList = toml::from_str(LIST).unwrap();
+        let local: NodeList = toml::from_str(&LIST.replace("db1.example", "127.0.0.1")).unwrap();
+        assert_eq!(remote.admin_of("https://DB1.example:8080"), Some("https://db1.example:8079"));
+        assert_eq!(remote.admin_of("https://localhost:8080"), None);
+        assert_eq!(local.admin_of("https://localhost:8080"), Some("https://127.0.0.1:8079"));
+        assert_eq!(local.admin_of("https://localhost:8180"), None);
     }
 
     #[test]
