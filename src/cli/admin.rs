@@ -154,13 +154,19 @@ async fn promote_follower(
         promoted => (promoted?, None),
     };
     print_line(format_args!("{node} is the leader of {database} at {position}"))?;
-    if let Some(doubt) = doubt {
-        print_line(printable(&doubt.to_string()))?;
+    match &doubt {
+        Some(doubt) => print_line(printable(&doubt.to_string()))?,
+        None => print_line("it has every write that a listed follower confirmed")?,
+    }
+    let status = client.status().await.ok();
+    if status.is_some_and(|it| it.database(database).is_some_and(|db| db.mirror.is_some())) {
+        note(
+            "  hint: check `syncline status`: the mirror stops if its file needs a decision. `syncline diff` with the old mirror's file shows what was lost",
+        );
+    } else if doubt.is_some() {
         note(
             "  hint: a node that comes back holds the writes that only it has; see `syncline held list` there",
         );
-    } else {
-        print_line("it has every write that a listed follower confirmed")?;
     }
     Ok(())
 }

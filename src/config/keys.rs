@@ -211,7 +211,7 @@ declare_keys! {
         [MIRROR_EXCLUDE] key("databases.*.mirror.exclude", List, Some(""), "The tables to leave out."),
         [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The least time between two rounds. The application's transactions between them become one commit."),
         [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request."),
-        [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If the first round after opening the file would delete more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
+        [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If the first change after opening the file would delete more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
         [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
         [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),

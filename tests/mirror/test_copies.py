@@ -116,6 +116,29 @@ def test_a_mirror_with_a_new_data_directory_does_not_empty_its_follower(scene):
     scene.assert_mirrored(app, mirror, follower)
 
 
+def test_a_wiped_mirror_that_has_taken_its_followers_copy_goes_on_with_its_file(scene):
+    app = scene.create_notes()
+    mirror = scene.mirror()
+    follower = scene.follower(mirror)
+    before = app.state()
+    mirror.stop()
+    shutil.rmtree(mirror.folder / "data")
+    app.insert("notes", notes(3))
+    app.close()
+    # Without its file, the load cannot end before the follower calls.
+    away = scene.source.rename(scene.folder / "away.db")
+    mirror.start()
+    scene.wait_for_follower(follower, mirror)
+    assert "nothing mirrors" in scene.command("status", mirror.admin_url, exits=1)
+    away.rename(scene.source)
+
+    scene.command("promote", mirror.admin_url, "--accept-loss")
+    scene.wait_for_state(mirror, "restored", "not exported")
+    scene.assert_copies(before, mirror, follower)
+    scene.command("resolve", mirror.admin_url, "--keep", "source")
+    scene.assert_mirrored(scene.connect(), mirror, follower)
+
+
 def test_a_round_beyond_the_commit_limit_is_a_fill(scene):
     app = scene.create_notes()
     mirror = scene.unstarted_mirror(scene.with_backup())
@@ -260,7 +283,7 @@ def test_failing_back_onto_the_old_file_needs_a_decision(scene):
     scene.assert_mirrored(app, standby, old)
 
     scene.command("promote", old.admin_url)
-    scene.wait_for_state(old, "restored", "too old")
+    scene.wait_for_state(old, "restored", "not exported")
     scene.assert_copies(app.state(), old, standby)
     scene.wait_for_close(old)
     scene.source.rename(scene.folder / "stale.db")
@@ -280,7 +303,7 @@ def test_an_export_from_before_a_migration_needs_a_decision(scene):
     app.script("CREATE INDEX by_body ON notes (body)")
     scene.catch_up(old, standby)
     scene.command("promote", standby.admin_url)
-    scene.wait_for_state(standby, "restored", "too old")
+    scene.wait_for_state(standby, "restored", "not exported")
     scene.assert_copies(app.state(), old, standby)
 
 

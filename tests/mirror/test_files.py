@@ -170,6 +170,7 @@ def test_new_rows_and_a_restart_are_no_decision(scene):
     scene.connect().insert("notes", notes(600))
     mirrored.mirror.stop()
     mirrored.mirror.start()
+    mirrored.assert_stops("restored", "lacked more rows")
     mirrored.assert_needs_decision()
     # The decision holds.
     mirrored.mirror.stop()
@@ -208,6 +209,18 @@ def test_other_keys_under_the_same_rowids_are_a_loss(scene):
 
 def test_other_keys_in_a_fill_are_a_loss(scene):
     replace_keys_while_down(scene, "INTEGER", 20_000)
+
+
+def test_the_first_change_of_a_closed_file_is_limited_although_it_commits_late(scene):
+    mirrored = Mirrored(scene)
+    mirrored.close_file()
+    app = scene.connect()
+    # Like `.restore`, it writes frames long before it commits.
+    app.script("PRAGMA cache_size = 10; BEGIN; DELETE FROM notes; INSERT INTO notes VALUES (1, zeroblob(1000000))")
+    scene.wait_until("the mirror has reopened the file", lambda: mirrored.mirror.status()["mirror"]["is_open"])
+    mirrored.mirror.force_round()
+    app.script("COMMIT")
+    mirrored.assert_needs_decision()
 
 
 def test_deletes_that_the_mirror_watches_need_no_decision(scene):

@@ -204,6 +204,9 @@ fn step_down_deposed(database: &Database, why: Deposed, witness: Option<&NodeVie
         Deposed::Superseded => {
             "another node was promoted; this node follows it, and holds the writes that only it had"
         }
+        Deposed::LostCommits if shared.write_rules.has_source() => {
+            "this node was the mirror, but its data was restored, copied or wiped, so nothing mirrors the application's file. Run `syncline promote` here, and `syncline resolve --keep source` if the file has changed meanwhile"
+        }
         Deposed::LostCommits => {
             "this node was the leader, but its data was restored, copied or wiped, so it does not lead. `syncline promote` here or at a follower goes on with the newest commits that any follower has"
         }

@@ -2,12 +2,12 @@
 //!
 //! | the file | a round may |
 //! | --- | --- |
-//! | has stayed open since the last round | do anything |
-//! | was opened anew, and may be another one | delete up to `max_delete` |
+//! | has stayed open since the last change | do anything |
+//! | was opened anew since then, and may be another one | delete up to `max_delete` |
 //! | is *suspect* | find no difference |
 //!
 //! A file is suspect once it has stopped the mirror, so that neither new rows nor a restart decide for the operator. At a
-//! promotion, so is a file that is too old to be an export of the copy. `NAME.suspect` names the file.
+//! promotion, so is a file that is too old to be an export of the copy. `NAME.suspect` names the cause and the file.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -24,7 +24,34 @@ use crate::store::sqlite::watch::{RoundReport, RowLoss};
 
 const SUSPECT: &str = "suspect";
 
-/// Checks one round of a file that was opened anew.
+/// Why a file is suspect.
+#[derive(Clone, Copy)]
+enum Suspicion {
+    LackedRows,
+    TooOld,
+}
+
+impl Suspicion {
+    const ALL: [Suspicion; 2] = [Self::LackedRows, Self::TooOld];
+
+    /// The content of `NAME.suspect` for this source.
+    fn record(self, source: &Path) -> Vec<u8> {
+        let cause = match self {
+            Self::LackedRows => "lacked-rows",
+            Self::TooOld => "too-old",
+        };
+        format!("{cause} {}", identity_of(source).unwrap_or_default()).into_bytes()
+    }
+
+    fn describe(self) -> &'static str {
+        match self {
+            Self::LackedRows => "lacked more rows than mirror.max_delete at an earlier round",
+            Self::TooOld => "was not exported from it: it existed before the copy's last commit",
+        }
+    }
+}
+
+/// Checks one round of a file that was opened anew since its last change.
 pub(super) struct Guard<'a> {
     pub shared: &'a Shared,
     /// The served copy's.
@@ -42,12 +69,14 @@ impl Guard<'_> {
         let limit = options_of(self.shared).max_delete;
         let RowLoss { deleted, before } = self.loss(round, copy)?;
         let why = if limit.exceeded_by(deleted, before) {
-            mark_suspect(self.shared)?;
+            mark_suspect(self.shared, Suspicion::LackedRows)?;
             format!(
                 "lacks {deleted} of the copy's {before} rows, more than mirror.max_delete = {limit}"
             )
-        } else if is_suspect(self.shared)? && self.differs(copy)? {
-            "differs from the copy, and either has stopped it before or is too old to be an export of the copy".to_owned()
+        } else if let Some(suspicion) = suspicion(self.shared)?
+            && self.differs(copy)?
+        {
+            format!("differs from the copy, and {}", suspicion.describe())
         } else {
             return Ok(());
         };
@@ -86,39 +115,41 @@ pub(super) fn suspect_if_older(shared: &Shared, last_commit: Timestamp) -> Resul
     let metadata = options_of(shared).source.metadata();
     let created = metadata.and_then(|it| it.created().or_else(|_| it.modified()));
     if created.is_ok_and(|at| at < UNIX_EPOCH + Duration::from_micros(last_commit.0)) {
-        mark_suspect(shared)?;
+        mark_suspect(shared, Suspicion::TooOld)?;
     }
     Ok(())
 }
 
 /// A round has accepted the source.
 pub(super) fn clear_suspect(shared: &Shared) -> Result<()> {
-    if suspect(shared)?.is_none() {
+    if stored_record(shared)?.is_none() {
         return Ok(());
     }
     let removed = shared.options.disk.remove(&shared.options.data_file(SUSPECT));
     removed.map_err(io_failed("the mirror cannot record that it goes on"))
 }
 
-fn mark_suspect(shared: &Shared) -> Result<()> {
-    let identity = identity_of(&options_of(shared).source).unwrap_or_default();
-    let written = shared.options.disk.write_atomic(&shared.options.data_file(SUSPECT), &identity);
+fn mark_suspect(shared: &Shared, suspicion: Suspicion) -> Result<()> {
+    let record = suspicion.record(&options_of(shared).source);
+    let written = shared.options.disk.write_atomic(&shared.options.data_file(SUSPECT), &record);
     written.map_err(io_failed("the mirror cannot record that its source needs a decision"))
 }
 
-fn is_suspect(shared: &Shared) -> Result<bool> {
-    let suspect = suspect(shared)?;
-    Ok(suspect.is_some() && suspect == identity_of(&options_of(shared).source))
+/// None unless the record names the file that is at the source's path now.
+fn suspicion(shared: &Shared) -> Result<Option<Suspicion>> {
+    let Some(stored) = stored_record(shared)? else { return Ok(None) };
+    let source = &options_of(shared).source;
+    Ok(Suspicion::ALL.into_iter().find(|suspicion| suspicion.record(source) == stored))
 }
 
-fn suspect(shared: &Shared) -> Result<Option<Vec<u8>>> {
+fn stored_record(shared: &Shared) -> Result<Option<Vec<u8>>> {
     let read = shared.options.disk.read(&shared.options.data_file(SUSPECT));
     read.map_err(io_failed("the mirror cannot tell whether its source needs a decision"))
 }
 
 /// With the time of creation, because inodes are reused. Without the device, whose number can change at a boot.
-fn identity_of(source: &Path) -> Option<Vec<u8>> {
+fn identity_of(source: &Path) -> Option<String> {
     let metadata = source.metadata().ok()?;
     let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    Some(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()).into_bytes())
+    Some(format!("{} {}", metadata.ino(), created.unwrap_or_default().as_nanos()))
 }

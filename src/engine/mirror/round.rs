@@ -18,7 +18,7 @@ const BACKUP_POLL: Duration = Duration::from_millis(5);
 
 pub(super) struct Round {
     pub options: RoundOptions,
-    /// The file may be another one than in the last round.
+    /// The file, or all of its content, may be another one than in the last round.
     pub is_guarded: bool,
 }
 

@@ -79,6 +79,9 @@ struct Mirror<'a> {
     recount_due: Instant,
     recount: Option<RunningRecount>,
     failure: Option<Failure>,
+    /// No round has found a change since the file was opened. A program that opens it to replace its content, as
+    /// `.restore` does, commits only after the first round.
+    awaits_first_change: bool,
     backoff: Backoff,
 }
 
@@ -99,6 +102,7 @@ impl<'a> Mirror<'a> {
             recount_due: Instant::now(),
             recount: None,
             failure: None,
+            awaits_first_change: true,
             backoff: Backoff::new(2 * LONGEST_TICK, LONGEST_PAUSE),
         }
     }
@@ -161,7 +165,9 @@ impl<'a> Mirror<'a> {
         let is_leaving = lock(&self.watch).has_lingered(self.options.linger);
 
         if options.fills || options.recounts || (has_news && (is_round_due || is_leaving)) {
+            let version = self.shared.position().version;
             let round = self.run_round(options)?;
+            self.awaits_first_change &= round.version == version;
             self.record_round(&round);
             if options.recounts {
                 let requests =
@@ -203,9 +209,11 @@ impl<'a> Mirror<'a> {
     }
 
     fn run_round(&mut self, options: RoundOptions) -> Result<RoundSummary> {
+        self.awaits_first_change |= !lock(&self.watch).is_open();
         let tail = lock(&self.watch).open()?;
         lock(&self.state.view).is_open = true;
-        let is_guarded = lock(&self.watch).is_in_doubt() && !self.is_asked(Command::KeepSource);
+        let is_in_doubt = self.awaits_first_change || lock(&self.watch).is_in_doubt();
+        let is_guarded = is_in_doubt && !self.is_asked(Command::KeepSource);
         let round = Round { options, is_guarded };
 
         let watch = self.watch.clone();

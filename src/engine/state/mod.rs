@@ -301,11 +301,12 @@ impl Shared {
     /// Fails with `NOT_READY` at a mirror that has yet to load its source. Its empty copy is no state of the application.
     pub fn ensure_source_is_loaded(&self) -> Result<(), Error> {
         if self.write_rules.has_source() && self.position().version == Version(0) {
-            return Err(Error::unavailable(
-                codes::NOT_READY,
-                "the mirror has not loaded its source yet",
-            )
-            .hint("try again in a moment; `syncline status` shows how far it is"));
+            let message = match self.role() {
+                Role::Writer => "the mirror has not loaded its source yet",
+                _ => "this follower has no copy of the mirror yet",
+            };
+            return Err(Error::unavailable(codes::NOT_READY, message)
+                .hint("try again; `syncline status` shows how far it is, or what it waits for"));
         }
         Ok(())
     }
