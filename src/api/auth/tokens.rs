@@ -149,7 +149,7 @@ impl Tokens {
     pub(crate) fn holder(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
         let table = self.0.get();
         match table.find(token) {
-            None => Err("this node does not know the token"),
+            None => Err("this token is not among those that come in here"),
             Some((entry, _)) if entry.has_expired(now) => Err("this token has expired"),
             Some((_, principal)) => Ok(principal.clone()),
         }
