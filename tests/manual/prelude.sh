@@ -1,0 +1,41 @@
+# shellcheck shell=bash
+# Loaded into the shell of every page.
+
+# As in a terminal, each job has its own process group and accepts SIGINT.
+set -m
+
+# A reader types slowly enough for a killed node to release its ports and files. The runner has to wait.
+kill() {
+    local target pid pids=()
+    for target; do
+        case $target in
+            *STOP | *CONT | *HUP | *USR[12] | -0) builtin kill "$@"; return ;;
+            %*) pids+=("$(jobs -p "$target")") ;;
+            [0-9]*) pids+=("$target") ;;
+        esac
+    done
+    builtin kill "$@" || return
+    for pid in "${pids[@]}"; do
+        wait "$pid"
+        while builtin kill -0 "$pid"; do sleep 0.05; done
+    done 2>/dev/null
+    return 0
+}
+
+# Usage: start_postgres FOLDER [DATABASE...]
+start_postgres() {
+    local folder=$1 database as_owner=()
+    shift
+    mkdir "$folder"
+    if [ "$UID" = 0 ]; then # PostgreSQL refuses to run as root.
+        chown 65534 "$folder"
+        as_owner=(setpriv --reuid 65534 --regid 65534 --clear-groups)
+    fi
+    "${as_owner[@]}" initdb --no-sync --auth trust --username postgres "$folder" || return
+    "${as_owner[@]}" pg_ctl start --wait -D "$folder" -l "$folder/log" \
+        -o "-h 127.0.0.1 -k '' -c fsync=off -c wal_level=logical -c dynamic_shared_memory_type=mmap" || return
+    export PGHOST=127.0.0.1 PGUSER=postgres
+    for database; do
+        createdb "$database" || return
+    done
+}
