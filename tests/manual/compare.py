@@ -28,6 +28,7 @@ VALUE = "|".join(rf"(?<![^\W_])(?P<{kind}>{pattern})(?![^\W_])" for kind, patter
 
 
 def lines(text: str) -> list[str]:
+    text = text.replace(" up, manager", " up")  # Any node of a cluster may win that election.
     return [" ".join(line.split()) for line in text.splitlines() if line.strip()]
 
 

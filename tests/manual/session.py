@@ -11,7 +11,7 @@ from shell import COMMAND_SECONDS, SHOWN_HOME, Failure, Result, Shell, listening
 
 RETRY_SECONDS = 30
 SHOW_RETRY_SECONDS = 3
-SERVER = re.compile(r"\bsyncline (?:serve|gateway)\b")
+SERVER = re.compile(r"\bsyncline (serve|gateway)\b")
 
 
 class Skip(Exception):
@@ -73,10 +73,18 @@ class Session:
 
     def run(self, command: str) -> Result:
         result = self.shell.run(command)
-        if SERVER.search(command):
+        if server := SERVER.search(command):
             for job in result.new_jobs:
                 self.wait_for_server(job, f"$ {command}", result)
+                if server[1] == "serve":
+                    self.wait_for_databases(job)
         return result
+
+    def wait_for_databases(self, job: int) -> None:
+        """Does not fail, because a node may be waiting for a server that the page starts later."""
+        for _ in attempts(RETRY_SECONDS):
+            if job in self.shell.supervisor.ready_jobs or not open_files(job):
+                return
 
     def wait_for_server(self, job: int, prompt: str, result: Result) -> None:
         for _ in attempts(COMMAND_SECONDS):

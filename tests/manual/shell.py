@@ -5,7 +5,10 @@ import os
 import re
 import select
 import shlex
+import socket
+import struct
 import subprocess
+import threading
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +30,25 @@ class Result:
     new_jobs: set[int]
 
 
+class Supervisor:
+    """Receives what nodes would tell systemd, and so knows which jobs have opened their databases."""
+
+    def __init__(self, path: Path) -> None:
+        self.ready_jobs: set[int] = set()
+        self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+        self.socket.bind(str(path))
+        threading.Thread(target=self.receive, daemon=True).start()
+
+    def receive(self) -> None:
+        while True:
+            message, [(_, _, credentials)], _, _ = self.socket.recvmsg(4096, 64)
+            if b"READY=1" in message:
+                (sender,) = struct.unpack_from("i", credentials)
+                with contextlib.suppress(ProcessLookupError):
+                    self.ready_jobs.add(os.getpgid(sender))
+
+
 class Shell:
     def __init__(self, program: Path, scratch: Path) -> None:
         self.scratch = scratch
@@ -34,6 +56,7 @@ class Shell:
         self.commands_run = 0
         self.last_code = 0
         self.jobs: set[int] = set()
+        self.supervisor = Supervisor(scratch / "notify")
         for name in ("home", "bin", "tmp"):
             (scratch / name).mkdir()
         (scratch / "bin/syncline").symlink_to(program)
@@ -43,6 +66,7 @@ class Shell:
             "HOME": str(self.home),
             "TMPDIR": str(scratch / "tmp"),
             "REPOSITORY": str(REPOSITORY),
+            "NOTIFY_SOCKET": str(scratch / "notify"),
             "LANG": "C.UTF-8",
             "TZ": "UTC",
         }
