@@ -10,17 +10,25 @@ use super::files::Running;
 use super::program::PROGRAM;
 use super::{repository, retry};
 
-/// The lines of the shell blocks below a heading of `docs/init.md`.
+/// The commands below a heading of `docs/init.md`.
 pub fn commands_of(heading: &str) -> Vec<String> {
     let page = fs::read_to_string(repository("docs/init.md")).unwrap();
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     commands_in(section.split("\n## ").next().unwrap())
 }
 
-/// The lines of the shell blocks in `text`.
+/// The lines of the `sh` blocks in `text`, and the commands of its `console` blocks.
 pub fn commands_in(text: &str) -> Vec<String> {
-    let blocks = text.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
-    blocks.flat_map(str::lines).map(String::from).collect()
+    let mut commands = Vec::new();
+    for block in text.split("```").skip(1).step_by(2) {
+        let mut lines = block.lines();
+        match lines.next() {
+            Some("sh") => commands.extend(lines),
+            Some("console") => commands.extend(lines.filter_map(|line| line.strip_prefix("$ "))),
+            _ => {}
+        }
+    }
+    commands.into_iter().map(String::from).collect()
 }
 
 pub struct Operator {
@@ -87,6 +95,9 @@ impl Operator {
 
     /// Runs a line that contains `syncline serve`, until the test ends.
     pub fn serve(&mut self, line: &str) {
+        // The node must stay this test's child, and write to the log that a failure prints.
+        let line = line.trim_end_matches(" &");
+        let line = line.split_once(" 2> ").map_or(line, |(command, _)| command);
         let log = File::options().create(true).append(true).open(self.path("log")).unwrap();
         let mut shell = self.shell(&line.replace("syncline serve", "exec syncline serve"));
         self.nodes.push(Running(shell.stderr(log).spawn().unwrap()));
