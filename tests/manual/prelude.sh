@@ -33,7 +33,7 @@ start_postgres() {
     fi
     "${as_owner[@]}" initdb --no-sync --auth trust --username postgres "$folder" || return
     "${as_owner[@]}" pg_ctl start --wait -D "$folder" -l "$folder/log" \
-        -o "-h 127.0.0.1 -k '' -c fsync=off -c wal_level=logical -c dynamic_shared_memory_type=mmap" || return
+        -o "-h 127.0.0.1 -k '' -c wal_level=logical -c dynamic_shared_memory_type=mmap" || return
     export PGHOST=127.0.0.1 PGUSER=postgres
     for database; do
         createdb "$database" || return

@@ -16,7 +16,9 @@ HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
 COMMAND_SECONDS = 120
 SHOWN_HOME = "/home/you"
-JOB_NOTICE = re.compile(r"^(?:\[\d+\][-+ ] +(?:Done|Exit|Killed|Stopped|Terminated)|\S+: line \d+: +\d+ Killed).*\n", re.M)
+JOB_NOTICE = re.compile(
+    r"^(?:\[\d+\][-+ ] +(?:Done|Exit|Killed|Stopped|Terminated)|\S+: line \d+: +\d+ Killed).*\n", re.M
+)
 
 
 class Failure(Exception):
