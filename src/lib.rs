@@ -1,22 +1,26 @@
-//! Syncline replicates SQL tables across processes, servers and datacenters. Every copy can prove that it equals its
-//! source. When it cannot, it reports that, finds where the two diverged, and repairs itself.
+//! Syncline replicates SQLite databases across processes, servers and datacenters. It also compares and synchronizes
+//! SQLite, PostgreSQL and MySQL databases. With this library you run a replicated database inside your own program.
 //!
-//! # The presets
+//! # Where to start
 //!
-//! | preset | what it is | its code |
-//! | --- | --- | --- |
-//! | `readers` | one writer and its readers over a shared backing database | `engine::readers` |
-//! | `leader` | a leader and followers with disks of their own | `engine::leader` |
-//! | `quorum` | a cluster that replaces a failed leader | `engine::cluster` |
-//! | `relay` | datacenters joined by a queue | `engine::relay` |
-//! | `writers` | many writers with conflict resolution | `engine::writers` |
-//! | `mirror` | the copies of a SQLite file that an unchanged application writes | `engine::mirror` |
+//! These items are meant for applications. Most other public items exist for the `syncline` program and its tests.
 //!
-//! Each preset answers five questions: which write comes first ([`order`]), when is it done ([`acknowledge`]), how does
-//! it travel ([`transport`]), what if two disagree ([`merge`]), and how is a difference found and mended ([`heal`]).
-//! [`sync`] compares and synchronizes two databases without any node.
+//! | To | Use |
+//! | --- | --- |
+//! | open a database as a writer, reader, leader or follower | [`Database`](engine::Database), [`DatabaseOptions`](engine::DatabaseOptions) |
+//! | run statements and transactions | [`Session`](engine::Session), [`Program`](engine::Program), [`Statement`](engine::Statement), [`RequestOptions`](engine::RequestOptions) |
+//! | get their results | [`Outcome`](engine::Outcome), [`StepOutcome`](engine::StepOutcome), [`Value`](change::Value) |
+//! | read on the calling thread | [`ReadHandle`](engine::ReadHandle) |
+//! | read your own write at a replica | [`Database::reached`](engine::Database::reached), [`Position`](change::Position) |
+//! | capture changes | [`Database::changes_after`](engine::Database::changes_after), [`Commit`](change::Commit) |
+//! | take a distributed lock | [`Database::acquire_lock`](engine::Database::acquire_lock) |
+//! | change several databases atomically | [`Coordinator`](engine::Coordinator) |
+//! | serve clients and followers over HTTP | [`Server`](api::Server) |
+//! | connect to a running node | [`Client`](client::Client) |
+//! | compare or synchronize two databases | [`open`](endpoint::open::open), [`diff`](sync::diff()), [`sync_once`](sync::sync_once) |
+//! | handle errors | [`Error`](error::Error), [`Kind`](error::Kind) |
 //!
-//! # Two databases in step
+//! # Example: a writer and a read replica
 //!
 //! ```
 //! use std::time::Duration;
@@ -44,19 +48,37 @@
 //!     let receipt = written.receipt.expect("something was written");
 //!     reader.reached(receipt, Duration::from_secs(5)).await?;
 //!
-//!     // Same history, and the same rows: each computed its digest from its own.
+//!     // Equal positions mean that both copies have applied the same commits.
 //!     assert_eq!(reader.position(), writer.position());
 //!
-//!     // Closing waits for threads, which a thread of the runtime must not do.
+//!     // `close` blocks until the database's threads have ended.
 //!     let close = move || [reader, writer].iter().for_each(Database::close);
 //!     tokio::task::spawn_blocking(close).await.expect("no panic");
 //!     Ok(())
 //! }
 //! ```
 //!
-//! # The layers
+//! # For contributors
 //!
-//! A module names only modules below it (`tests/integration/project/layers.rs` checks that):
+//! The rest of this page is a map of the source, including its private modules.
+//!
+//! ## The presets
+//!
+//! | Preset | What it is | Module |
+//! | --- | --- | --- |
+//! | `readers` | one writer and its readers over a shared backing database | `engine::readers` |
+//! | `leader` | a leader and followers with disks of their own | `engine::leader` |
+//! | `quorum` | a cluster that replaces a failed leader | `engine::cluster` |
+//! | `relay` | datacenters joined by a queue | `engine::relay` |
+//! | `writers` | many writers with conflict resolution | `engine::writers` |
+//! | `mirror` | replicas of a SQLite file that an unchanged application writes | `engine::mirror` |
+//!
+//! Each preset decides how writes are ordered ([`order`]), when they are acknowledged ([`acknowledge`]), how they reach
+//! other nodes ([`transport`]), how conflicts are resolved ([`merge`]), and how a replica is repaired ([`heal`]).
+//!
+//! ## The layers
+//!
+//! A module imports only modules below it (`tests/integration/project/layers.rs` checks that):
 //!
 //! ```text
 //!            main                     the program: a table of contents
@@ -76,10 +98,10 @@
 //!
 //! From the top: [`cli`], [`client`], [`config`], [`api`], [`engine`], [`backup`], [`protocol`], [`transport`], [`sync`], [`store`],
 //! [`endpoint`], [`queue`], [`net`], [`functions`], [`sqlite_format`], [`change`], [`buffers`], [`background`], [`reloading`], [`error`], [`codes`].
-//! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose nouns all others use, then
+//! [`quantity`], [`backoff`] and [`wire_error`] are small. Begin with [`change`], whose types all others use, then
 //! [`engine`]. `docs/internals/walkthrough.md` follows a write and a merge through the code.
 
-// The pages are read in the source as often as in the browser, and there private names are no riddle.
+// Links to private items help those who read the source, or build with `--document-private-items`.
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod api;
@@ -115,7 +137,7 @@ pub mod dial {
     pub use crate::net::*;
 }
 
-/// SHIP: waking the readers of a backing database, and their reports to the writer.
+/// Waking the readers of a backing database, and their reports to the writer.
 pub mod ship {
     pub use crate::transport::readers::*;
 }
