@@ -10,10 +10,13 @@
 //! A table WITHOUT ROWID is stored like an index: its cells have no rowids, and its interior pages hold records too.
 //!
 //! No length or offset is trusted. Left out: reading pages, the free list, and pointer maps.
+//!
+//! [`sql`] reads the other format that SQLite defines: the text of statements.
 
 mod bytes;
 mod page;
 mod record;
+pub(crate) mod sql;
 
 pub(crate) use bytes::{damaged, u32_at};
 pub(crate) use page::{Cell, FileHeader, MAX_DEPTH, TreeKind, TreePage};

@@ -9,22 +9,23 @@ use super::super::output::{note, print, print_data, printable};
 use super::{CommandResult, ShellSession};
 use crate::change::Value;
 use crate::codes;
+use crate::sqlite_format::sql::terminated;
 
 const HELP: &str = "\
 .tables                  tables and views
-.schema [TABLE]          what they were made with
+.schema [TABLE]          their CREATE statements
 .indexes [TABLE]         indexes, and what they are on
 .mode table|csv|json|line   how results are written
 .import FILE TABLE       the rows of a CSV file into a table
 .dump [TABLE]            statements that make the database again
 .timer on|off            how long statements take
-.position                where this database stands
+.position                the database's replication position
 .quit                    ends (Ctrl-D, too)
 ";
 
 const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') \
                       AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY name";
-const SCHEMA: &str = "SELECT sql || ';' FROM sqlite_schema WHERE sql IS NOT NULL \
+const SCHEMA: &str = "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL \
                       AND (?1 IS NULL OR tbl_name = ?1 COLLATE NOCASE) \
                       ORDER BY tbl_name, type <> 'table', name";
 const INDEXES: &str = "SELECT name || ' on ' || tbl_name FROM sqlite_schema WHERE type = 'index' \
@@ -38,8 +39,8 @@ impl ShellSession {
             [".quit" | ".exit"] => return Ok(CommandResult::End),
             [".help"] => print(HELP)?,
             [".tables"] => self.list(TABLES, None).await?,
-            [".schema"] => self.list(SCHEMA, Some(None)).await?,
-            [".schema", table] => self.list(SCHEMA, Some(Some(table))).await?,
+            [".schema"] => self.schema(Value::Null).await?,
+            [".schema", table] => self.schema(Value::Text((*table).to_owned())).await?,
             [".indexes"] => self.list(INDEXES, Some(None)).await?,
             [".indexes", table] => self.list(INDEXES, Some(Some(table))).await?,
             [".position"] => self.list("SELECT syncline_position()", None).await?,
@@ -52,16 +53,24 @@ impl ShellSession {
                 let line = printable(line);
                 match others.first().and_then(|command| usage(command)) {
                     Some(usage) => {
-                        note(format_args!("error: {line} is to be written so:\n{usage}"))
+                        note(format_args!("error: {line} has the wrong arguments; usage:\n{usage}"))
                     }
-                    None => {
-                        note(format_args!("error: {line} is no command; .help shows what there is"))
-                    }
+                    None => note(format_args!("error: {line} is not a command; .help lists them")),
                 }
                 return Ok(CommandResult::Failed);
             }
         }
         Ok(CommandResult::Succeeded)
+    }
+
+    /// Prints the CREATE statements of one table, or of all tables if `table` is NULL.
+    async fn schema(&mut self, table: Value) -> Result<(), Failure> {
+        for row in self.query(SCHEMA, &[table]).await?.rows {
+            if let [Value::Text(sql)] = &row[..] {
+                print_data(&(terminated(sql) + "\n"))?;
+            }
+        }
+        Ok(())
     }
 
     /// Prints a query's first column, a line each. `about`: the one argument, if it has one.
@@ -85,7 +94,7 @@ impl ShellSession {
             }
             Err(_) => {
                 note(format_args!(
-                    "error: {} is no mode; there are table, csv, json and line",
+                    "error: {} is not a mode; there are table, csv, json and line",
                     printable(mode)
                 ));
                 CommandResult::Failed

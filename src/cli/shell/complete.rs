@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use crate::change::Value;
 use crate::client::Client;
+use crate::store::sqlite::text::begins_with;
 
 /// The most names to load.
 const MOST: usize = 10_000;
@@ -170,8 +171,7 @@ fn begins(name: &str, word: &str) -> bool {
 
 /// Whether a statement may change the names.
 pub fn changes_names(sql: &str) -> bool {
-    let first = sql.trim_start().split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
-    ["CREATE", "DROP", "ALTER", "ROLLBACK"].iter().any(|word| first.eq_ignore_ascii_case(word))
+    begins_with(sql, &["CREATE", "DROP", "ALTER", "ROLLBACK"])
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use super::super::output::{note, print_data, printable};
 use super::ShellSession;
 use crate::change::{Value, hex, quoted};
 use crate::codes;
+use crate::sqlite_format::sql::{terminated, tokens};
 
 const OBJECTS: &str = "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL \
     AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\' AND (?1 IS NULL OR tbl_name = ?1 COLLATE NOCASE) \
@@ -88,7 +89,7 @@ impl ShellSession {
         // A virtual table creates its own shadow tables.
         let tables: Vec<DumpObject> =
             tables.into_iter().filter(|object| !is(object, "shadow")).collect();
-        tables.iter().try_for_each(|object| print_data(&format!("{};\n", object.sql)))?;
+        tables.iter().try_for_each(|object| print_data(&(terminated(&object.sql) + "\n")))?;
         let mut rebuilt = Vec::new();
         for object in &tables {
             if is(object, "virtual") {
@@ -121,7 +122,7 @@ impl ShellSession {
         for object in &tables {
             self.dump_counter(object).await?;
         }
-        Ok(others.iter().try_for_each(|object| print_data(&format!("{};\n", object.sql)))?)
+        Ok(others.iter().try_for_each(|object| print_data(&(terminated(&object.sql) + "\n")))?)
     }
 
     /// Each table's name, what it is, and whether it is without rowids.
@@ -138,7 +139,7 @@ impl ShellSession {
     }
 
     async fn dump_counter(&mut self, table: &DumpObject) -> Result<(), Failure> {
-        if !table.sql.to_ascii_uppercase().contains("AUTOINCREMENT") {
+        if !tokens(&table.sql).any(|token| token.is("AUTOINCREMENT")) {
             return Ok(());
         }
         let counter = self.texts(COUNTER, &[Value::Text(table.name.clone())]).await?;
@@ -180,9 +181,11 @@ enum Content {
 
 /// Classifies a virtual table by its CREATE statement and whether it has a content table.
 fn content(sql: &str, has_content: bool) -> Content {
-    let words = sql.to_ascii_lowercase();
-    let Some((_, module)) = words.rsplit_once(" using ") else { return Content::Unknown };
-    let module = module.trim_start();
+    let words: Vec<String> = tokens(sql)
+        .skip_while(|token| !token.is("USING"))
+        .map(|token| token.unquoted().unwrap_or(token.text.into()).to_ascii_lowercase())
+        .collect();
+    let [_using, module, arguments @ ..] = &words[..] else { return Content::Unknown };
     if module.starts_with("rtree") {
         return Content::Own;
     }
@@ -190,8 +193,9 @@ fn content(sql: &str, has_content: bool) -> Content {
         (false, _) => Content::Unknown,
         (true, true) => Content::Own,
         (true, false) => {
-            let bare: String = words.split_whitespace().collect();
-            let nowhere = ["content=''", "content=\"\""].iter().any(|empty| bare.contains(empty));
+            let nowhere = arguments.windows(3).any(|option| {
+                option[..2] == ["content", "="] && matches!(option[2].as_str(), "" | "," | ")")
+            });
             if nowhere { Content::Unknown } else { Content::OfTable }
         }
     }
@@ -210,7 +214,7 @@ fn note_line_ends(object: &DumpObject) {
 /// The trailer of an incomplete dump, which rolls it back.
 fn abort_trailer(failure: &Failure) -> String {
     let why = failure.text.lines().next().unwrap_or_default().replace("*/", "* /");
-    format!("/**** {} ****/\nROLLBACK; -- this dump is not whole\n", printable(&why))
+    format!("/**** {} ****/\nROLLBACK; -- this dump is incomplete\n", printable(&why))
 }
 
 /// Renders a SQL literal that round-trips through any client.
@@ -254,6 +258,9 @@ mod tests {
         assert_eq!(of("fts5(a, content = '')", false), Content::Unknown);
         assert_eq!(of("fts4(content=\"\", a)", false), Content::Unknown);
         assert_eq!(of("rtree(id, x0, x1)", false), Content::Own);
+        assert_eq!(of("/* using x */ \"fts5\"(a)", true), Content::Own);
+        assert_eq!(of("fts5(a, content=t /* not content='' */)", false), Content::OfTable);
+        assert_eq!(of("fts5(a, content=[])", false), Content::Unknown);
         assert_eq!(of("dbstat", false), Content::Unknown);
     }
 

@@ -88,7 +88,8 @@ impl Editor {
     /// statement on one.
     pub async fn ask(mut self, prompt: &'static str) -> Result<(Editor, EditorInput), Failure> {
         let asked = tokio::task::spawn_blocking(move || (self.read(prompt), self)).await;
-        let panicked = |_| Failure::new(Exit::No, codes::INTERNAL, "reading a line met a bug", "");
+        let panicked =
+            |_| Failure::new(Exit::No, codes::INTERNAL, "internal error while reading a line", "");
         let (read, editor) = asked.map_err(panicked)?;
         Ok((editor, read?))
     }

@@ -35,6 +35,7 @@ use crate::codes;
 use crate::store::sqlite::text::begins_with;
 use complete::Names;
 use edit::{Editor, EditorInput};
+use split::{Script, ScriptInput};
 
 /// A statement may run for minutes (schema steps do).
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -131,34 +132,24 @@ impl ShellSession {
             };
             let read;
             (editor, read) = editor.ask(prompt).await?;
-            let line = match read {
-                EditorInput::Line(line) => line,
+            let text = match read {
+                EditorInput::Line(text) => text,
                 EditorInput::Cancelled => {
                     (script, editor.entry) = Default::default();
                     continue;
                 }
                 EditorInput::End => break,
             };
-            match script.take(&line) {
-                ScriptInput::Command(line) => {
-                    editor.remember();
-                    match self.interruptible(async |shell| shell.command(&line).await).await {
-                        Some(CommandResult::End) => break,
-                        _ => continue,
-                    }
-                }
-                ScriptInput::Statements(statements) => {
-                    if script.is_fresh() {
-                        editor.remember();
-                    }
-                    self.run_all(&statements).await;
-                    if statements.iter().any(|(_, sql)| complete::changes_names(sql)) {
-                        editor.names = Names::of(&self.client).await;
-                    }
-                }
+            // Pasted text and entries of the history can have several lines.
+            let inputs: Vec<_> = text.split('\n').map(|line| script.take(line)).collect();
+            if script.is_fresh() {
+                editor.remember();
+            }
+            if self.run_entry(&inputs, &mut editor.names).await == CommandResult::End {
+                break;
             }
         }
-        if !script.is_fresh() {
+        if script.rest().is_some() {
             note("the statement without a `;` is not run");
         }
         if self.stream.in_transaction() {
@@ -167,14 +158,41 @@ impl ShellSession {
         Ok(Exit::Yes)
     }
 
-    /// Runs the statements of one interactive line up to the first error. The shell continues either way.
-    async fn run_all(&mut self, statements: &[(usize, String)]) {
-        for (_, sql) in statements {
-            let exit = self.interruptible(async |shell| shell.statement(sql, None).await).await;
-            if exit != Some(Exit::Yes) {
+    /// Runs what the user entered at one prompt, up to the first error, and reloads `names` if they may have changed.
+    async fn run_entry(&mut self, inputs: &[ScriptInput], names: &mut Names) -> CommandResult {
+        let mut result = CommandResult::Succeeded;
+        let mut changes_names = false;
+        for input in inputs {
+            result = match input {
+                ScriptInput::Command(line) => {
+                    let finished =
+                        self.interruptible(async |shell| shell.command(line).await).await;
+                    finished.unwrap_or(CommandResult::Failed)
+                }
+                ScriptInput::Statements(statements) => {
+                    changes_names |= statements.iter().any(|(_, sql)| complete::changes_names(sql));
+                    self.run_all(statements).await
+                }
+            };
+            if result != CommandResult::Succeeded {
                 break;
             }
         }
+        if changes_names {
+            *names = Names::of(&self.client).await;
+        }
+        result
+    }
+
+    /// Runs the statements of one interactive line up to the first error.
+    async fn run_all(&mut self, statements: &[(usize, String)]) -> CommandResult {
+        for (_, sql) in statements {
+            let exit = self.interruptible(async |shell| shell.statement(sql, None).await).await;
+            if exit != Some(Exit::Yes) {
+                return CommandResult::Failed;
+            }
+        }
+        CommandResult::Succeeded
     }
 
     /// Runs a future until it completes or the user presses Ctrl-C, and reports an unknown outcome.
@@ -198,7 +216,7 @@ impl ShellSession {
             }
             None => {
                 self.stream = self.client.stream();
-                note("\nstopped waiting; what the statement has done by then, it has done");
+                note("\nstopped waiting; the statement may still take effect");
                 if open {
                     note(format_args!("  {transaction}"));
                 }
@@ -280,57 +298,6 @@ fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Fail
 /// Prints part of a result. Returns false if standard output is closed.
 fn print_part(text: &str) -> Result<bool, String> {
     try_print_data(text).map_err(|error| error.message().to_owned())
-}
-
-/// Accumulates lines into statements.
-#[derive(Default)]
-struct Script {
-    waiting: String,
-    /// The first line of the pending statement.
-    begun: usize,
-    lines: usize,
-}
-
-enum ScriptInput {
-    /// A dot command.
-    Command(String),
-    /// The statements that it completed, and on which line each begins.
-    Statements(Vec<(usize, String)>),
-}
-
-impl Script {
-    fn is_fresh(&self) -> bool {
-        split::is_blank(&self.waiting)
-    }
-
-    fn take(&mut self, line: &str) -> ScriptInput {
-        self.lines += 1;
-        if self.is_fresh() {
-            self.waiting.clear();
-            self.begun = self.lines;
-            if line.trim_start().starts_with('.') {
-                return ScriptInput::Command(line.trim().to_owned());
-            }
-        }
-        self.waiting.push_str(line);
-        self.waiting.push('\n');
-        if !line.contains(';') {
-            return ScriptInput::Statements(Vec::new());
-        }
-        let (statements, rest) = split::split(&self.waiting);
-        let on = |part: &str| {
-            let before = part.as_ptr() as usize - self.waiting.as_ptr() as usize;
-            self.begun + self.waiting[..before].matches('\n').count()
-        };
-        let statements = statements.into_iter().map(|sql| (on(sql), sql.to_owned())).collect();
-        (self.begun, self.waiting) = (on(rest.trim_start()), rest.to_owned());
-        ScriptInput::Statements(statements)
-    }
-
-    /// A last statement without its `;`.
-    fn rest(&self) -> Option<(usize, &str)> {
-        (!self.is_fresh()).then(|| (self.begun, self.waiting.trim()))
-    }
 }
 
 /// Formats an error with its most specific code and its hint.

@@ -1,50 +1,64 @@
-//! Where one statement ends and the next begins.
+//! Separates the shell's input into statements and dot commands.
 //!
-//! SQLite itself decides: `;` inside a string, a comment or a trigger's body ends nothing.
+//! As in SQLite's shell, a line is a command only if it begins with a dot while no statement or comment is open.
 
-use std::ffi::CString;
+use crate::sqlite_format::sql::{LineSplitter, is_padding};
 
-/// The complete statements at the beginning of `text`, and what is left.
-pub fn split(text: &str) -> (Vec<&str>, &str) {
-    let mut statements = Vec::new();
-    let mut start = 0;
-    for (at, _) in text.match_indices(';') {
-        let candidate = &text[start..=at];
-        if is_complete(candidate) {
-            if !is_blank(candidate.trim_end_matches(';')) {
-                statements.push(candidate.trim());
-            }
-            start = at + 1;
-        }
-    }
-    (statements, &text[start..])
+/// Accumulates lines into statements.
+#[derive(Default)]
+pub(super) struct Script {
+    splitter: LineSplitter,
+    lines: usize,
 }
 
-fn is_complete(text: &str) -> bool {
-    let Ok(text) = CString::new(text) else { return false };
-    // SAFETY: the string ends with a zero and lives until the call returns.
-    unsafe { rusqlite::ffi::sqlite3_complete(text.as_ptr()) == 1 }
+pub(super) enum ScriptInput {
+    /// A dot command.
+    Command(String),
+    /// The statements that a line completed, and on which line each begins.
+    Statements(Vec<(usize, String)>),
 }
 
-/// Whether there is nothing but space and comments.
-pub fn is_blank(text: &str) -> bool {
-    let mut rest = text.trim_start();
-    while !rest.is_empty() {
-        rest = if let Some(comment) = rest.strip_prefix("--") {
-            comment.split_once('\n').map_or("", |(_, after)| after)
-        } else if let Some(comment) = rest.strip_prefix("/*") {
-            comment.split_once("*/").map_or("", |(_, after)| after)
-        } else {
-            return false;
-        }
-        .trim_start();
+impl Script {
+    /// Whether neither a statement nor a comment is open.
+    pub fn is_fresh(&self) -> bool {
+        self.splitter.is_idle()
     }
-    true
+
+    pub fn take(&mut self, line: &str) -> ScriptInput {
+        self.lines += 1;
+        let trimmed = line.trim_matches(is_padding);
+        if self.is_fresh() && trimmed.starts_with('.') {
+            return ScriptInput::Command(trimmed.to_owned());
+        }
+        ScriptInput::Statements(self.splitter.push(self.lines, line))
+    }
+
+    /// A last statement without its `;`.
+    pub fn rest(&self) -> Option<(usize, &str)> {
+        self.splitter.unfinished()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The complete statements of `text`, and the unfinished one.
+    fn split(text: &str) -> (Vec<String>, String) {
+        let mut script = Script::default();
+        let mut found = Vec::new();
+        for line in text.split('\n') {
+            let ScriptInput::Statements(statements) = script.take(line) else {
+                panic!("{line:?} is not a command")
+            };
+            found.extend(statements.into_iter().map(|(_, sql)| sql));
+        }
+        (found, script.rest().unwrap_or_default().1.to_owned())
+    }
+
+    fn is_blank(text: &str) -> bool {
+        split(text) == (Vec::new(), String::new())
+    }
 
     #[test]
     fn statements_end_where_sqlite_says() {
@@ -52,19 +66,21 @@ mod tests {
             "CREATE TRIGGER t AFTER INSERT ON a BEGIN UPDATE a SET x = 1; DELETE FROM b; END;";
         for (text, parts, rest) in [
             ("SELECT 1; SELECT 2;", vec!["SELECT 1;", "SELECT 2;"], ""),
-            ("SELECT ';'; SEL", vec!["SELECT ';';"], " SEL"),
+            ("SELECT ';'; SEL", vec!["SELECT ';';"], "SEL"),
             ("SELECT 1 -- not; here\n;", vec!["SELECT 1 -- not; here\n;"], ""),
             (trigger, vec![trigger], ""),
             (";; ;-- nothing\n;", vec![], ""),
             ("SELECT 'ö;", vec![], "SELECT 'ö;"),
         ] {
-            assert_eq!(split(text), (parts, rest), "{text}");
+            let (statements, unfinished) = split(text);
+            assert_eq!(statements, parts, "{text}");
+            assert_eq!(unfinished, rest, "{text}");
         }
     }
 
     #[test]
     fn comments_alone_are_blank() {
-        for text in ["", "  \n", "-- a", "/* b */ -- c\n", "/* open"] {
+        for text in ["", "  \n", "-- a", "/* b */ -- c\n", "/* open", "/*\nSELECT 1;\n.quit\n*/"] {
             assert!(is_blank(text), "{text:?}");
         }
         assert!(!is_blank("/* a */ x"));

@@ -1,6 +1,7 @@
 //! A tokenizer for CREATE TABLE statements.
 
 use super::super::Engine;
+use crate::sqlite_format::sql::{SqlTokens, TokenKind};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DdlToken {
@@ -39,12 +40,15 @@ impl DdlToken {
 
 /// `None` if the statement has an unknown token.
 pub fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
+    if engine == Engine::Sqlite {
+        return tokenize_sqlite(sql);
+    }
     let mut tokens = Vec::new();
     let mut rest = sql.trim_start();
     while let Some(first) = rest.chars().next() {
         let end = match first {
             '-' if rest.starts_with("--") => rest.find('\n').unwrap_or(rest.len()),
-            '/' if rest.starts_with("/*") => rest.find("*/")? + 2,
+            '/' if rest.starts_with("/*") => rest[2..].find("*/")? + 4,
             _ => {
                 let (token, end) = token(rest, first, engine)?;
                 tokens.push(token);
@@ -52,6 +56,29 @@ pub fn tokenize(sql: &str, engine: Engine) -> Option<Vec<DdlToken>> {
             }
         };
         rest = rest[end..].trim_start();
+    }
+    Some(tokens)
+}
+
+fn tokenize_sqlite(sql: &str) -> Option<Vec<DdlToken>> {
+    let mut tokens = Vec::new();
+    let mut at = 0;
+    while let Some(next) = SqlTokens::resume(sql, at, false).next() {
+        let first = next.text.chars().next()?;
+        let (token, length) = match next.kind {
+            TokenKind::String => (DdlToken::Text(next.unquoted()?.into()), next.text.len()),
+            TokenKind::Quoted => (DdlToken::Name(next.unquoted()?.into()), next.text.len()),
+            TokenKind::Word if !first.is_ascii_digit() => {
+                (DdlToken::Word(next.text.into()), next.text.len())
+            }
+            // `SqlTokens` returns numbers and operators in pieces.
+            TokenKind::Word | TokenKind::Punctuation => {
+                token(&sql[next.start..], first, Engine::Sqlite)?
+            }
+            TokenKind::Parameter | TokenKind::Unclosed => return None,
+        };
+        tokens.push(token);
+        at = next.start + length;
     }
     Some(tokens)
 }
@@ -72,10 +99,6 @@ fn token(text: &str, first: char, engine: Engine) -> Option<(DdlToken, usize)> {
         '"' | '`' => {
             let (inside, end) = quoted_by(text, first, false)?;
             (DdlToken::Name(inside), end)
-        }
-        '[' if engine == Engine::Sqlite => {
-            let end = text.find(']')?;
-            (DdlToken::Name(text[1..end].into()), end + 1)
         }
         _ if is_digit(first) || first == '.' && text[1..].starts_with(is_digit) => {
             let end = number_end(text);
@@ -218,5 +241,32 @@ pub fn table_name(table: &str, engine: Engine) -> String {
             format!("{}.{}", name(schema, engine), name(table, engine))
         }
         _ => name(table, engine),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sqlite_format::sql::tests as generate;
+    use crate::support::random::Random;
+    use crate::support::tier::sized;
+
+    #[test]
+    fn a_table_written_from_its_tokens_has_the_same_column_in_sqlite() {
+        let db = rusqlite::Connection::open_in_memory().unwrap();
+        let column_of = |sql: &str| -> (String, String) {
+            db.execute_batch(&format!("DROP TABLE IF EXISTS t; {sql}")).unwrap();
+            let query = "SELECT name, dflt_value FROM pragma_table_info('t')";
+            db.query_row(query, [], |row| row.try_into()).unwrap()
+        };
+        let mut random = Random::fresh();
+        for _ in 0..sized(300, 3_000, 30_000) {
+            let name = generate::name(&mut random);
+            let gap = generate::gap(&mut random);
+            let end = random.pick(&["", "-- open", "/*/ open"]);
+            let sql = format!("CREATE TABLE t ({gap}{name}{gap}DEFAULT 1.5e-3){end}");
+            let tokens = tokenize(&sql, Engine::Sqlite).expect(&sql);
+            assert_eq!(column_of(&written(&tokens, Engine::Sqlite)), column_of(&sql), "{sql:?}");
+        }
     }
 }

@@ -14,6 +14,7 @@ use super::{SqliteStore, connection};
 use crate::change::layout::MIRROR_SCHEMA_TABLE;
 use crate::change::{ValueRef, quoted, rowid_name};
 use crate::error::Result;
+use crate::sqlite_format::sql::terminated;
 
 const GENERATED: &str = "hidden > 0";
 const NOT_GENERATED: &str = "hidden = 0";
@@ -110,10 +111,8 @@ impl Script {
     fn into_text(self) -> String {
         let mut text = String::from("PRAGMA foreign_keys = OFF;\nBEGIN;\n");
         for step in &self.steps {
-            // The stored text of a view or an index can end in a comment.
-            let may_be_comment = step.lines().last().is_some_and(|line| line.contains("--"));
-            text += step;
-            text += if may_be_comment { "\n;\n" } else { ";\n" };
+            text += &terminated(step);
+            text += "\n";
         }
         text += "-- Rolls back if a step has failed.\n";
         text += "CREATE TABLE temp.syncline_check (every_step_worked NOT NULL);\n";

@@ -11,7 +11,7 @@ use crate::support::terminal::Terminal;
 
 const EVERY_KIND: &str = include_str!("../../support/every_kind.sql");
 
-fn node(dir: &Path, name: &str) -> Node {
+pub(super) fn node(dir: &Path, name: &str) -> Node {
     node_with(dir, name, "")
 }
 
@@ -23,12 +23,12 @@ fn node_with(dir: &Path, name: &str, settings: &str) -> Node {
     node
 }
 
-fn url(node: &Node) -> String {
+pub(super) fn url(node: &Node) -> String {
     format!("http://{}", node.listen)
 }
 
 /// A script for the shell's standard input.
-fn fed(node: &Node, script: &[u8]) -> Output {
+pub(super) fn fed(node: &Node, script: &[u8]) -> Output {
     let mut child = command(&["shell", &url(node)])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -42,7 +42,7 @@ fn fed(node: &Node, script: &[u8]) -> Output {
     })
 }
 
-fn texts(output: &Output) -> (String, String) {
+pub(super) fn texts(output: &Output) -> (String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (text(&output.stdout), text(&output.stderr))
 }
@@ -115,7 +115,7 @@ fn commands_work_in_scripts_and_errors_name_their_line() {
     assert!(err.contains("error: line 15: UNIQUE constraint failed"), "{err}");
     assert!(!out.contains("never"), "what follows an error is not run: {out}");
     let shown = [
-        "2 rows are in",
+        "2 rows imported",
         "\nt\nv\n",
         "by_name on t\n",
         "CREATE VIEW v AS SELECT 1;\n",
@@ -127,9 +127,9 @@ fn commands_work_in_scripts_and_errors_name_their_line() {
         assert!(out.contains(part), "{part:?} is missing: {out}");
     }
     for (script, word) in [
-        (".nonsense\n", "is no command"),
+        (".nonsense\n", "is not a command"),
         (".mode pretty\n", "there are table, csv"),
-        (".mode\n", "written so:\n.mode table|csv"),
+        (".mode\n", "wrong arguments; usage:\n.mode table|csv"),
         (".import x.csv\n", ".import FILE TABLE"),
     ] {
         let output = fed(&node, script.as_bytes());
@@ -379,7 +379,7 @@ const LARGE: [&str; 8] = [
 ];
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_dump_of_several_pages_is_whole() {
     let dir = tempfile::tempdir().unwrap();
     let (a, b) = (node(dir.path(), "a"), node(dir.path(), "b"));
@@ -420,7 +420,7 @@ fn a_dump_that_breaks_off_makes_nothing() {
         out.contains("INSERT INTO \"a\"") && out.contains("(RESPONSE_TOO_LARGE) ****/\n"),
         "{out}"
     );
-    assert!(out.ends_with("ROLLBACK; -- this dump is not whole\n"), "{out}");
+    assert!(out.ends_with("ROLLBACK; -- this dump is incomplete\n"), "{out}");
     let plain = rusqlite::Connection::open_in_memory().unwrap();
     plain.execute_batch(&out).unwrap();
     let tables = "SELECT count(*) FROM sqlite_schema";
@@ -432,7 +432,7 @@ const MANY: &str = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FR
 
 /// More rows than one answer has; in a transaction that reads, too, which goes on.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn results_in_which_a_row_stands_alone_leave_as_they_come() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path(), "w");
@@ -548,7 +548,7 @@ fn a_watched_node_may_go_and_come_back() {
     execute(node.listen, "CREATE TABLE t (x)", &[]).unwrap();
     watch.shows("\x1b[1m");
     node.kill();
-    watch.shows("away for");
+    watch.shows("unreachable for");
     node.start();
     node.wait_ready();
     watch.shows("node w, at ");
@@ -563,7 +563,7 @@ fn a_node_is_watched_through_a_pipe() {
     let mut node = node(dir.path(), "w");
     let admin = format!("http://{}", node.admin);
     for (arguments, here, away, back) in [
-        (&["--watch"][..], "main writer ok", "the node is away", "the node is back"),
+        (&["--watch"][..], "main writer ok", "the node is unreachable", "the node is back"),
         (&["--watch", "--json"], "\"type\":\"status\"", "\"type\":\"away\"", "\"type\":\"status\""),
     ] {
         let mut child = command(&[&["status", &admin], arguments].concat())

@@ -1,108 +1,12 @@
-//! A minimal SQL tokenizer that classifies, splits and rewrites statements.
+//! Classifies and rewrites statements by their tokens.
 //!
 //! It covers what must be known before SQLite sees a statement. The authorizer reports what a statement does.
 
 use std::borrow::Cow;
 use std::iter::Peekable;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct SqlToken<'a> {
-    kind: TokenKind,
-    text: &'a str,
-    start: usize,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TokenKind {
-    /// A bare word: keyword, name, number.
-    Word,
-    /// A quoted name: "…", […] or `…`.
-    Quoted,
-    String,
-    /// One byte of anything else.
-    Punctuation,
-}
-
-/// Walks over the tokens; white space and comments are passed over.
-struct SqlTokens<'a> {
-    sql: &'a str,
-    at: usize,
-}
-
-impl<'a> SqlTokens<'a> {
-    fn skip_space(&mut self) {
-        loop {
-            let rest = &self.sql[self.at..];
-            if rest.starts_with("--") {
-                self.at += rest.find('\n').map_or(rest.len(), |i| i + 1);
-            } else if let Some(comment) = rest.strip_prefix("/*") {
-                self.at += comment.find("*/").map_or(rest.len(), |i| i + 4);
-            } else if let Some(c) =
-                rest.chars().next().filter(|c| c.is_whitespace() || *c == '\u{feff}')
-            {
-                self.at += c.len_utf8();
-            } else {
-                return;
-            }
-        }
-    }
-
-    /// The length of a token that ends with `end`, which stands for itself when doubled.
-    fn delimited(rest: &str, end: char, doubles: bool) -> usize {
-        let mut chars = rest.char_indices().skip(1).peekable();
-        while let Some((i, c)) = chars.next() {
-            if c == end {
-                if doubles && chars.peek().is_some_and(|(_, next)| *next == end) {
-                    chars.next();
-                } else {
-                    return i + c.len_utf8();
-                }
-            }
-        }
-        rest.len()
-    }
-}
-
-impl<'a> Iterator for SqlTokens<'a> {
-    type Item = SqlToken<'a>;
-
-    fn next(&mut self) -> Option<SqlToken<'a>> {
-        self.skip_space();
-        let rest = &self.sql[self.at..];
-        let first = rest.chars().next()?;
-        let word = |c: char| c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
-        let (kind, length) = match first {
-            '\'' => (TokenKind::String, Self::delimited(rest, '\'', true)),
-            '"' => (TokenKind::Quoted, Self::delimited(rest, '"', true)),
-            '`' => (TokenKind::Quoted, Self::delimited(rest, '`', true)),
-            '[' => (TokenKind::Quoted, Self::delimited(rest, ']', false)),
-            c if word(c) => (TokenKind::Word, rest.find(|c| !word(c)).unwrap_or(rest.len())),
-            c => (TokenKind::Punctuation, c.len_utf8()),
-        };
-        let start = self.at;
-        self.at += length;
-        Some(SqlToken { kind, text: &rest[..length], start })
-    }
-}
-
-fn tokens(sql: &str) -> SqlTokens<'_> {
-    SqlTokens { sql, at: 0 }
-}
-
-impl<'a> SqlToken<'a> {
-    fn is(&self, word: &str) -> bool {
-        self.kind == TokenKind::Word && self.text.eq_ignore_ascii_case(word)
-    }
-
-    /// The name it spells, without quotes.
-    fn name(&self) -> Option<&'a str> {
-        match self.kind {
-            TokenKind::Word => Some(self.text),
-            TokenKind::Quoted if self.text.len() >= 2 => Some(&self.text[1..self.text.len() - 1]),
-            _ => None,
-        }
-    }
-}
+pub(crate) use crate::sqlite_format::sql::split;
+use crate::sqlite_format::sql::{SqlToken, SqlTokens, TokenKind, tokens};
 
 /// What a statement is, as far as its text tells. Classify it once and pass the result on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -156,7 +60,7 @@ pub(crate) fn is_plain_vacuum(sql: &str) -> bool {
     match &words[..] {
         [verb] => verb.is("VACUUM"),
         [verb, schema] => {
-            verb.is("VACUUM") && schema.name().is_some_and(|it| it.eq_ignore_ascii_case("main"))
+            verb.is("VACUUM") && schema.unquoted().is_some_and(|it| it.eq_ignore_ascii_case("main"))
         }
         _ => false,
     }
@@ -218,12 +122,12 @@ impl Words<'_> {
     }
 
     fn name(&mut self) -> Option<String> {
-        self.0.next()?.name().map(str::to_owned)
+        self.0.next()?.unquoted().map(Cow::into_owned)
     }
 
     /// Skips `TRANSACTION` and returns the optional name after it.
     fn transaction(&mut self) -> Option<String> {
-        let named = |token: &SqlToken<'_>| token.name().is_some() && !token.is("TO");
+        let named = |token: &SqlToken<'_>| token.unquoted().is_some() && !token.is("TO");
         let name = self.take("TRANSACTION").then(|| self.0.next_if(named)).flatten();
         name.and_then(|token| token.name()).map(str::to_owned)
     }
@@ -311,7 +215,10 @@ pub(crate) fn index_parts(sql: &str) -> (Vec<&str>, &str) {
             terms.push(&sql[start..end.max(start)]);
             start = token.start + 1;
             if token.text == ")" {
-                return (terms, all.next().map_or("", |word| &sql[word.start..]));
+                let Some(first) = all.next() else { break };
+                // A final comment is left out, because it may be unterminated.
+                let last = all.last().unwrap_or(first);
+                return (terms, &sql[first.start..last.end()]);
             }
             continue;
         }
@@ -321,7 +228,7 @@ pub(crate) fn index_parts(sql: &str) -> (Vec<&str>, &str) {
             _ => {}
         }
         if !token.is("ASC") && !token.is("DESC") {
-            end = token.start + token.text.len();
+            end = token.end();
         }
     }
     (terms, "")
@@ -343,7 +250,7 @@ pub(crate) fn called_functions(sql: &str) -> Vec<String> {
         let begins_operand = match previous.kind {
             TokenKind::Punctuation => previous.text != "." && previous.text != ")",
             TokenKind::Word => is_keyword(previous.text),
-            TokenKind::Quoted | TokenKind::String => false,
+            _ => false,
         };
         let is_table = BEFORE_TABLES.iter().any(|word| previous.is(word))
             || (is_index && previous.is("ON"))
@@ -411,7 +318,7 @@ pub(crate) fn ignoring_tables(sql: &str) -> Vec<String> {
             }
         }
         if (token.is("INTO") && follows("IGNORE")) || (token.is("NOTHING") && follows("DO")) {
-            found.extend(target.and_then(|it| it.name()).map(str::to_owned));
+            found.extend(target.and_then(|it| it.unquoted()).map(Cow::into_owned));
         }
         previous = Some(token);
     }
@@ -464,51 +371,18 @@ pub(crate) fn is_single(sql: &str, trigger: bool) -> bool {
 fn parse_pragma(sql: &str) -> Option<StatementKind> {
     let [statement] = split(sql)[..] else { return None };
     let mut words = tokens(statement).skip(1);
-    let mut name = words.next()?.name()?.to_ascii_lowercase();
+    let mut name = words.next()?.unquoted()?.to_ascii_lowercase();
     let mut rest: Vec<SqlToken<'_>> = words.collect();
     if rest.len() > 1 && rest[0].text == "." {
-        name = rest[1].name()?.to_ascii_lowercase();
+        name = rest[1].unquoted()?.to_ascii_lowercase();
         rest.drain(..2);
     }
     let value: String = rest
         .iter()
         .filter(|t| !matches!(t.text, "=" | "(" | ")"))
-        .map(|t| t.text.trim_matches(['\'', '"']).to_ascii_lowercase())
+        .map(|t| t.unquoted().unwrap_or(Cow::Borrowed(t.text)).to_ascii_lowercase())
         .collect();
     Some(StatementKind::Pragma { name, value: (!value.is_empty()).then_some(value) })
-}
-
-/// The statements of a text, in order, without empty ones.
-pub(crate) fn split(sql: &str) -> Vec<&str> {
-    let mut statements = Vec::new();
-    let mut start = None;
-    let mut head: Vec<&str> = Vec::new();
-    // In a trigger, END ends it only where a statement could begin: CASE has one, too.
-    let (mut begins, mut ended) = (false, false);
-    for token in tokens(sql) {
-        if token.text == ";" {
-            if ended || !makes_trigger(&head) {
-                statements.extend(start.take().map(|start| &sql[start..token.start]));
-                head.clear();
-            }
-            begins = true;
-            continue;
-        }
-        ended = begins && token.is("END");
-        begins = false;
-        start.get_or_insert(token.start);
-        if head.len() < 3 {
-            head.push(token.text);
-        }
-    }
-    statements.extend(start.map(|start| &sql[start..]));
-    statements
-}
-
-/// Whether the first three words are those of CREATE TRIGGER, TEMP or not.
-fn makes_trigger(head: &[&str]) -> bool {
-    let is = |i: usize, word: &str| head.get(i).is_some_and(|w| w.eq_ignore_ascii_case(word));
-    is(0, "CREATE") && (is(1, "TRIGGER") || is(2, "TRIGGER"))
 }
 
 /// What clients read instead of a catalogue that shows our own tables.
@@ -551,7 +425,7 @@ pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
         let from = if qualified { all[i - 2].start } else { token.start };
         out.push_str(&sql[copied..from]);
         out.push_str(view);
-        copied = token.start + token.text.len();
+        copied = token.end();
     }
     out.push_str(&sql[copied..]);
     Cow::Owned(out)
@@ -655,5 +529,32 @@ mod tests {
         );
         assert_eq!(pragma("SELECT 1"), None);
         assert_eq!(pragma("PRAGMA foreign_keys = off; DELETE FROM t"), None);
+    }
+
+    #[test]
+    fn names_are_read_in_all_four_kinds_of_quotes() {
+        for name in ["'a\"b'", "\"a\"\"b\"", "`a\"b`", "[a\"b]"] {
+            assert_eq!(control(&format!("RELEASE {name}")), Some(Control::Release("a\"b".into())));
+            assert_eq!(
+                ignoring_tables(&format!("INSERT OR IGNORE INTO {name} SELECT 1")),
+                ["a\"b"]
+            );
+            assert_eq!(
+                pragma(&format!("PRAGMA {name} = {name}")),
+                Some(("a\"b".into(), Some("a\"b".into())))
+            );
+        }
+    }
+
+    #[test]
+    fn an_unclosed_quote_is_not_a_name() {
+        assert_eq!(control("RELEASE \"ab"), None);
+        assert_eq!(control("RELEASE [é"), None);
+    }
+
+    #[test]
+    fn the_condition_of_an_index_ends_before_a_final_comment() {
+        let sql = "CREATE INDEX i ON t (a DESC) WHERE a > 0 /* open";
+        assert_eq!(index_parts(sql), (vec!["a"], "WHERE a > 0"));
     }
 }

@@ -1,0 +1,14 @@
+//! Reads SQL text by SQLite's rules. All code that splits or scans SQLite's SQL starts here.
+//!
+//! `tokenizer` follows `sqlite3GetToken`, and `statements` follows `sqlite3_complete`. SQLite does not export the
+//! former. The latter cannot continue where it stopped, and misreads byte order marks and parameters such as `$a(;)`.
+//!
+//! Left out: the grammar. Like SQLite's shell, we end a statement at an unquoted `;` in a virtual table's arguments.
+
+mod statements;
+#[cfg(test)]
+pub(crate) mod tests;
+mod tokenizer;
+
+pub(crate) use statements::{LineSplitter, split, terminated};
+pub(crate) use tokenizer::{SqlToken, SqlTokens, TokenKind, is_padding, tokens};
