@@ -7,23 +7,40 @@ import enum
 import functools
 import re
 from dataclasses import dataclass
+from itertools import pairwise
 
 from .errors import NotSupportedError, ProgrammingError
 
 SETTINGS = ("foreign_keys", "recursive_triggers", "case_sensitive_like", "defer_foreign_keys")
 """The PRAGMAs that a node keeps for each session."""
 
-_COMMENT = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
-_QUOTED = r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]"""
-_COMMENT_OR_QUOTED = re.compile(f"{_COMMENT}|{_QUOTED}", re.DOTALL)
-_FIRST_WORD = re.compile(r"[\s;\ufeff]*(\w*)")
-_PARAMETER = re.compile(r"(?<![\w$])\$[\w$]+|[:@][\w$]+|\?\d+")
-_WRITE_KEYWORD = re.compile(r"\b(?:insert|update|delete|replace\s+into)\b", re.IGNORECASE)
-_SESSION_FUNCTION = re.compile(
-    r"\b(last_insert_rowid|changes|total_changes|syncline_(?:read|acknowledge|lock|receipt))\s*\(", re.IGNORECASE
+# These follow SQLite's tokenizer, in which every character outside ASCII can be part of a name.
+_NAME_CHARACTER = r"[\w$\x80-\U0010ffff]"
+_TOKEN = re.compile(
+    rf"""
+    \ufeff | --[^\n]* | /\*.*?(?:\*/|\Z)
+    | (
+        '[^']*'? | "[^"]*"? | `[^`]*`? | \[[^\]]*\]?
+        | \?\d*
+        | [$:@\#] (?:::)* (?: {_NAME_CHARACTER} (?:{_NAME_CHARACTER}|::)* (?:\([^\s)]*\)?)? )?
+        | {_NAME_CHARACTER}+
+        | \S
+    )
+    """,
+    re.ASCII | re.DOTALL | re.VERBOSE,
+)
+_SESSION_FUNCTIONS = frozenset(
+    (
+        "last_insert_rowid",
+        "changes",
+        "total_changes",
+        "syncline_read",
+        "syncline_acknowledge",
+        "syncline_lock",
+        "syncline_receipt",
+    )
 )
 _SETTING = re.compile(rf"\b(?:{'|'.join(SETTINGS)})\b", re.IGNORECASE)
-_TO = re.compile(r"\bto\b", re.IGNORECASE)
 _MAX_CACHED_LENGTH = 4096
 
 
@@ -83,32 +100,37 @@ def settings_in(sql: str) -> list[str]:
 def _classify(sql: str) -> Statement:
     if "\0" in sql:
         raise ProgrammingError("the query contains a null character")
-    code = _COMMENT_OR_QUOTED.sub(" ", sql)
-    first = _FIRST_WORD.match(code)
-    assert first is not None
-    word = first[1].lower()
-    kind = _kind(word, code)
-    if kind is Kind.OTHER and not _COMMENT_OR_QUOTED.sub(_keep_quoted, sql).strip("; \t\r\n\f"):
-        kind = Kind.EMPTY
-    functions = frozenset(name.lower() for name in _SESSION_FUNCTION.findall(code))
+    tokens = list(filter(None, _TOKEN.findall(sql)))
+    word = _first_word(tokens)
+    kind = _kind(word, tokens)
+    called = {name for name, following in pairwise(tokens) if following == "("}
+    functions = _SESSION_FUNCTIONS.intersection(name.strip('"`[]').lower() for name in called)
     # The node prefers a request's headers to these functions, so the driver's headers would cancel them silently.
     for option in ("read", "acknowledge"):
         if f"syncline_{option}" in functions:
             raise NotSupportedError(f"this driver does not support syncline_{option}(); set the option {option!r}")
-    names = tuple(dict.fromkeys(_PARAMETER.findall(code)))
+    names = tuple(token for token in dict.fromkeys(tokens) if len(token) > 1 and token[0] in "?$:@#")
     return Statement(sql, kind, word in ("insert", "replace"), names, functions)
 
 
 _classify_cached = functools.lru_cache(maxsize=512)(_classify)
 
 
-def _kind(word: str, code: str) -> Kind:
-    if word == "with" and not _WRITE_KEYWORD.search(code):
+def _first_word(tokens: list[str]) -> str:
+    for token in tokens:
+        # A node skips Unicode spaces before a statement.
+        word = token.lstrip().lower()
+        if word not in ("", ";"):
+            return word
+    return ""
+
+
+def _kind(word: str, tokens: list[str]) -> Kind:
+    if not word:
+        return Kind.EMPTY
+    # REPLACE is also a function, so INTO stands for both INSERT and REPLACE.
+    if word == "with" and {"into", "update", "delete"}.isdisjoint(map(str.lower, tokens)):
         return Kind.QUERY
-    if word == "rollback" and not _TO.search(code):
+    if word == "rollback" and "to" not in map(str.lower, tokens):
         return Kind.ROLLBACK
     return _KINDS.get(word, Kind.OTHER)
-
-
-def _keep_quoted(match: re.Match[str]) -> str:
-    return "" if match[0][0] in "-/" else match[0]

@@ -20,7 +20,7 @@ from ..errors import make_error
 _CREATE_COPY = re.compile(r'\s*CREATE TABLE (?:"?main"?\.)?(?:"(_alembic_tmp_(?:[^"]|"")*)"|(_alembic_tmp_[^\s(]*))')
 _END_OF_COPY = re.compile(r'\s*(?:ALTER|DROP) TABLE (?:"?main"?\.)?"?_alembic_tmp_')
 
-_GAP = r"(?:[\s;\ufeff]|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
+_GAP = r"(?:[ \t-\r;\ufeff]|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _NAME = r"""(?:"(?:[^"]|"")*"|'(?:[^']|'')*'|`(?:[^`]|``)*`|\[[^\]]*\]|[\w$\x80-\U0010ffff]+)"""
 _DROP_TABLE = re.compile(
     rf"{_GAP}DROP\b{_GAP}TABLE\b{_GAP}(?:IF\b{_GAP}EXISTS\b{_GAP})?(?:{_NAME}{_GAP}\.{_GAP})?({_NAME})", re.IGNORECASE
