@@ -84,6 +84,29 @@ fn the_command_ends_when_the_lock_is_taken_or_cannot_be_renewed() {
     assert_eq!(exit_code(holder), 4);
 }
 
+/// The commands in a page's console blocks, without their output.
+fn commands_of(page: &str) -> Vec<String> {
+    let mut commands = Vec::new();
+    let mut lines = page.lines();
+    while let Some(line) = lines.next() {
+        let Some(first) = line.strip_prefix("$ ") else { continue };
+        let mut command = first.to_owned();
+        while is_unfinished(&command) {
+            command.push('\n');
+            command.push_str(lines.next().expect("the command ends"));
+        }
+        commands.push(command);
+    }
+    commands
+}
+
+fn is_unfinished(command: &str) -> bool {
+    let in_here_document = command.contains("<<'END'") && !command.ends_with("\nEND");
+    let in_quotes = ['"', '\''].iter().any(|quote| command.matches(*quote).count() % 2 == 1);
+    in_here_document || in_quotes
+}
+
+/// `tests/manual` runs these pages once. They also promise that the job and the checkout are safe to repeat.
 #[test]
 fn the_examples_of_the_page_work_even_when_run_five_times() {
     let site = Site::new();
@@ -93,30 +116,27 @@ fn the_examples_of_the_page_work_even_when_run_five_times() {
         Path::new(PROGRAM).parent().unwrap().display(),
         std::env::var("PATH").unwrap()
     );
-    let page = include_str!("../../../docs/locks.md").replace("http://127.0.0.1:8080", &node.url());
-    for block in page.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap()) {
-        for _ in 0..if block.contains("CREATE TABLE") { 1 } else { 5 } {
-            assert!(
-                Command::new("sh")
-                    .args(["-ec", block])
+    let pages = concat!(
+        include_str!("../../../docs/locks.md"),
+        include_str!("../../../docs/two-phase-commit.md")
+    );
+    let commands = commands_of(&pages.replace("http://127.0.0.1:8080", &node.url()));
+    for (marker, times) in [("CREATE TABLE", 1), ("report.sh", 5), ("checkout, 42", 5)] {
+        for command in commands.iter().filter(|command| command.contains(marker)) {
+            for _ in 0..times {
+                let status = Command::new("sh")
+                    .args(["-ec", command])
                     .env("PATH", &path)
                     .env("no_proxy", "*")
                     .current_dir(node.folder())
                     .status()
-                    .unwrap()
-                    .success(),
-                "{block}"
-            );
+                    .unwrap();
+                assert!(status.success(), "{command}");
+            }
         }
     }
-    assert_eq!(
-        numbers(
-            &node,
-            "orders",
-            "SELECT count(*) FROM reports UNION ALL SELECT balance FROM accounts"
-        ),
-        [1, 70]
-    );
+    assert_eq!(numbers(&node, "main", "SELECT count(*) FROM reports"), [1]);
+    assert_eq!(numbers(&node, "orders", "SELECT balance FROM accounts"), [70]);
     assert_eq!(numbers(&node, "stock", "SELECT count FROM items"), [3]);
 }
 
