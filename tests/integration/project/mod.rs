@@ -6,5 +6,6 @@ mod compose;
 mod docs;
 mod kubernetes;
 mod layers;
+mod limits;
 mod packages;
 mod reference;
