@@ -4,9 +4,9 @@ use rusqlite::Connection;
 use serde_json::{Value as Json, json};
 
 use super::{backup_to, refused, succeed, version, wait_backed_up};
+use crate::releases::release_0_2_0;
 use crate::support::peers::{Peer, Site};
 use crate::support::process::request;
-use crate::support::program::previous_version;
 use crate::support::wait_until;
 
 const SCHEMA: [&str; 3] = [
@@ -172,7 +172,7 @@ fn a_reader_of_the_backing_file_gets_the_rowids() {
 
 #[test]
 fn a_rolling_upgrade_switches_only_after_the_last_follower() {
-    let Some(previous) = previous_version() else { return };
+    let Some(previous) = release_0_2_0() else { return };
     let site = Site::new();
     let leader = site.leader("");
     let follows = format!("follow = ['{}']", leader.url());

@@ -6,9 +6,10 @@ use rusqlite::Connection;
 use rusqlite::functions::FunctionFlags;
 use rusqlite::types::Value;
 
+use crate::releases::release_0_2_0;
 use crate::support::peers::{LINEARIZABLE, Peer, Site};
 use crate::support::process::request;
-use crate::support::program::{exit_and_text, previous_version, syncline};
+use crate::support::program::{exit_and_text, syncline};
 use crate::support::wait_until;
 
 /// Uses a function that only the application has. Its rowids and its counter have gaps.
@@ -201,7 +202,7 @@ fn a_mirror_and_its_followers_become_a_cluster_by_a_restart() {
 
 #[test]
 fn an_old_follower_is_refused_until_its_rolling_upgrade() {
-    let Some(previous) = previous_version() else { return };
+    let Some(previous) = release_0_2_0() else { return };
     let site = Site::new();
     let (_application, a) = mirror(&site, "CREATE TABLE t (id); INSERT INTO t VALUES (7)", "");
     let mut old = site.node("b", &format!("follow = ['{}']", a.url()));

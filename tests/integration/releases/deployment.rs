@@ -35,6 +35,11 @@ impl Drop for Deployment {
 impl Deployment {
     /// Configures the nodes, and starts none. `a` leads at first, and hosts the queue.
     pub fn new(preset: &'static str, ports: [Ports; 3]) -> Deployment {
+        Deployment::with_settings(preset, ports, "")
+    }
+
+    /// The same, with more lines in each node's `[databases.main]`.
+    pub fn with_settings(preset: &'static str, ports: [Ports; 3], more: &str) -> Deployment {
         let dir = tempfile::tempdir().unwrap();
         let [a, b, c] = ports.each_ref().map(|ports| format!("http://{}", ports.address(0)));
         let mut nodes = Vec::new();
@@ -62,7 +67,7 @@ impl Deployment {
                 ),
                 _ => panic!("{preset} is not a preset"),
             };
-            let database = format!("preset = '{preset}'\n{settings}\n");
+            let database = format!("preset = '{preset}'\n{more}\n{settings}\n");
             nodes.push(Node::on(ports, dir.path(), name, &database));
         }
         Deployment { preset, nodes, _dir: dir }
@@ -147,10 +152,6 @@ impl Deployment {
 
     /// Since its start, the node has caught up from logs and queues alone.
     pub fn assert_never_copied(&self, node: usize) {
-        let (_, metrics) = request(self.nodes[node].admin, "GET", "/metrics", "").unwrap();
-        for rung in ["diff", "full"] {
-            let line = format!("syncline_heal_total{{database=\"main\",rung=\"{rung}\"}} 0");
-            assert!(metrics.lines().any(|it| it == line), "node {node} was healed by {rung}");
-        }
+        super::assert_never_copied(&self.nodes[node]);
     }
 }

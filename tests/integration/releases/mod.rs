@@ -1,36 +1,59 @@
 //! What released versions stored opens, and their nodes work together with new ones.
 //!
-//! `tests/fixtures/vVERSION/PRESET/` holds the data directories that a version left when its nodes were asked to end.
+//! `tests/fixtures/vVERSION/KIND/` holds the data directories or the backup that a version left after a clean stop.
 //! `expected.json` beside them says what they held. `tests/README.md` says how to write those of a new release.
 
+mod backups;
 mod deployment;
+mod mirror;
 mod own_disks;
+mod placed;
 mod readers;
 mod rolling_upgrade;
+mod sample;
 
+use std::ffi::OsString;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
-use crate::support::process::Node;
-use crate::support::program::exit_and_text;
+use crate::support::process::{Node, request};
+use crate::support::program::{exit_and_text, previous_version};
 use crate::support::repository;
 
-/// The fixture of each version that had the preset, oldest first.
-fn fixtures(preset: &str) -> Vec<PathBuf> {
+/// The previous program if it is release 0.2.0, which lacks format 2, mirrors and placed databases.
+pub fn release_0_2_0() -> Option<OsString> {
+    let program = previous_version()?;
+    let output = Command::new(&program).arg("--version").output().unwrap();
+    // That release reports its version as 0.1.0.
+    output.stdout.starts_with(b"syncline 0.1.0").then_some(program)
+}
+
+/// Restarts a node with the current program.
+fn upgrade_node(node: &mut Node) {
+    node.stop();
+    node.program = None;
+    node.start();
+    node.wait_ready();
+}
+
+/// The fixture of each version that had this kind of data, oldest first.
+fn fixtures(kind: &str) -> Vec<PathBuf> {
     let versions = fs::read_dir(repository("tests/fixtures")).unwrap();
-    let mut fixtures: Vec<_> = versions.map(|it| it.unwrap().path().join(preset)).collect();
+    let mut fixtures: Vec<_> = versions.map(|it| it.unwrap().path().join(kind)).collect();
     fixtures.retain(|fixture| fixture.exists());
     fixtures.sort();
-    assert!(!fixtures.is_empty(), "no version has left anything under {preset}");
+    assert!(!fixtures.is_empty(), "no version has left anything under {kind}");
     fixtures
 }
 
-/// Where the preset's fixture is to be written, if `SYNCLINE_WRITE_FIXTURE` names a version.
-fn fixture_to_write(preset: &str) -> Option<PathBuf> {
+/// Where the fixture of this kind is to be written, if `SYNCLINE_WRITE_FIXTURE` names a version.
+fn fixture_to_write(kind: &str) -> Option<PathBuf> {
     let version = std::env::var("SYNCLINE_WRITE_FIXTURE").ok()?;
-    let fixture = repository(&format!("tests/fixtures/v{version}/{preset}"));
+    let fixture = repository(&format!("tests/fixtures/v{version}/{kind}"));
     assert!(!fixture.exists(), "{} exists, and a fixture never changes", fixture.display());
     Some(fixture)
 }
@@ -47,7 +70,7 @@ fn expected(fixture: &Path) -> Json {
     serde_json::from_slice(&fs::read(fixture.join("expected.json")).unwrap()).unwrap()
 }
 
-/// Copies a folder without the test's own files, and without the memory that processes shared.
+/// Copies a folder without the test's own files, the 32 MiB of reserved space, and the memory that processes shared.
 fn copy_data(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -55,9 +78,50 @@ fn copy_data(from: &Path, to: &Path) {
         let name = path.file_name().unwrap().to_str().unwrap();
         if path.is_dir() {
             copy_data(&path, &to.join(name));
-        } else if !["log", "syncline.toml"].contains(&name) && !name.ends_with("-shm") {
+        } else if !["log", "syncline.toml", "disk.reserve"].contains(&name)
+            && !name.ends_with("-shm")
+        {
             fs::copy(&path, to.join(name)).unwrap();
         }
+    }
+}
+
+/// A node finds out by inode and birth time that its directory was copied, and then discards its member id and the
+/// manager's log. An upgrade copies nothing, so this writes the new files' identities in place of the old ones.
+fn pass_for_the_original(folder: &Path) {
+    let identity = |path: &Path| {
+        let file = fs::metadata(path).unwrap();
+        json!([file.ino(), file.created().ok()])
+    };
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            pass_for_the_original(&path);
+        } else if path.extension().is_some_and(|extension| extension == "anchor") {
+            let member_file = path.with_extension("member");
+            let mut member: Json =
+                serde_json::from_slice(&fs::read(&member_file).unwrap()).unwrap();
+            member["anchor"] = identity(&path);
+            fs::write(member_file, member.to_string()).unwrap();
+        } else if path.ends_with("manager.raft") {
+            let manager = rusqlite::Connection::open(&path).unwrap();
+            let sql = "UPDATE state SET value = json_set(value, '$.anchor', json(?)) WHERE name = 'identity'";
+            assert_eq!(manager.execute(sql, [identity(&path).to_string()]), Ok(1));
+        }
+    }
+}
+
+/// The version of the node's last commit to `main`.
+fn version(node: &Node) -> u64 {
+    node.position().unwrap()["version"].as_str().unwrap().parse().unwrap()
+}
+
+/// Since its start, the node has caught up from logs and queues alone.
+fn assert_never_copied(node: &Node) {
+    let (_, metrics) = request(node.admin, "GET", "/metrics", "").unwrap();
+    for rung in ["diff", "full"] {
+        let line = format!("syncline_heal_total{{database=\"main\",rung=\"{rung}\"}} 0");
+        assert!(metrics.lines().any(|it| it == line), "healed by {rung}:\n{}", node.logged());
     }
 }
 

@@ -3,18 +3,22 @@
 //! In each fixture `c` was stopped before the last writes. It can catch up only from the logs and queue records that
 //! the old version stored.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use serde_json::{Value as Json, json};
 
 use super::deployment::{A, B, C, Deployment};
 use super::{
-    assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate, save,
+    assert_verified, copy_data, expected, fixture_to_write, fixtures, listed, operate,
+    pass_for_the_original, save,
 };
 use crate::support::ports::Ports;
-use crate::support::retry;
+use crate::support::process::execute;
+use crate::support::{client, retry};
+
+/// Large enough to be compressed in the log. It updates one row many times, so that the files stay small.
+const LARGE_COMMIT: &str = "INSERT INTO items (id, data) SELECT 10, zeroblob(2000 + value) FROM generate_series(1, 20) \
+    WHERE true ON CONFLICT (id) DO UPDATE SET data = excluded.data";
 
 #[test]
 fn directories_of_a_leader_and_its_followers_open_and_go_on() {
@@ -38,14 +42,16 @@ fn directories_of_many_writers_open_and_go_on() {
 
 /// Nodes store each other's addresses, so a fixture always runs on the same ports.
 fn all_versions_open(preset: &'static str, first_port: u16) {
-    let deployment =
-        || Deployment::new(preset, [0, 3, 6].map(|node| Ports::wait_for(first_port + node, 3)));
+    let ports = || [0, 3, 6].map(|node| Ports::wait_for(first_port + node, 3));
     if let Some(fixture) = fixture_to_write(preset) {
-        write_fixture(deployment(), &fixture);
+        write_fixture(
+            Deployment::with_settings(preset, ports(), "format_upgrade = 'now'"),
+            &fixture,
+        );
     }
     for fixture in fixtures(preset) {
         eprintln!("{}", fixture.display());
-        opens_and_goes_on(deployment(), &fixture);
+        opens_and_goes_on(Deployment::new(preset, ports()), &fixture);
     }
 }
 
@@ -60,6 +66,7 @@ fn opens_and_goes_on(mut deployment: Deployment, fixture: &Path) {
     let rows = deployment.wait_equal();
     assert_eq!(rows, expected["rows"].as_array().unwrap()[..]);
     for node in [A, B, C] {
+        assert_written_rows(&deployment, node, &expected);
         // A cluster's node serves reads before it has heard from the manager.
         retry(&format!("node {node} remembers {}", expected["nodes"][node]), || {
             let known = remembered(&deployment, node);
@@ -75,6 +82,21 @@ fn opens_and_goes_on(mut deployment: Deployment, fixture: &Path) {
     }
     if deployment.preset == "relay" {
         assert_eq!(deployment.status(C)["queue"]["resends"], 0, "the stored records were enough");
+    }
+}
+
+/// `expected.json` has the rows as the old version reported them. These follow from the statements of [`write_fixture`].
+fn assert_written_rows(deployment: &Deployment, node: usize, expected: &Json) {
+    let address = deployment.nodes[node].listen;
+    let sql = "SELECT group_concat(concat_ws('|', id, name, stock, quote(data)) ORDER BY id) FROM items WHERE id < 20";
+    let stock = if deployment.preset == "writers" { 5 } else { 7 };
+    assert_eq!(
+        execute(address, sql, &[]).unwrap()["rows"][0][0]["value"],
+        format!("1|größer als ASCII ✓|{stock}|X'00FF',11|item 11|1|NULL,12|item 12|1|NULL")
+    );
+    if expected["format"] == 2 {
+        let rowid = client::run(address, "SELECT rowid FROM items WHERE id = 11", &[]);
+        assert_eq!(rowid.unwrap().numbers(), [77]);
     }
 }
 
@@ -96,26 +118,6 @@ fn remembered(deployment: &Deployment, node: usize) -> Json {
     known
 }
 
-/// A node finds out by inode and birth time that its directory was copied, and then discards its member id and the
-/// manager's log. An upgrade copies nothing, so this writes the new files' identities in place of the old ones.
-fn pass_for_the_original(folder: &Path) {
-    let identity = |name: &str| {
-        let file = fs::metadata(folder.join(name)).unwrap();
-        json!([file.ino(), file.created().ok()])
-    };
-    let member_file = folder.join("main.member");
-    let mut member: Json = serde_json::from_slice(&fs::read(&member_file).unwrap()).unwrap();
-    member["anchor"] = identity("main.anchor");
-    fs::write(member_file, member.to_string()).unwrap();
-
-    if folder.join("manager.raft").exists() {
-        let manager = rusqlite::Connection::open(folder.join("manager.raft")).unwrap();
-        let sql =
-            "UPDATE state SET value = json_set(value, '$.anchor', json(?)) WHERE name = 'identity'";
-        assert_eq!(manager.execute(sql, [identity("manager.raft").to_string()]), Ok(1));
-    }
-}
-
 fn write_fixture(mut deployment: Deployment, fixture: &Path) {
     deployment.create();
     deployment.write(A, "INSERT INTO items VALUES (1, 'größer als ASCII ✓', 10, 1e300, x'00ff')");
@@ -126,6 +128,12 @@ fn write_fixture(mut deployment: Deployment, fixture: &Path) {
     let nodes = [A, B, C].map(|node| remembered(&deployment, node));
 
     deployment.nodes[C].stop();
+    // Many writers always stay in format 1.
+    let format = if deployment.preset == "writers" { 1 } else { 2 };
+    if format == 2 {
+        deployment.write(B, "UPDATE items SET rowid = 77 WHERE id = 11");
+        deployment.write(B, LARGE_COMMIT);
+    }
     deployment.write(B, "UPDATE items SET stock = stock - 3 WHERE id = 1");
     deployment.write(B, "DELETE FROM items WHERE id = 10");
     retry("a has the last writes", || {
@@ -139,7 +147,7 @@ fn write_fixture(mut deployment: Deployment, fixture: &Path) {
     }
     let rows = deployment.rows(B).unwrap();
     deployment.nodes[B].stop();
-    save(fixture, &deployment.nodes, &json!({"rows": rows, "nodes": nodes}));
+    save(fixture, &deployment.nodes, &json!({"format": format, "rows": rows, "nodes": nodes}));
 }
 
 /// A promotion in the member files, a level in the manager's log, or a conflict and a held transaction.

@@ -31,8 +31,8 @@ fn reader(writer: &Node) -> String {
 }
 
 /// A writer and its reader in `dir`, running.
-fn writer_and_reader(dir: &Path, program: Option<OsString>) -> (Node, Node) {
-    let mut first = Node::new(dir, "writer", WRITER);
+fn writer_and_reader(dir: &Path, settings: &str, program: Option<OsString>) -> (Node, Node) {
+    let mut first = Node::new(dir, "writer", settings);
     first.program = program.clone();
     first.start();
     first.wait_ready();
@@ -81,7 +81,7 @@ fn opens_and_goes_on(version: &Path) {
     let dir = tempfile::tempdir().unwrap();
     copy_data(version, dir.path());
     let expected = expected(version);
-    let (writer, reader) = writer_and_reader(dir.path(), None);
+    let (writer, reader) = writer_and_reader(dir.path(), WRITER, None);
 
     // A new reign, the same history: version, chain and digests are as they were left.
     let at = in_step(&writer, &reader);
@@ -92,6 +92,9 @@ fn opens_and_goes_on(version: &Path) {
     assert_eq!(listed("held list", &reader), expected["held"].as_array().unwrap()[..]);
     for node in [&writer, &reader] {
         assert_verified(node);
+        if expected["format"] == 2 {
+            assert_eq!(run(node, "SELECT rowid FROM named")["rows"][0][0]["value"], "77");
+        }
     }
     let copied = reader.logged();
     assert!(!copied.contains("copying everything"), "its copy was not good enough:\n{copied}");
@@ -117,6 +120,8 @@ fn opens_and_goes_on(version: &Path) {
 const CONTENT: &[&str] = &[
     "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)",
     "CREATE TABLE pairs (a TEXT, b INTEGER, c BLOB, PRIMARY KEY (a, b)) WITHOUT ROWID",
+    "CREATE TABLE named (name TEXT PRIMARY KEY NOT NULL)",
+    "INSERT INTO named (rowid, name) VALUES (77, 'hidden rowid')",
     "CREATE TABLE keyless (x, y REAL)",
     "CREATE TABLE strict (id INTEGER PRIMARY KEY, n ANY, twice INT AS (n * 2) STORED) STRICT",
     "CREATE TABLE child (id INTEGER PRIMARY KEY AUTOINCREMENT, note REFERENCES notes ON DELETE CASCADE)",
@@ -142,7 +147,8 @@ const EVERYTHING: &str = "SELECT (SELECT group_concat(text) FROM notes), \
 
 fn write_fixture(fixture: &Path) {
     let dir = tempfile::tempdir().unwrap();
-    let (mut writer, mut reader) = writer_and_reader(dir.path(), previous_version());
+    let settings = format!("{WRITER}format_upgrade = 'now'\n");
+    let (mut writer, mut reader) = writer_and_reader(dir.path(), &settings, previous_version());
     run_together(&writer, CONTENT);
     in_step(&writer, &reader);
     let (file, backup) = (writer.folder().join("main.db"), dir.path().join("backup.db"));
@@ -159,7 +165,7 @@ fn write_fixture(fixture: &Path) {
     wait_until("the reader holds what it undid", || !listed("held list", &reader).is_empty());
     let position = in_step(&writer, &reader);
     let (rows, held) = (run(&writer, EVERYTHING)["rows"].clone(), listed("held list", &reader));
-    let expected = json!({"position": position, "rows": rows, "held": held});
+    let expected = json!({"format": 2, "position": position, "rows": rows, "held": held});
     reader.stop();
     writer.stop();
     save(fixture, &[writer, reader], &expected);

@@ -1,6 +1,7 @@
 //! Nodes are upgraded one at a time, and each takes writes in between.
 //!
-//! `./test --long` begins with the last release (`SYNCLINE_PREVIOUS`). Without that, these are rolling restarts.
+//! `./test upgrade` runs them once from each release since 0.2.0, whose program `SYNCLINE_PREVIOUS` names. Without that
+//! variable, these are rolling restarts.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,8 +10,8 @@ use std::thread::{self, JoinHandle};
 
 use serde_json::{Value as Json, json};
 
-use super::assert_verified;
 use super::deployment::{A, B, C, Deployment};
+use super::{assert_verified, release_0_2_0, upgrade_node};
 use crate::support::ports::Ports;
 use crate::support::process::{Node, execute};
 use crate::support::program::previous_version;
@@ -25,11 +26,7 @@ fn upgrade(preset: &'static str) {
     assert_eq!(deployment.wait_equal().len(), written);
     // With `a` in the middle, an old source feeds a new copy, and then a new source feeds an old copy.
     for next in [B, A, C] {
-        let node = &mut deployment.nodes[next];
-        node.stop();
-        node.program = None;
-        node.start();
-        node.wait_ready();
+        upgrade_node(&mut deployment.nodes[next]);
         deployment.write_everywhere(written);
         written += 3;
         assert_eq!(deployment.wait_equal().len(), written);
@@ -173,14 +170,15 @@ fn assert_half_a_transfer_is_held_whole(deployment: &mut Deployment) {
 
 /// A verdict must be the same at every writer, so new rules of merging begin only when all writers have them.
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn under_writers_whose_writes_collide() {
     const PLAIN_KEY: &str = "CREATE TABLE plain (id INTEGER PRIMARY KEY)";
     let mut random = Random::fresh();
     let mut deployment = Deployment::new("writers", [(); 3].map(|()| Ports::reserve(3)));
     deployment.create();
     // Version 0.2.0 does not report its rules.
-    let begins_with_old_rules = previous_version().is_some() && rules(&deployment, A).is_null();
+    let begins_with_old_rules = rules(&deployment, A).is_null();
+    assert_eq!(begins_with_old_rules, release_0_2_0().is_some());
 
     let mut upgraded = Vec::new();
     for next in [B, A, C] {
@@ -283,7 +281,7 @@ fn what_needs_the_new_register_waits_for_the_last_node() {
     let mut deployment = Deployment::new("quorum", [(); 3].map(|()| Ports::reserve(3)));
     deployment.create();
     for node in [A, B, C] {
-        if previous_version().is_some() && node != A {
+        if release_0_2_0().is_some() && node != A {
             for (command, rest) in [
                 ("database create", &["shop"][..]),
                 ("cluster set", &["--prefer", "a"]),

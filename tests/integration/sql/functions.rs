@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use syncline::engine::{Database, DatabaseOptions, FormatUpgrade};
 
 use super::answer;
+use crate::releases::release_0_2_0;
 use crate::support::engine::{ok, options, rows, run};
 use crate::support::peers::{Peer, Site, equal};
-use crate::support::program::previous_version;
 use crate::support::wait_until;
 use crate::support::writers::{A, B, Writers};
 
@@ -87,7 +87,7 @@ fn a_schema_keeps_to_the_old_functions_where_copies_cannot_report() {
 
 #[test]
 fn a_rolling_upgrade_allows_new_functions_only_after_the_last_follower() {
-    let Some(previous) = previous_version() else { return };
+    let Some(previous) = release_0_2_0() else { return };
     let site = Site::new();
     let leader = site.leader("");
     let mut old = site.node("b", &format!("follow = ['{}']", leader.url()));

@@ -1,0 +1,152 @@
+//! Databases that were created at run time, in a cluster and on a single node.
+//!
+//! `shop` has a copy on every node. `archive` was pinned to `a` and then dropped, and must still be able to come back.
+
+use std::path::Path;
+
+use serde_json::{Value as Json, json};
+
+use super::sample::{self, FIRST, LATER, SECOND};
+use super::{
+    copy_data, expected, fixture_to_write, fixtures, operate, pass_for_the_original, release_0_2_0,
+    save, upgrade_node,
+};
+use crate::support::ports::Ports;
+use crate::support::process::Node;
+use crate::support::program::previous_version;
+use crate::support::retry;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+#[test]
+fn placed_databases_of_a_cluster_open_and_go_on() {
+    all_versions_open("placed", &[31_050, 31_053, 31_056]);
+}
+
+#[test]
+fn placed_databases_of_a_single_node_open_and_go_on() {
+    all_versions_open("placed-single", &[31_060]);
+}
+
+#[test]
+fn placed_databases_take_writes_during_a_rolling_upgrade() {
+    if release_0_2_0().is_some() {
+        return; // That release has no placed databases.
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = start_previous(dir.path(), NAMES.map(|_| Ports::reserve(3)).into());
+    insist("database create", &nodes[0], &["shop"]);
+    let steps = [FIRST, SECOND, LATER];
+    for (index, name) in NAMES.into_iter().enumerate() {
+        sample::write(&nodes[index], "shop", steps[index]);
+        upgrade_node(&mut nodes[index]);
+        let copy = format!("made_at_{name}");
+        insist("database create", &nodes[index], &[&copy, "--from", "shop"]);
+        for node in &nodes {
+            sample::wait_for(node, "shop", &steps[..=index]);
+            sample::wait_for(node, &copy, &steps[..=index]);
+        }
+    }
+}
+
+/// Nodes store each other's addresses, so a fixture always runs on the same ports.
+fn all_versions_open(kind: &str, first_ports: &[u16]) {
+    let ports = || first_ports.iter().map(|first| Ports::wait_for(*first, 3)).collect();
+    if let Some(fixture) = fixture_to_write(kind) {
+        write_fixture(&fixture, ports());
+    }
+    for fixture in fixtures(kind) {
+        eprintln!("{}", fixture.display());
+        opens_and_goes_on(&fixture, ports());
+    }
+}
+
+fn opens_and_goes_on(fixture: &Path, ports: Vec<Ports>) {
+    let dir = tempfile::tempdir().unwrap();
+    copy_data(fixture, dir.path());
+    pass_for_the_original(dir.path());
+    let mut nodes = configure(dir.path(), ports);
+    start_all(&mut nodes);
+    for node in &nodes {
+        sample::wait_for(node, "shop", &[FIRST, SECOND]);
+    }
+    insist("database undrop", &nodes[0], &["archive"]);
+    assert_eq!(placements(&nodes[0]), expected(fixture));
+
+    sample::write(&nodes[0], "shop", LATER);
+    sample::write(&nodes[0], "archive", LATER);
+    for node in &nodes {
+        sample::wait_for(node, "shop", &[FIRST, SECOND, LATER]);
+        sample::wait_for(node, "archive", &[FIRST, LATER]);
+        let verified = operate("verify", node, &["--database", "shop"]).unwrap();
+        assert!(verified.contains("every row agrees"), "{verified}");
+    }
+}
+
+fn write_fixture(fixture: &Path, ports: Vec<Ports>) {
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = start_previous(dir.path(), ports);
+    insist("database create", &nodes[0], &["shop"]);
+    insist("database create", &nodes[0], &["archive", "--to", "a"]);
+    sample::write(&nodes[0], "shop", FIRST);
+    sample::write(&nodes[0], "shop", SECOND);
+    sample::write(&nodes[0], "archive", FIRST);
+    for node in &nodes {
+        sample::wait_for(node, "shop", &[FIRST, SECOND]);
+    }
+    let expected = placements(&nodes[0]);
+    insist("database drop", &nodes[0], &["archive", "--yes"]);
+    for node in &mut nodes {
+        node.stop();
+    }
+    save(fixture, &nodes, &expected);
+}
+
+/// What the manager has recorded about both databases, and a restart must not change.
+fn placements(node: &Node) -> Json {
+    let mut placements = json!({});
+    for name in ["shop", "archive"] {
+        let line = insist("database list", node, &[name, "--json"]);
+        let entry: Json = serde_json::from_str(&line).unwrap();
+        for field in ["id", "copies", "nodes", "pinned"] {
+            placements[name][field] = entry[field].clone();
+        }
+    }
+    placements
+}
+
+fn insist(command: &str, node: &Node, rest: &[&str]) -> String {
+    retry(command, || operate(command, node, rest))
+}
+
+/// Configures a cluster of three, or a single node. A dropped database is kept however old the fixture is.
+fn configure(dir: &Path, ports: Vec<Ports>) -> Vec<Node> {
+    let mut settings = String::new();
+    if ports.len() > 1 {
+        settings += "preset = 'quorum'\n[cluster]\nlease = '3s'\n";
+        for (name, ports) in NAMES.iter().zip(&ports) {
+            settings += &format!("members.{name} = 'http://{}'\n", ports.address(0));
+        }
+    }
+    settings += "[template]\nkeep_dropped = '10000d'\n";
+    NAMES.iter().zip(ports).map(|(name, ports)| Node::on(ports, dir, name, &settings)).collect()
+}
+
+fn start_previous(dir: &Path, ports: Vec<Ports>) -> Vec<Node> {
+    let mut nodes = configure(dir, ports);
+    for node in &mut nodes {
+        node.program = previous_version();
+    }
+    start_all(&mut nodes);
+    nodes
+}
+
+/// A cluster is ready only when all its nodes run.
+fn start_all(nodes: &mut [Node]) {
+    for node in nodes.iter_mut() {
+        node.start();
+    }
+    for node in nodes {
+        node.wait_ready();
+    }
+}
