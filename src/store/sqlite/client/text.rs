@@ -357,14 +357,22 @@ pub(crate) fn names(sql: &str, most: usize) -> Vec<&str> {
 /// Whether the text is one statement without a final semicolon. A trigger ends at the first END after a semicolon.
 pub(crate) fn is_single(sql: &str, trigger: bool) -> bool {
     let (mut begins, mut ended) = (false, false);
+    // The arguments of a virtual table may contain any token, even a semicolon.
+    let is_virtual = has_prefix(sql, "CREATE VIRTUAL TABLE ");
+    let mut argument_depth = 0_usize;
     for token in tokens(sql) {
-        if ended || token.text == ";" && !trigger {
+        match token.text {
+            "(" if is_virtual => argument_depth += 1,
+            ")" => argument_depth = argument_depth.saturating_sub(1),
+            _ => {}
+        }
+        if ended || token.text == ";" && !trigger && argument_depth == 0 {
             return false;
         }
         ended = trigger && begins && token.is("END");
         begins = token.text == ";";
     }
-    ended == trigger
+    ended == trigger && argument_depth == 0
 }
 
 /// `PRAGMA name` or `PRAGMA name = value` (or `(value)`), in lower case; none for other texts.
@@ -556,5 +564,15 @@ mod tests {
     fn the_condition_of_an_index_ends_before_a_final_comment() {
         let sql = "CREATE INDEX i ON t (a DESC) WHERE a > 0 /* open";
         assert_eq!(index_parts(sql), (vec!["a"], "WHERE a > 0"));
+    }
+
+    /// A replica refuses a schema change that is not a single statement, so it must count as the writer's SQLite did.
+    #[test]
+    fn a_semicolon_in_the_arguments_of_a_virtual_table_ends_nothing() {
+        let db = rusqlite::Connection::open_in_memory().unwrap();
+        for rest in ["(a;b)", "(a(1);b)", "(a;b); SELECT 1", "($a(()); SELECT 1", "(a; SELECT 1"] {
+            let sql = format!("CREATE VIRTUAL TABLE f USING fts4{rest}");
+            assert_eq!(is_single(&sql, false), db.prepare(&sql).is_ok(), "{sql}");
+        }
     }
 }
