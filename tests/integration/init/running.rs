@@ -88,7 +88,9 @@ fn the_page_on_tenants_works_on_a_cluster_from_init() {
     operator.follow("export SYNCLINE_DIR=$PWD/prod");
     operator.follow(&format!("syncline cluster status {a}"));
 
-    for line in commands_in(&fs::read_to_string(repository("docs/databases.md")).unwrap()) {
+    // The cluster takes the place of the page's single node.
+    let commands = commands_in(&fs::read_to_string(repository("docs/databases.md")).unwrap());
+    for line in commands.iter().filter(|line| !line.starts_with("syncline serve")) {
         operator.follow(
             &line.replace("http://127.0.0.1:8079", &b).replace("http://127.0.0.1:8080", &c),
         );

@@ -1,4 +1,6 @@
 //! What the pages tell people to write must work: configurations, command lines, links.
+//!
+//! `tests/manual` runs the `console` blocks and checks their output.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,16 +95,27 @@ fn every_file_of_syncs_in_the_docs_is_accepted() {
 
 /// The arguments after the program's name, if the line runs this program.
 fn invocation(line: &str) -> Option<Vec<String>> {
-    let line = line.trim().trim_start_matches("$ ");
     let starts =
         ["syncline ", "./target/release/syncline ", "cargo run -- ", "cargo run --release -- "];
-    let rest = starts.iter().find_map(|start| line.strip_prefix(start))?;
-    let words = words(rest.split(" #").next().unwrap_or_default());
-    // What takes its output is another program's.
-    Some(words.into_iter().take_while(|word| !["|", ">"].contains(&word.as_str())).collect())
+    let rest = starts.iter().find_map(|start| line.trim().strip_prefix(start))?;
+    Some(words(rest).into_iter().take_while(|word| !ends_arguments(word)).collect())
 }
 
-/// Splits as a shell would, as far as the docs go: spaces and quotes.
+/// Whether the word begins a pipe, a redirection, a comment or the next command.
+fn ends_arguments(word: &str) -> bool {
+    word.starts_with(['|', '>', '<', '&', '#']) || word.starts_with("2>")
+}
+
+/// The command lines of a page. Those of `console` blocks that depend on variables are left to `tests/manual`.
+fn command_lines(page: &str) -> Vec<String> {
+    let page = page.replace("\\\n", " ");
+    let lines = |language| blocks(&page, language).into_iter().flat_map(str::lines);
+    let typed = lines("console").filter_map(|line| line.strip_prefix("$ "));
+    let typed = typed.take_while(|line| !line.contains("export SYNCLINE_URL="));
+    lines("sh").chain(typed.filter(|line| !line.contains('$'))).map(str::to_owned).collect()
+}
+
+/// Splits as a shell would, as far as the docs go: spaces and quotes, up to a semicolon.
 fn words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in text.chars() {
@@ -112,6 +125,7 @@ fn words(text: &str) -> Vec<String> {
                 quote = Some(c);
                 word.get_or_insert_default();
             }
+            (None, ';') => break,
             (None, ' ') => words.extend(word.take()),
             _ => word.get_or_insert_default().push(c),
         }
@@ -124,13 +138,12 @@ fn words(text: &str) -> Vec<String> {
 fn every_command_line_in_the_docs_is_understood() {
     let mut checked = 0;
     for (path, text) in pages() {
-        for line in
-            blocks(&text, "sh").iter().chain(&blocks(&text, "console")).flat_map(|b| b.lines())
-        {
-            let Some(arguments) = invocation(line) else { continue };
+        for line in command_lines(&text) {
+            let Some(arguments) = invocation(&line) else { continue };
             let arguments = std::iter::once("syncline".to_string()).chain(arguments);
             if let Err(e) = Cli::try_parse_from(arguments) {
-                panic!("{}: {line}\n{e}", path.display());
+                // `--help` and `--version` are reported as errors too, but for standard output.
+                assert!(!e.use_stderr(), "{}: {line}\n{e}", path.display());
             }
             checked += 1;
         }
@@ -158,6 +171,93 @@ fn every_link_leads_to_a_file_and_a_heading() {
     }
 }
 
+/// The pages below `docs/`, named relative to that folder.
+fn manual() -> impl Iterator<Item = (String, String)> {
+    pages().into_iter().filter_map(|(path, text)| {
+        Some((path.strip_prefix(root().join("docs")).ok()?.display().to_string(), text))
+    })
+}
+
+/// The text without the parts from each `open` to the next `close`.
+fn without(mut text: &str, open: &str, close: &str) -> String {
+    let mut kept = String::new();
+    while let Some((before, inside)) = text.split_once(open) {
+        kept += before;
+        text = inside.split_once(close).map_or("", |(_, after)| after);
+    }
+    kept + text
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let index = fs::read_to_string(root().join("docs/README.md")).unwrap();
+    let missing: Vec<_> = manual()
+        .map(|(name, _)| name)
+        .filter(|name| name != "README.md" && !index.contains(&format!("]({name})")))
+        .collect();
+    assert!(missing.is_empty(), "docs/README.md does not link to {missing:?}");
+}
+
+/// The main path is all that precedes "What can go wrong", including tables, commands and output.
+#[test]
+fn the_main_path_of_a_guide_takes_at_most_ten_minutes_to_read() {
+    const WORDS_PER_MINUTE: usize = 200;
+    const FOR_LOOK_UP: [&str; 5] =
+        ["reference/", "internals/", "formats.md", "glossary.md", "runbook.md"];
+    let mut too_long = Vec::new();
+    for (name, text) in manual() {
+        let is_guide = !FOR_LOOK_UP.iter().any(|prefix| name.starts_with(prefix));
+        let visible = without(&text, "<!--", "-->");
+        let main_path = visible.split("\n## What can go wrong").next().unwrap_or_default();
+        let words =
+            main_path.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
+        if is_guide && words > 10 * WORDS_PER_MINUTE {
+            too_long.push((name, words));
+        }
+    }
+    assert!(too_long.is_empty(), "too many words: {too_long:?}");
+}
+
+#[test]
+fn only_the_pages_on_upgrading_mention_older_releases() {
+    let changelog = fs::read_to_string(root().join("CHANGELOG.md")).unwrap();
+    let older: Vec<_> = changelog
+        .lines()
+        .filter(|line| line.starts_with("## "))
+        .flat_map(version_numbers)
+        .filter(|version| *version != env!("CARGO_PKG_VERSION"))
+        .collect();
+    assert!(older.contains(&"0.1.0"), "{older:?}");
+
+    // The generated pages describe the setting and the error that exist for upgrades.
+    let exempt = [
+        "upgrade.md",
+        "compatibility.md",
+        "formats.md",
+        "reference/config.md",
+        "reference/errors.md",
+    ];
+    let mut mentions = Vec::new();
+    for (name, text) in manual() {
+        if exempt.contains(&name.as_str()) {
+            continue;
+        }
+        for line in without(&text, "```", "```").lines() {
+            // In "`package` 0.2.0", the version is that package's.
+            let is_ours = |version: &str| !line.contains(&format!("` {version}"));
+            if version_numbers(line).any(|version| older.contains(&version) && is_ours(version)) {
+                mentions.push(format!("{name}: {line}"));
+            }
+        }
+    }
+    assert!(mentions.is_empty(), "move these to docs/upgrade.md:\n{}", mentions.join("\n"));
+}
+
+fn version_numbers(line: &str) -> impl Iterator<Item = &str> {
+    let numbers = line.split(|c: char| c != '.' && !c.is_ascii_digit());
+    numbers.map(|number| number.trim_matches('.')).filter(|number| number.split('.').count() == 3)
+}
+
 #[test]
 fn the_help_lists_each_command_once_in_a_group() {
     let (code, help) = exit_and_text(&["--help"]);
@@ -179,12 +279,12 @@ fn the_node_and_the_follower_of_the_readme_replicate() {
     }
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = Vec::new();
-    for line in blocks(&readme, "sh").iter().flat_map(|block| block.lines()) {
+    for line in command_lines(&readme) {
         if !line.starts_with("syncline serve") {
             continue;
         }
         let mut node = command(&[]);
-        node.args(invocation(line).unwrap()).current_dir(folder.path());
+        node.args(invocation(&line).unwrap()).current_dir(folder.path());
         // In place of the default ports. The follower's flags outrank these.
         node.env("SYNCLINE__NODE__LISTEN", ports.address(0).to_string());
         node.env("SYNCLINE__NODE__ADMIN_LISTEN", ports.address(1).to_string());
