@@ -83,12 +83,12 @@ codes! {
         "start a writer on it; `syncline release` removes what Syncline has put there";
     ADOPT_CHANGED, retry: Yes,
         "a table was changed while it was being adopted",
-        "look at the plan again";
+        "run `syncline adopt` again, and review the new plan";
     ANSWER_STRANGE, retry: No,
         "the answer is not one that a node of this version gives",
         "check the address, and the node's version";
     ARGS_BOTH_POSITIONAL_AND_NAMED, retry: No,
-        "the statement has arguments by place and by name",
+        "the statement has both positional and named arguments",
         "use one of them";
     ARGS_INVALID, retry: No,
         "the arguments do not fit the statement's parameters, or one is not a value",
@@ -101,18 +101,18 @@ codes! {
         "node.audit_log names a file that this user can make and write";
     AUTH_RATE, retry: Yes,
         "too many tokens from this address were wrong",
-        "wait a minute; a token that is right comes in at any time";
+        "wait a minute; a valid token is still accepted";
     AUTH_REQUIRED, retry: No,
         "the request has no valid token",
         "send Authorization: Bearer TOKEN; commands take it from SYNCLINE_TOKEN";
     AUTH_SCOPE, retry: No,
         "the token lacks the scope that the request needs",
-        "show a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one";
+        "use a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one";
     BACKING_CHANGING, retry: Yes,
-        "others changed rows in the backing database while they were being adopted",
-        "nothing was done: try again, or when they pause";
+        "other programs changed rows in the backing database while they were being adopted",
+        "nothing was changed; try again, if possible while those programs do not write";
     BACKING_CONFLICT, retry: Yes,
-        "another transaction in PostgreSQL was in the way",
+        "the write conflicted with another transaction in PostgreSQL",
         "send it again";
     BACKING_CONSTRAINT, retry: No,
         "the write breaks a constraint in PostgreSQL",
@@ -137,13 +137,14 @@ codes! {
         "`SELECT * FROM pg_locks` on the server names it";
     BACKING_LOG_GONE, retry: No,
         "the write-ahead log of the database file was removed or replaced while it was open",
-        "start again: if that finds a restore, `syncline resolve --keep node` brings back what the log had";
+        "restart the node; if it reports a restore, `syncline resolve --keep node` recovers the commits \
+         from the write-ahead log";
     BACKING_NOT_DURABLE, retry: No,
         "a setting of PostgreSQL lets it lose commits that it has confirmed",
         "turn that setting on, for the server and for this user and database";
     BACKING_OVERWRITTEN, retry: No,
         "the database file was overwritten while it was open: it no longer fits its log",
-        "start again: what lies there is taken for a restore, then `syncline resolve`";
+        "restart the node, which treats the file as a restored backup; then run `syncline resolve`";
     BACKING_POOLED, retry: Yes,
         "a connection pooler gives each transaction another session of PostgreSQL",
         "connect to PostgreSQL itself, or have the pooler keep a session for each connection (PgBouncer: pool_mode \
@@ -156,7 +157,7 @@ codes! {
         "check the URL and its password, the user's rights and the schema in the backing database";
     BACKING_REPLACED, retry: Yes,
         "another file was put in the backing file's place",
-        "decide at the writer with `syncline resolve`; this reader goes on by itself then";
+        "decide at the writer with `syncline resolve`; this reader resumes automatically";
     BACKING_UNAVAILABLE, retry: Yes,
         "the backing database cannot be reached",
         "nothing was done: try again";
@@ -165,31 +166,33 @@ codes! {
         "stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy";
     BACKUP_DAMAGED, retry: No,
         "an object of a backup is not as it was written",
-        "moments before it can be restored; move it away, and a running backup stores its rows again";
+        "earlier points in time can still be restored; move the damaged object away, and a running \
+         backup stores its rows again";
     BACKUP_EMPTY, retry: No,
-        "the place holds no backup that can be restored",
-        "check the place; under `[backup]` each database lies below its name";
+        "the location holds no backup that can be restored",
+        "check the backup location; with `[backup]`, each database is in a subfolder with its name";
     BACKUP_FOREIGN, retry: No,
-        "the place holds the backup of another database",
-        "choose an empty place; each of many writers needs one of its own";
+        "the location holds the backup of another database",
+        "choose an empty backup location; under the preset `writers`, each writer needs its own";
     BACKUP_INTERRUPTED, retry: Yes,
         "a snapshot was given up, because the leader changed or the backup stopped",
         "try again";
     BACKUP_KEY, retry: No,
         "the key file cannot be used, or is not the one with which the backup began",
-        "use that key; a new key needs a new place";
+        "use that key; a new key needs a new backup location";
     BACKUP_MISSING, retry: No,
         "a backup lacks an object, or commits between two objects",
         "`syncline backup list` shows what can be restored without it";
     BACKUP_PLACE_INVALID, retry: No,
-        "the text is no place for a backup, or the file is no database",
+        "the backup location is invalid, or the file is not a database",
         "write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH";
     BACKUP_SUPERSEDED, retry: No,
         "the backup is ahead of the database that would continue it",
-        "a deposed leader needs nothing; a database that was put back from an older file needs a new place";
+        "if this leader was replaced, no action is needed; if the database was restored from an older \
+         file, choose a new backup location";
     BACKUP_UNAVAILABLE, retry: Yes,
         "the backup's folder or bucket cannot be used",
-        "check the place, its free space, and the credentials";
+        "check the backup location, its free space, and the credentials";
     BEHIND, retry: Yes,
         "this copy has not reached the requested position yet",
         "try again in a moment, or ask the writer";
@@ -216,13 +219,13 @@ codes! {
         "this is a fault in Syncline: please report the statement";
     CASCADE_REFUSED, retry: Yes,
         "the change would cascade to rows that still refer to this one",
-        "rows that refer to it must go first";
+        "delete or change the rows that refer to it first";
     CLIENT_GONE, retry: No,
         "the client closed the stream",
         "open another one";
     CLIENT_SLOW, retry: No,
-        "the rows were taken too slowly: the statement was stopped, and an open transaction rolled back",
-        "take rows as they come, or ask for fewer at a time, with LIMIT";
+        "the client read the rows too slowly: the statement was stopped, and an open transaction rolled back",
+        "read rows as they arrive, or request fewer at a time with LIMIT";
     CLOCK_AHEAD, retry: Yes,
         "this writer's clock is ahead of the queue's, so its writes would win over newer ones",
         "correct the clock here or at the queue; until then, write at another writer";
@@ -240,7 +243,7 @@ codes! {
         "use `syncline cluster` or `syncline promote`; to drop one database from a node, restart the node without \
          it";
     CLUSTER_NOT_UPGRADED, retry: Yes,
-        "a node of the cluster is too old for this, or has not said how new it is",
+        "a node of the cluster is too old for this, or has not reported its version",
         "upgrade and start every node, or remove one that is gone";
     COLUMNS_DIFFER, retry: No,
         "a column is missing on one side, or its two types cannot be compared",
@@ -250,7 +253,7 @@ codes! {
         "write it in several transactions";
     COMMIT_UNDONE, retry: Yes,
         "the commit that the feed was sending was undone",
-        "ask for the changes after the last position that you have whole";
+        "request the changes after the last commit that you received completely";
     COMPACTED, retry: Yes,
         "the log no longer has the requested commits",
         "take a snapshot and follow from its position";
@@ -287,7 +290,7 @@ codes! {
         "check the file's name and permissions";
     CONFLICT_UNKNOWN, retry: No,
         "there is no such conflict",
-        "`syncline conflicts list` shows those that there are";
+        "`syncline conflicts list` shows the open conflicts";
     CONNECTIONS_FULL, retry: Yes,
         "all connections of this node are busy",
         "try again; use keep-alive";
@@ -355,19 +358,19 @@ codes! {
         "the data directory cannot be used",
         "check that the directory exists and that this user may write it";
     DECISION_FORGOTTEN, retry: No,
-        "the deciding database had finished the transaction, and has since gone back to before it",
+        "the deciding database had finished the transaction, but has since returned to an earlier state",
         "look at the other databases, then `syncline end transaction` with --commit or --abort";
     DEMO_FAILED, retry: No,
         "a step of the demo failed",
         "see the message";
     DISK_FULL, retry: Yes,
         "the disk is full",
-        "free space where the message says; a node then goes on by itself";
+        "free space where the message says; a node then resumes automatically";
     DISK_STALLED, retry: Yes,
         "this node's disk has stopped syncing",
         "nothing was written; send it to another node, and check that disk";
     DIVERGED, retry: No,
-        "the history of a copy or a client has parted from its source's",
+        "the history of a copy or a client has diverged from its source's",
         "a copy heals itself; a client of the feed undoes what came after the position in the message, or takes a \
          snapshot";
     DROP_PENDING, retry: Unknown,
@@ -381,12 +384,12 @@ codes! {
         "try again when the other program has finished its transaction";
     ENDPOINT_BYTES, retry: No,
         "a row or key in canonical form does not parse",
-        "both ends of the line must run the same version of syncline";
+        "the gateway and its client must run the same version of syncline";
     ENDPOINT_CONFLICT, retry: Yes,
         "another transaction was in the way, or a table was altered or replaced during the comparison",
         "run the same command again";
     ENDPOINT_CORRUPT, retry: No,
-        "a page of the file is not what SQLite writes",
+        "a page of the SQLite file is corrupt",
         "PRAGMA integrity_check says more";
     ENDPOINT_FAILED, retry: Yes,
         "the server failed",
@@ -399,7 +402,7 @@ codes! {
         "check the user and the password, or the token";
     ENDPOINT_LOST, retry: Yes,
         "the connection to the endpoint was lost",
-        "run the same command again: what was done stays, and the rest follows";
+        "run the same command again to resume; completed work is kept";
     ENDPOINT_NOT_FOUND, retry: No,
         "the file, database or gateway does not exist, or is something else",
         "check the path or the URL";
@@ -413,11 +416,11 @@ codes! {
         "the storage under the file failed",
         "check the disk";
     ENDPOINT_TIMEOUT, retry: Yes,
-        "the server gave up a statement",
+        "the server cancelled a statement",
         "send it again";
     ENDPOINT_TLS_REFUSED, retry: No,
         "the gateway could not prove its identity",
-        "is it https there? ?ca=FILE behind the URL names the certificates to trust";
+        "check that the gateway uses https; for a private CA, append ?ca=FILE to the URL";
     ENDPOINT_UNABLE, retry: Yes,
         "the server cannot do this now",
         "see its log, and run the same command again";
@@ -447,7 +450,7 @@ codes! {
         "try again; the node's log may say more";
     FENCED, retry: No,
         "the position in the backing database is not as this writer left it",
-        "another writer took over, or the database was put back from a backup: see `syncline status`";
+        "another writer took over, or the database was restored from a backup: see `syncline status`";
     FILE_EXISTS, retry: No,
         "the file that is to be written exists, or a journal of it does",
         "choose another name";
@@ -456,7 +459,7 @@ codes! {
         "`syncline cluster status` shows the list";
     FORMAT_CORRUPT, retry: No,
         "a stored commit does not parse",
-        "`syncline verify` names the damaged place; heal this copy from its source";
+        "`syncline verify` shows what is damaged; repair this copy from its source";
     FORMAT_UNKNOWN, retry: No,
         "a commit is in a format that this build does not read",
         "upgrade this node before the one that writes";
@@ -464,11 +467,11 @@ codes! {
         "the source cannot be forwarded",
         "give a node's URL, sqlite:PATH or a postgres:// URL";
     FUNCTION_NOT_EVERYWHERE, retry: No,
-        "a schema change uses a function that a copy on release 0.2.0 would lack",
+        "a schema change uses a function that a copy may lack until its node is upgraded",
         "upgrade every copy; where copies cannot report, then set format_upgrade = \"now\"";
     GATEWAY_GARBLED, retry: Yes,
         "the data between the gateway and its client was damaged",
-        "try again; if it stays so, something between the two ends changes what it passes on";
+        "try again; if the error persists, check for a proxy that alters the data";
     GATEWAY_LOST, retry: Yes,
         "the connection between the gateway and its client broke",
         "run the same command again: it compares first, and does what is still to be done";
@@ -477,7 +480,7 @@ codes! {
         "see the message";
     GATEWAY_VERSION, retry: No,
         "the gateway and its client speak different protocols",
-        "both ends of the line must run the same version of syncline";
+        "the gateway and its client must run the same version of syncline";
     GENERATED_COLUMN_FAILS, retry: No,
         "a generated column cannot be computed for an existing row",
         "correct those rows first, or guard the expression with CASE";
@@ -486,21 +489,21 @@ codes! {
         "change the request";
     HELD_UNKNOWN, retry: No,
         "nothing is held under this id",
-        "`syncline held list` shows what is";
+        "`syncline held list` shows the ids";
     HISTORIES_UNRELATED, retry: No,
         "two nodes have different histories of this database",
         "stop the node whose data you do not want, move this database's files out of its data directory, and start \
          it again";
     HISTORY_DISPUTED, retry: No,
         "another node was restored, was promoted separately, or has another database",
-        "`syncline resolve --keep node` here makes this copy lead; `--keep peer` follows the other, and holds what \
-         only this copy has";
+        "`syncline resolve --keep node` here makes this copy lead; `--keep peer` follows the other, and \
+         keeps the writes that only this copy has as held entries";
     HOLDER_ALIVE, retry: No,
         "another process still holds this database or its data directory",
         "stop that process, or wait for its lease to end";
     HOLDER_STOPPED, retry: No,
         "another writer holds SQLite's write lock and does not release it",
-        "it was stopped inside a group: let it continue, or kill it, then try again";
+        "that process was suspended during a commit: resume it or kill it, then try again";
     HOST_REFUSED, retry: No,
         "the request's Host names another machine than this node",
         "use the advertised name, or list this one in the configuration";
@@ -511,11 +514,11 @@ codes! {
         "the Idempotency-Key is malformed",
         "write a name for the client and the number of its write: Idempotency-Key: checkout-7, 42";
     IDEMPOTENCY_KEY_REUSED, retry: No,
-        "this Idempotency-Key came before, with another write or from another caller",
-        "a key names one write: count on with each, under a name that no other client has";
+        "this Idempotency-Key was already used for a different write, or by another caller",
+        "use a new sequence number for each write, and a client name that no other client uses";
     IDEMPOTENCY_NEEDS_TRANSACTION, retry: No,
         "a batch with an Idempotency-Key must be one transaction",
-        "put BEGIN in front of its statements and COMMIT behind them";
+        "put BEGIN before its statements and COMMIT after them";
     IMPORT_COLUMNS, retry: No,
         "the columns of the source do not fit the table or the arguments",
         "correct the names that the message shows";
@@ -532,18 +535,19 @@ codes! {
         "the table's name is Syncline's own",
         "choose another name";
     IMPORT_SOURCE_CHANGED, retry: No,
-        "what went in before an import was interrupted is not what the source begins with",
-        "go on with the same file and the same arguments; or begin anew: drop the tables that it made, then the \
-         rows of unfinished_imports that stand for it";
+        "the source does not begin with the rows that the interrupted import wrote",
+        "resume with the same file and arguments; or start over: drop the tables that the import \
+         created, then delete its rows from unfinished_imports";
     IMPORT_STOPPED, retry: Yes,
-        "the import was stopped before all rows were in",
-        "the same command goes on where this one stopped";
+        "the import was stopped before all rows were imported",
+        "run the same command again to resume";
     IMPORT_TABLE_EXISTS, retry: No,
         "the database has this table already",
         "import into an empty database, drop the table, or leave it out with --exclude";
     IMPORT_TITLE, retry: No,
         "the first line has one field and the others have more, so it may be a title",
-        "pass over it with --skip; if each line is one value, give a --delimiter that is in none of them";
+        "skip the title with --skip; if each line is a single value, set --delimiter to a character that \
+         the file does not contain";
     IMPORT_UNKNOWN_FUNCTION, retry: No,
         "a trigger calls a function that the node lacks, so its table would refuse writes",
         "leave the trigger out with --exclude";
@@ -557,7 +561,7 @@ codes! {
         "the table is virtual, and its content belongs to its module",
         "leave it out with --exclude, and create and fill it on the node";
     INIT_CERTIFICATE, retry: No,
-        "a certificate cannot be made, or would outlive its authority",
+        "a certificate cannot be made, or would outlive the CA certificate",
         "check the host names in nodes.toml, or give fewer --days";
     INIT_EXISTS, retry: No,
         "init would overwrite a file or a node's folder",
@@ -569,11 +573,11 @@ codes! {
         "a name, address, port or zone cannot be used, or the number of nodes is wrong",
         "give one node, or three or more, each as NAME=https://HOST:PORT";
     INTERNAL, retry: Unknown,
-        "Syncline met a bug of its own",
+        "an internal error occurred in Syncline",
         "the log has the details; please report it";
     INTERRUPTED, retry: Yes,
         "the command was stopped; what it had written is complete and kept",
-        "run the same command again: it goes on where it stopped";
+        "run the same command again to resume";
     IO, retry: No,
         "the system refused an operation of this command",
         "see the message";
@@ -594,7 +598,7 @@ codes! {
         "the database has a layout that this build does not know",
         "open it with the version of Syncline that wrote it, or upgrade this one";
     LEADER_ALIVE, retry: Yes,
-        "this node misses the leader, but other members still confirm it",
+        "this node cannot reach the leader, but other members still confirm it",
         "check the network between this node and the leader";
     LEADER_NEEDS_DISK, retry: No,
         "a leader keeps its copy in a SQLite file on its own disk",
@@ -617,7 +621,7 @@ codes! {
         "release some, or let them expire";
     LOCK_HELD, retry: Yes,
         "another owner holds the lock",
-        "try again later, or wait in line";
+        "try again later, or let the request wait for the lock";
     LOCK_INVALID, retry: No,
         "the lock's name, owner, token, ttl or wait is not valid",
         "correct it as the message says";
@@ -626,7 +630,7 @@ codes! {
         "acquire it again; a longer ttl outlasts longer outages";
     LOCK_UNKNOWN, retry: No,
         "the lock is not held",
-        "`syncline status` shows those that are";
+        "`syncline status` lists the locks that are held";
     LOG_CORRUPT, retry: No,
         "a commit in the log is missing or incomplete",
         "readers heal by a full copy; `syncline verify` checks the rows themselves";
@@ -644,10 +648,10 @@ codes! {
         "the cluster's manager has not confirmed the change",
         "it needs more than half of the voters; `syncline cluster status` shows which answer";
     MARK_CORRUPT, retry: No,
-        "the mark beside the database does not parse",
-        "if this database was not restored, remove the mark and start again";
+        "the mark file, which records this node's last position to detect restores, is corrupt",
+        "if this database was not restored, remove that file and start again";
     MARK_FAILED, retry: Unknown,
-        "the mark beside the database cannot be read or written",
+        "the mark file, which records this node's last position to detect restores, cannot be read or written",
         "check the data directory: space, permissions, and that it is on a healthy disk";
     MEMBER_FILE_FAILED, retry: Unknown,
         "the member file cannot be read or written",
@@ -659,13 +663,13 @@ codes! {
         "the cluster has no such voter",
         "`syncline cluster status` lists them";
     MERGE_REFUSED, retry: No,
-        "the transaction does not fit at its place in the stream",
-        "nothing was changed; put right what is in its way, and repeat it";
+        "the transaction conflicts with transactions that precede it in the writers' stream",
+        "nothing was changed; resolve the conflict that the message names, and try again";
     MERGE_RULE_FAILED, retry: No,
         "a merge rule fails",
         "write last-writer, versions, sum, max, min, or SQL over `older` and `newer`";
     MERGE_STATE_BROKEN, retry: Yes,
-        "this writer's tables are not as merging left them",
+        "this writer's tables do not match its merge state",
         "run `syncline verify` here; `syncline resolve --keep peer` takes another writer's rows";
     METHOD_NOT_ALLOWED, retry: No,
         "the route does not take this method",
@@ -680,7 +684,7 @@ codes! {
         "one side lacks a table",
         "name tables that A has; --create makes one that B lacks, and --exclude leaves it out";
     MOMENT_UNAVAILABLE, retry: No,
-        "the backup does not have that moment, or a failover has undone it",
+        "the backup does not have that point in time, or a failover has undone it",
         "`syncline backup list` shows what can be restored";
     MYSQL_URL_INVALID, retry: No,
         "the MySQL URL cannot be read",
@@ -692,7 +696,7 @@ codes! {
         "SQLite or the backing database cannot hold this name",
         "choose another name";
     NETWORK_FILE_SYSTEM, retry: No,
-        "the SQLite backing file, or a mirror's source, lies on a network file system",
+        "the SQLite backing file, or a mirror's source, is on a network file system",
         "put it on a local disk, or use a PostgreSQL backing database";
     NODE_NAME_INVALID, retry: No,
         "a node's name is missing, malformed or too long",
@@ -708,7 +712,7 @@ codes! {
         "`syncline status` shows how it is doing";
     NOT_ADOPTED, retry: No,
         "the database has none of Syncline's tables",
-        "it is looked for in the first schema of the user's search_path";
+        "check the user's search_path: Syncline looks only in its first schema";
     NOT_A_READER, retry: No,
         "this node is the writer: the others compare with it",
         "ask a reader, or look at its console";
@@ -769,7 +773,7 @@ codes! {
         "ask with the receipt, or send it again with the same Idempotency-Key";
     OUTPUT_FAILED, retry: Unknown,
         "the output could not be written",
-        "free space where it goes";
+        "free space on the disk that receives the output";
     PARENT_HELD, retry: Yes,
         "the row refers to a held row",
         "resolve that row first";
@@ -837,29 +841,29 @@ codes! {
         "the system gives no random bytes for a token or an id",
         "wait: it may come back by itself";
     READERS_BUSY, retry: Yes,
-        "too many reads wait already",
+        "too many reads are waiting",
         "send fewer at once, or ask another node";
     READER_UNPROVED, retry: No,
-        "nothing in this report shows that it comes from a copy of this database",
+        "the report does not prove that it comes from a copy of this database",
         "only nodes report; a reader of another database must be pointed at its own writer";
     READ_OPTION_INVALID, retry: No,
         "Syncline-Read has an unknown option",
         "write any, writer, linearizable, after=RECEIPT or max-stale=2s";
     REAL_INFINITE, retry: No,
-        "a column holds an infinite number, which answers have no form for",
+        "a column holds an infinite number, which the protocol cannot represent",
         "ask for it as text, Inf or -Inf: CAST(x AS TEXT)";
     RECEIPT_FOREIGN, retry: No,
         "the receipt is another writer's, or from before a restore or failover of this one",
-        "show it to the writer that gave it, or look for the rows";
+        "send the receipt to the writer that issued it, or check for the rows";
     RECEIPT_INVALID, retry: No,
         "the text is not a receipt",
-        "a write's answer has it in the header Syncline-Receipt; show it as it came";
+        "send the Syncline-Receipt header of the write's response unchanged";
     REPAIR_IMPOSSIBLE, retry: No,
         "this writer cannot write the old rows back",
-        "put the rows back in the backing database, or promote a reader that has them and repair there, or make \
-         what is there the truth with `verify --adopt`";
+        "put the rows back in the backing database, or promote a reader that has them and repair there, \
+         or accept the current rows with `verify --adopt`";
     REPLAY_CONFLICT, retry: Yes,
-        "the held commit no longer fits",
+        "the held commit conflicts with the current data",
         "`syncline held show` lists its changes: apply by hand what is still wanted, then discard it";
     REPLAY_INVALID, retry: No,
         "the body is not that of a held commit",
@@ -878,13 +882,13 @@ codes! {
         "the process stops; a restart is safe";
     RESPONSE_TOO_LARGE, retry: No,
         "the answer is too large; what the request ran may have taken effect",
-        "ask for fewer rows at a time, with LIMIT and a key to go on from";
+        "ask for fewer rows at a time, with LIMIT and a key to continue from";
     RESTORED, retry: No,
         "the backing database or a mirror's source was restored or replaced, and writing has stopped",
-        "decide with `syncline resolve --keep node` or `--keep backing`, at a mirror `--keep source`; reads go on";
+        "decide with `syncline resolve --keep node` or `--keep backing`, at a mirror `--keep source`; reads continue";
     RESTORE_REFUSED, retry: No,
         "the restore was not confirmed, names an unknown table, or would break a foreign key",
-        "nothing was restored; the message has the way on";
+        "nothing was restored; the message names the next step";
     RESTORE_STALE, retry: Yes,
         "the tables or their leader have changed since the preview of a restore",
         "nothing was restored; pause their writers, and run it again";
@@ -896,7 +900,7 @@ codes! {
         "give it a primary key, or rename one of rowid, _rowid_ and oid";
     ROWS_INVALID, retry: No,
         "rows in the backing database do not fit the schema",
-        "nothing was done: put those rows right in the backing database first";
+        "nothing was done: correct those rows in the backing database first";
     ROW_MISSING, retry: No,
         "a row that must exist is missing from this copy",
         "`syncline verify` recounts this copy";
@@ -917,7 +921,7 @@ codes! {
         "check the folder, and that its disk has room";
     SCRIPT_CHANGED, retry: No,
         "the database has run another text under this script's name",
-        "restore the text, or give the new one another --name";
+        "restore the original script, or give the new one a different --name";
     SCRIPT_ENCODING, retry: No,
         "a line of the script is not UTF-8",
         "bytes are written as x'...'";
@@ -952,8 +956,8 @@ codes! {
         "rows could not be sorted in a temporary file",
         "free space in the directory for temporary files, or set TMPDIR to another one";
     SOURCE_DAMAGED, retry: No,
-        "the source's rows or tables are not what it claims",
-        "run `syncline verify` on the writer: rows were changed behind its back, or rotted";
+        "the source's rows or tables do not match its recorded digest or schema",
+        "run `syncline verify` on the writer: rows were changed outside Syncline, or are corrupt";
     SOURCE_LOCKED, retry: Yes,
         "another process has locked a mirror's source",
         "the mirror tries again; the application must not use locking_mode = EXCLUSIVE";
@@ -973,7 +977,7 @@ codes! {
         "a mirror's source was replaced while it was open",
         "if it is another database, stop the application and move the old -wal and -shm files away";
     SOURCE_UNLOCKED, retry: Yes,
-        "the application has lost its locks on a mirror's source, so the mirror stays out",
+        "the application has lost its locks on a mirror's source, so the mirror does not open the file",
         "restart the application";
     SOURCE_UNREADABLE, retry: Yes,
         "a mirror cannot open or read its source",
@@ -983,7 +987,7 @@ codes! {
         "make room in the temporary directory (TMPDIR), or write less in one transaction";
     SQLITE_BUSY, retry: Yes,
         "the database is busy or paused, or another transaction has changed what this one has seen (SQLITE_BUSY_SNAPSHOT)",
-        "try again; begin an open transaction anew";
+        "try again; if a transaction was open, run it again from the start";
     SQLITE_CONSTRAINT, retry: No,
         "the write breaks a constraint",
         "change the request";
@@ -991,11 +995,11 @@ codes! {
         "SQLite refuses the statement",
         "change the request";
     SQLITE_INTERNAL, retry: No,
-        "SQLite or Syncline met a bug of its own",
+        "an internal error occurred in SQLite or Syncline",
         "please report it";
     SQLITE_READONLY, retry: No,
         "the statement writes, and this route, handle or transaction only reads",
-        "write in a transaction that may, through a client at `listen`";
+        "send the write to the client address (`listen`), outside any read-only transaction";
     SQL_INVALID, retry: No,
         "the request has both `sql` and `sql_id`",
         "change the request";
@@ -1022,7 +1026,7 @@ codes! {
         "change the request";
     STALE, retry: Yes,
         "this copy may be older than the read allows",
-        "ask for more staleness, another node, or Syncline-Read: writer";
+        "allow more staleness with max-stale, read from another node, or send Syncline-Read: writer";
     STATEMENT_DEFECT, retry: No,
         "SQLite reported corruption for this statement, but the database is intact: the transaction was undone",
         "rewrite the statement, for example without assigning a key that the same table refers to";
@@ -1062,7 +1066,7 @@ codes! {
         "nothing was renamed; repeat it when `syncline status` shows the queue as connected";
     STREAM_UNKNOWN, retry: No,
         "no stream with this id is open",
-        "open it first; one that could not be opened is none";
+        "open the stream first, and check that opening it succeeded";
     SYNC_NOT_TRUSTED, retry: Unknown,
         "the storage failed during this write",
         "restart the node, then ask with the receipt or repeat the write";
@@ -1070,7 +1074,7 @@ codes! {
         "some tables cannot be adopted, so nothing was changed",
         "leave them out with --exclude";
     TABLE_ADOPTED, retry: No,
-        "overwriting an adopted table would create it anew, without its defaults, CHECKs, foreign keys and triggers",
+        "overwriting an adopted table would recreate it, without its defaults, CHECKs, foreign keys and triggers",
         "change the rows back in PostgreSQL, or take them as they are (`verify --adopt`); after a restore, `resolve \
          --keep backing`, then `held replay`";
     TABLE_NOT_FOUND, retry: No,
@@ -1092,14 +1096,14 @@ codes! {
         "the certificate or its key cannot be used",
         "tls.cert names the certificate chain and tls.key its private key, both in PEM";
     TOKENS_FILE, retry: No,
-        "the file of tokens is not configured, cannot be read or written, or has a malformed line",
+        "the tokens file is not configured, cannot be read or written, or has a malformed line",
         "correct the file, or run the command as a user who may write it";
     TOKEN_EXISTS, retry: Yes,
         "a token with this name exists already",
         "choose another name, or revoke that one first";
     TOKEN_EXPIRED, retry: No,
-        "the new token's expiry lies in the past",
-        "name a time to come, such as 30d";
+        "the new token's expiry is in the past",
+        "give a time in the future, such as 30d";
     TOKEN_NAME_INVALID, retry: No,
         "the token's name is malformed",
         "use letters, digits, `_`, `-` and `.`";
@@ -1111,10 +1115,10 @@ codes! {
         "start or add a node first, or lower the level with `syncline cluster set`";
     TOO_MANY_DELETES, retry: No,
         "more rows would be deleted than --max-delete allows; nothing of this round was written",
-        "look with --dry-run; if that is meant, say --yes or a larger --max-delete";
+        "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete";
     TOO_MANY_HELD, retry: No,
         "too many rows of a table could not be written",
-        "something else than single rows is wrong: compare the two tables' definitions";
+        "the cause probably affects the whole table: compare its definitions on both sides";
     TRANSACTION_ABORTED, retry: Yes,
         "the spanning transaction was aborted",
         "nothing was written; send it again";
@@ -1162,8 +1166,8 @@ codes! {
         "bring the queue back; `syncline status` says what is wrong with it";
     UNDONE, retry: No,
         "the write with this receipt was undone",
-        "the database was put back from a backup, or a follower without it was promoted; `syncline held list` shows \
-         what is kept";
+        "the database was restored from a backup, or a follower without it was promoted; `syncline held \
+         list` shows what is kept";
     UNDO_IMPOSSIBLE, retry: No,
         "this copy cannot undo its commits that far back",
         "this copy is rebuilt from its source";
@@ -1178,7 +1182,7 @@ codes! {
         "write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own";
     VALUE_TAKEN, retry: Yes,
         "another row has this unique value already",
-        "that row must change or go first";
+        "change or delete that row first";
     VALUE_UNSUPPORTED, retry: No,
         "PostgreSQL cannot hold a value, a default or a key of this table",
         "change the value that the message names";
@@ -1187,7 +1191,7 @@ codes! {
         "offer a later one in Sec-WebSocket-Protocol";
     VERSION_UNFIT, retry: No,
         "a column of this type cannot be the version",
-        "name a column of integers, of moments, or a rowversion; without one, all rows are compared";
+        "name an integer, timestamp or rowversion column; without one, all rows are compared";
     VERSION_UNUSABLE, retry: No,
         "the version column's values have no order as they are compared",
         "name a column that is a number or a timestamp on both sides, or none";
@@ -1196,19 +1200,19 @@ codes! {
         "keep it in a SQLite backing database, or make an ordinary table of it";
     WAL_REFUSED, retry: No,
         "the file cannot use a write-ahead log",
-        "a SQLite backing file must lie on a local disk, not on a network file system";
+        "a SQLite backing file must be on a local disk, not on a network file system";
     WEBSOCKET_INVALID, retry: No,
         "the request is not a WebSocket handshake",
         "connect with a WebSocket client (version 13, over HTTP/1.1)";
     WORKING_COPY_FAILED, retry: Unknown,
         "the working copy could not follow the backing database",
-        "restart: it is loaded anew";
+        "restart the node to reload its working copy";
     WORK_FILE_FAILED, retry: Yes,
         "the list of differences cannot be kept in a temporary file",
         "free space in the directory for temporary files, or set TMPDIR to another one";
     WRITERS_DIFFER, retry: No,
         "this writer could not take another writer's rows",
-        "if that lasts, run `syncline resolve --keep peer` at the writer that is to give way";
+        "if that lasts, run `syncline resolve --keep peer` at the writer whose rows you want to replace";
     WRITERS_NEED_STREAM, retry: No,
         "many writers need disks of their own, and a queue that gives all of them one order",
         "use a node, NATS or Kafka; SQS orders each receiver's queue by itself";
@@ -1216,13 +1220,13 @@ codes! {
         "many writers cannot do this: a lock, a spanning transaction, or a schema that they cannot merge",
         "change the schema, or use a database of the preset readers, leader or quorum";
     WRITER_BUSY, retry: Yes,
-        "too many writes wait already",
+        "too many writes are waiting",
         "send fewer at once, or raise limits.queue";
     WRITER_UNAVAILABLE, retry: Yes,
         "the writer is unknown, cannot be reached, or does not answer",
         "see whether its process runs, and can be reached from this node";
     WRITE_HELD, retry: No,
-        "the write lost against another writer's, and is held",
+        "the write lost a conflict with another writer, and is held",
         "read again and decide; `syncline held` shows, replays or discards it";
     WRONG_SQLITE, retry: No,
         "SQLite was linked without an option that Syncline needs",

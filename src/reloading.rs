@@ -207,7 +207,9 @@ impl Watch {
         let what = self.what;
         match outcome {
             Ok(()) => tracing::info!("{what} was read again"),
-            Err(error) => tracing::error!(%error, "{what} cannot be used: the one before stays"),
+            Err(error) => {
+                tracing::error!(%error, "{what} cannot be used: the previous one remains in use")
+            }
         }
     }
 }
@@ -277,7 +279,7 @@ pub(crate) fn read(file: &Path) -> io::Result<Vec<u8>> {
 pub(crate) fn ensure_regular(file: &Path) -> io::Result<()> {
     match std::fs::metadata(file)?.is_file() {
         true => Ok(()),
-        false => Err(io::Error::new(io::ErrorKind::InvalidInput, "it is no regular file")),
+        false => Err(io::Error::new(io::ErrorKind::InvalidInput, "it is not a regular file")),
     }
 }
 

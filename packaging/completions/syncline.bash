@@ -529,12 +529,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__backup)
-            opts="-h --to --follow --every --keep-for --key-file --json --help list verify help"
+            opts="-h --database --to --follow --every --keep-for --key-file --json --help list verify help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --to)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1163,12 +1167,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__create)
-            opts="-h --json --copies --to --from --from-backup --at --help"
+            opts="-h --database --json --copies --to --from --from-backup --at --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --copies)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1197,12 +1205,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__drop)
-            opts="-h --json --yes --help"
+            opts="-h --database --json --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 *)
                     COMPREPLY=()
                     ;;
@@ -1323,12 +1335,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__list)
-            opts="-h --prefix --dropped --all --json --help"
+            opts="-h --database --prefix --dropped --all --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --prefix)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1341,12 +1357,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__move)
-            opts="-h --json --to --copies --anywhere --no-wait --help"
+            opts="-h --database --json --to --copies --anywhere --no-wait --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --to)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1363,12 +1383,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__run)
-            opts="-h --file --match --all --name --jobs --dry-run --clients --retry-for --timeout --no-foreign-key-check --json --help"
+            opts="-h --database --file --match --all --name --jobs --dry-run --clients --retry-for --timeout --no-foreign-key-check --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --file)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1405,12 +1429,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__database__subcmd__undrop)
-            opts="-h --json --id --help"
+            opts="-h --database --json --id --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --id)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1445,12 +1473,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__diff)
-            opts="-h --tables --exclude --where --columns --rows --settle --types --json --help"
+            opts="-h --database --tables --exclude --where --columns --rows --settle --types --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --tables)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1589,7 +1621,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__explain)
-            opts="-c -h --config --from --for-writers --json --help"
+            opts="-c -h --config --database --from --for-writers --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1600,6 +1632,10 @@ _syncline() {
                     return 0
                     ;;
                 -c)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --database)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1619,12 +1655,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__export)
-            opts="-h --to --json --help"
+            opts="-h --database --to --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --to)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -1697,12 +1737,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__health)
-            opts="-h --role --max-stale --local --help"
+            opts="-h --database --role --max-stale --local --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --role)
                     COMPREPLY=($(compgen -W "writer reader" -- "${cur}"))
                     return 0
@@ -2701,12 +2745,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__import)
-            opts="-h --csv --sqlite --table --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
+            opts="-h --database --csv --sqlite --table --delimiter --skip --no-header --null --decimal --types --columns --primary-key --exclude --batch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --csv)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -2805,12 +2853,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__lock)
-            opts="-h --ttl --wait --help"
+            opts="-h --database --ttl --wait --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --ttl)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -2885,7 +2937,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__restore)
-            opts="-h --key-file --json --at --position --to --into --tables --dry-run --yes --help"
+            opts="-h --key-file --json --at --position --to --into --database --tables --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2908,6 +2960,10 @@ _syncline() {
                     return 0
                     ;;
                 --into)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --database)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -2973,12 +3029,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__shell)
-            opts="-c -h --command --format --help"
+            opts="-c -h --database --command --format --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --command)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -3017,12 +3077,16 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --config --tables --exclude --where --columns --follow --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --follow --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
+                --database)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --config)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0

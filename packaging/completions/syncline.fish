@@ -31,11 +31,11 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "serve" -d 'Runs a
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "shell" -d 'Runs SQL on a node'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "status" -d 'Shows the state of a node and its databases'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "explain" -d 'Explains what a configuration guarantees, and what each failure costs'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "config" -d 'Checks or shows a configuration'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "verify" -d 'Recounts every row of a copy and compares'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "verify" -d 'Checks every row of a node\'s copy against its recorded digest'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "held" -d 'Shows, replays or discards writes that a node could not apply or had to undo'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "promote" -d 'Makes a reader the writer, or a follower the leader'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "cluster" -d 'Shows or changes a cluster\'s nodes, or a leader\'s followers'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "database" -d 'Creates, lists, moves and drops databases, and runs a script on many'
@@ -48,47 +48,50 @@ complete -c syncline -n "__fish_syncline_needs_command" -f -a "token" -d 'Create
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "forward" -d 'Publishes the commits of a node or a backing database to a queue'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "conflicts" -d 'Lists or decides the conflicts between many writers'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "lock" -d 'Runs a command while it holds a lock, so on one machine at a time'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "lock" -d 'Runs a command under a distributed lock, so that only one machine runs it at a time'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "end" -d 'Ends a lock or a prepared transaction'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "export" -d 'Writes the database of this moment to a plain SQLite file'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "export" -d 'Writes a consistent snapshot of a database to a plain SQLite file'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "backup" -d 'Backs a database up to a folder or a bucket, or lists or verifies a backup'
-complete -c syncline -n "__fish_syncline_needs_command" -f -a "restore" -d 'Brings back any moment of a backup, as a file or in a running database'
+complete -c syncline -n "__fish_syncline_needs_command" -f -a "restore" -d 'Restores a backup to any point in time, as a file or into a running database'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "init" -d 'Writes the configurations, certificates and tokens of a cluster'
 complete -c syncline -n "__fish_syncline_needs_command" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The first node\'s port; the others take the next two, administration ten more' -r
+complete -c syncline -n "__fish_syncline_using_subcommand demo" -l port -d 'The first node\'s client port. The other nodes use the next two; each admin port is 10 higher' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l for -d 'Ends by itself after this time, such as 30s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -l no-traffic -d 'Writes nothing after the data is loaded'
 complete -c syncline -n "__fish_syncline_using_subcommand demo" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -s c -l config -d 'The configuration, or its folder. Without it: the one that `init` wrote into the working directory, or else one database `main`, a writer on `sqlite:main.db`' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l data-dir -d 'Where the node keeps its own files' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand serve" -l listen -d 'Where clients connect' -r
-complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen -d 'Where operators connect' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l listen -d 'The client address. Default: 127.0.0.1:8080' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l admin-listen -d 'The admin address. Default: 127.0.0.1:8079' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l peer-listen -d 'A further address at which other nodes can connect; by default they use `--listen`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l follow -d 'Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`' -r
-complete -c syncline -n "__fish_syncline_using_subcommand serve" -l mirror -d 'Mirrors this SQLite file, which an application goes on writing. With `--follow`: once this node is promoted' -r
+complete -c syncline -n "__fish_syncline_using_subcommand serve" -l mirror -d 'Mirrors this SQLite file, which an application keeps writing. With `--follow`: once this node is promoted' -r
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
-json\t'One JSON object a line'"
+json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes over from a writer that seems alive, and fences it'
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
+complete -c syncline -n "__fish_syncline_using_subcommand shell" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -s c -l command -d 'Runs this SQL and exits; without it, statements are read from standard input' -r
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -l format -d 'How results are written' -r -f -a "table\t'Aligned columns'
 csv\t'With a header line'
-json\t'One JSON object a row and line'
-line\t'Each value on a line of its own, behind its column\'s name'"
+json\t'One JSON object per row'
+line\t'Each value on a line of its own, after its column\'s name'"
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand status" -l database -d 'Shows only this database. It may be one that was created at run time' -r
-complete -c syncline -n "__fish_syncline_using_subcommand status" -l watch -d 'Shows it again every second'
-complete -c syncline -n "__fish_syncline_using_subcommand status" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand status" -l database -d 'Shows only this database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand status" -l watch -d 'Refreshes the status every second'
+complete -c syncline -n "__fish_syncline_using_subcommand status" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand status" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l role -d 'Also checks that its databases are ready in this role' -r -f -a "writer\t'To write'
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l role -d 'Also checks that the named database, or else every configured one, is ready in this role' -r -f -a "writer\t'To write'
 reader\t'To read; other nodes write'"
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Also checks that their rows are no older than this, such as 5s' -r
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l local -d 'For a probe beside the node: uses TLS if the node does, and accepts any certificate. The URL must name a loopback address'
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Also checks that the data is no staler than this, such as 5s' -r
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l local -d 'For a probe on the same host: uses TLS if the node does, and accepts any certificate. The URL must name a loopback address'
 complete -c syncline -n "__fish_syncline_using_subcommand health" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand explain" -s c -l config -d 'The configuration; without it, what `serve` does without one' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand explain" -s c -l config -d 'The configuration file. Default: the same as for `serve`' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand explain" -l database -d 'The same as the argument DATABASE' -r
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l from -d 'An earlier configuration: says what changes from it, and how to get there' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -l for-writers -d 'A SQLite file: says what the preset `writers` would refuse in it, and exits with 1 if there is anything' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand explain" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand explain" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand explain" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and not __fish_seen_subcommand_from check show help" -f -a "check" -d 'Reports every problem in the configuration'
@@ -101,12 +104,13 @@ complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_see
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "check" -d 'Reports every problem in the configuration'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l csv -d 'The rows of this CSV file, `-` for standard input; gzip is recognised' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l sqlite -d 'Tables, indexes, views and triggers of this SQLite file, with all rows' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table for the rows of the CSV file; created if missing' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l delimiter -d 'The field delimiter: a character, or `tab`; detected if not given' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l skip -d 'How many lines to skip before the header, such as a title' -r
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l null -d 'This spelling is NULL, too; an empty field without quotes always is. May be given several times' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l null -d 'Reads this text as NULL, like an unquoted empty field. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l decimal -d 'The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l types -d 'Types of columns, in place of those that the values suggest: zip=TEXT,price=REAL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l columns -d 'The columns\' names in the file\'s order, in place of those on its first line' -r
@@ -114,11 +118,11 @@ complete -c syncline -n "__fish_syncline_using_subcommand import" -l primary-key
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l exclude -d 'Leaves this table or trigger of the SQLite file out; may be given several times, or with commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l batch -d 'How much goes into one request, and so into one transaction. It is halved when a node or a proxy refuses it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l no-header -d 'The first line holds values, not names'
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand verify" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand verify" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -l adopt -d 'Commits rows that were changed outside Syncline'
-complete -c syncline -n "__fish_syncline_using_subcommand verify" -l repair -d 'Writes the old rows back'
+complete -c syncline -n "__fish_syncline_using_subcommand verify" -l repair -d 'Undoes changes that were made outside Syncline'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "list" -d 'Lists the held entries'
@@ -126,22 +130,22 @@ complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists the held entries'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows an entry with its changes'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node that shall become the writer or leader. Outside a cluster it must be the one asked' -r
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node to promote. Outside a cluster, this must be the node at URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -s h -l help -d 'Print help'
@@ -149,23 +153,23 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fis
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "drain" -d 'Moves the copies of all placed databases off a node, and places no more there'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from add" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Outside a cluster: removes it although it is the last follower that counts'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Outside a cluster: removes the follower even if it is the last one that confirms writes'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l acknowledge -d '`disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l acknowledge -d '`disk`, `followers(N)`, `quorum` or `all`, which overrides the configuration; `configured` removes the override' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l prefer -d 'The nodes that should lead; `none` clears the list. If no database is named, it is the default of all' -r
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l undo -d 'Lets the node have copies again'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l no-wait -d 'Returns at once. The copies move all the same'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l no-wait -d 'Returns at once. The copies keep moving in the background'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from drain" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from reset" -s c -l config -d 'The node\'s configuration' -r -F
@@ -174,8 +178,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_se
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "drain" -d 'Moves the copies of all placed databases off a node, and places no more there'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "create" -d 'Creates a database: empty, as a copy of another, or from a backup'
@@ -185,30 +189,36 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fi
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "undrop" -d 'Brings a dropped database back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l copies -d 'How many nodes have it. Default: template.copies' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l copies -d 'How many nodes store the database. Default: template.copies' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l to -d 'Pins it to these nodes' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l from -d 'Starts it as a copy of this database' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l from-backup -d 'Starts it from this backup, which the node reads: a folder there, or s3://, gs:// or az://' -r
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l at -d 'The backup\'s moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l at -d 'The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l prefix -d 'Only the databases whose names begin so' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l prefix -d 'Only the databases whose names have this prefix' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l dropped -d 'Lists the dropped databases that can still be brought back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l all -d 'Prints every row at a terminal, too. Without it, a terminal gets the first 40'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l to -d 'Pins it to these nodes' -r
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l copies -d 'How many nodes have it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l copies -d 'How many nodes store the database' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l anywhere -d 'Unpins it, so that the cluster chooses its nodes'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l no-wait -d 'Returns at once. The copies move all the same'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l no-wait -d 'Returns at once. The copies keep moving in the background'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l yes -d 'Drops it without asking'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l id -d 'Which of several dropped databases of this name, as `list --dropped` shows it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l file -d 'Reads the statements from a file, or with - from standard input' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l match -d 'The databases whose names match, such as \'tenant_*\'; * stands for any text. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l name -d 'The name under which the script is recorded. Default: a hash of its text' -r
@@ -228,19 +238,20 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "undrop" -d 'Brings a dropped database back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
-backing\t'What lies in the backing database'
+backing\t'The contents of the backing database'
 peer\t'The history of the other node, which `status` names'
 source\t'At a mirror: what the application\'s file has now'"
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l exclude -d 'Leaves this table as it is; may be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
-complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand adopt" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand adopt" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -l yes -d 'Carries out the plan. Without it, the plan is only printed'
-complete -c syncline -n "__fish_syncline_using_subcommand release" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand release" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand release" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand diff" -l database -d 'The database on each side that is a node. You can also append /NAME to a node\'s URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l tables -d 'Only these tables, separated by commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l exclude -d 'Not this table; may be given several times, or with commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l where -d 'Only rows of a table for which an SQL condition holds, on both sides: --where \'orders:year >= 2024\'' -r
@@ -248,8 +259,9 @@ complete -c syncline -n "__fish_syncline_using_subcommand diff" -l columns -d 'O
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l rows -d 'How many differing rows of a table are printed; 0: all' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l settle -d 'Rechecks differences after this time, for a B that follows A with a delay' -r
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -l types -d 'Prints the type as which each column was compared'
-complete -c syncline -n "__fish_syncline_using_subcommand diff" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand diff" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand diff" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l database -d 'The database on each side that is a node. You can also append /NAME to a node\'s URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s c -l config -d 'A file with [[sync]] tables, all of which are followed' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l tables -d 'Only these tables, separated by commas' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l exclude -d 'Not this table; may be given several times, or with commas' -r
@@ -258,35 +270,35 @@ complete -c syncline -n "__fish_syncline_using_subcommand sync" -l columns -d 'O
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l every -d 'The pause between two rounds' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l version-column -d 'A column that grows with every insert and update across the whole table: a number from one sequence, or the time of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l overlap -d 'How long a transaction may stay open after taking a version (detected automatically on PostgreSQL)' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'Within this time a table with a version column is compared whole, a part in each round' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l walk -d 'The period over which a table with a version column is fully compared, a part in each round' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l state -d 'Keeps the position in this file, and makes no table in B for it' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l max-delete -d 'Stops before more of a table than this is deleted: a number of rows, or a share' -r
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'Bytes of rows a second, such as 1MiB/s' -r
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l limit-rate -d 'The maximum rate of row data, such as 1MiB/s' -r
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l follow -d 'Repeats until it is stopped'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l dry-run -d 'Writes nothing; says what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l create -d 'Creates tables that B lacks'
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes however many rows must go'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l yes -d 'Deletes rows without the limit of --max-delete'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -l force-retry -d 'Tries held rows again although they have not changed'
-complete -c syncline -n "__fish_syncline_using_subcommand sync" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand sync" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand sync" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "create" -d 'Creates a token and prints it once'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "list" -d 'Lists tokens with their scopes and expiry'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "revoke" -d 'Revokes a token'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and not __fish_seen_subcommand_from create list revoke help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l scope -d 'What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin. * stands for all databases, and PREFIX* for those whose names begin so. May be given several times' -r
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l scope -d 'What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin. * stands for all databases, and PREFIX* for those whose names have this prefix. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l expires -d 'When it expires: a time from now, such as 30d, or a date, such as 2027-01-31' -r
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l file -d 'The file of tokens' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -s c -l config -d 'The configuration whose auth.tokens_file it is' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l file -d 'The tokens file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -s c -l config -d 'Uses the auth.tokens_file of this configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -l dir -d 'The folder of `init`, for the files of all its nodes. Default: SYNCLINE_DIR' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from create" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -l file -d 'The file of tokens' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -s c -l config -d 'The configuration whose auth.tokens_file it is' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -l file -d 'The tokens file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -s c -l config -d 'Uses the auth.tokens_file of this configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -l dir -d 'The folder of `init`, for the files of all its nodes. Default: SYNCLINE_DIR' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -l file -d 'The file of tokens' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -s c -l config -d 'The configuration whose auth.tokens_file it is' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -l file -d 'The tokens file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -s c -l config -d 'Uses the auth.tokens_file of this configuration' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -l dir -d 'The folder of `init`, for the files of all its nodes. Default: SYNCLINE_DIR' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from revoke" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "create" -d 'Creates a token and prints it once'
@@ -294,106 +306,110 @@ complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "revoke" -d 'Revokes a token'
 complete -c syncline -n "__fish_syncline_using_subcommand token; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l listen -d 'Where diff and sync connect' -r
-complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s c -l config -d '[tls], [auth], [limits], and node.listen, node.hosts' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s c -l config -d 'A configuration file. A gateway uses `[tls]`, `[auth]`, `[limits]`, node.listen and node.hosts' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
-json\t'One JSON object a line'"
+json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -l read-only -d 'Refuses all writes'
 complete -c syncline -n "__fish_syncline_using_subcommand gateway" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand forward" -l database -d 'The database\'s name at the destinations, unless FROM names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand forward" -l database -d 'The database to forward, and its name at the destinations. You can also append /NAME to a node\'s URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand forward" -l name -d 'This forwarder\'s name in the node\'s status' -r
-complete -c syncline -n "__fish_syncline_using_subcommand forward" -l heartbeat -d 'How often it publishes while no commit comes: the destinations\' `heartbeat`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand forward" -l heartbeat -d 'How often to publish a heartbeat while idle. Use the same value as the destinations\' `heartbeat`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand forward" -l log-format -d 'How log lines are written' -r -f -a "text\t'For people'
-json\t'One JSON object a line'"
+json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand forward" -s h -l help -d 'Print help (see more with \'--help\')'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "list" -d 'Lists the conflicts'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "show" -d 'Shows all versions of one in full'
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "show" -d 'Shows all values of one conflict in full'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l take -d 'The version of this writer' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l take -d 'Keeps the value of this writer' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l value -d 'Another value. It is text, which the column\'s type converts as in SQL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists the conflicts'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows all versions of one in full'
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows all values of one conflict in full'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand lock" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand lock" -l ttl -d 'How long the lock outlives this process. It is renewed after a third of that' -r
-complete -c syncline -n "__fish_syncline_using_subcommand lock" -l wait -d 'How long to wait in line before exiting with 1' -r
+complete -c syncline -n "__fish_syncline_using_subcommand lock" -l wait -d 'How long to wait for the lock before exiting with 1' -r
 complete -c syncline -n "__fish_syncline_using_subcommand lock" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l database -d 'The database; may be left out where the node has one, or the URL names it' -r
+complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l commit -d 'Commits this database\'s part if the deciding one gives no answer'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l abort -d 'Drops this database\'s part if the deciding one gives no answer'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand export" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l to -d 'The new file' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand export" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l to -d 'A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l every -d 'With --follow: how far the backup may be behind' -r
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l keep-for -d 'How long a moment can be restored. Older objects are deleted' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l keep-for -d 'How far back in time you can restore. Older objects are deleted' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l key-file -d 'Encrypts with the key in this file' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l follow -d 'Goes on storing new commits, until it is stopped'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l follow -d 'Keeps backing up new commits until you stop it'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l json -d 'Prints the result as JSON; with --follow, the log'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "list" -d 'Shows from when to when a backup can restore'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "verify" -d 'Builds every moment of a backup, and checks its digest. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "list" -d 'Shows the time range that a backup can restore'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l key-file -d 'The key of an encrypted backup' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l json -d 'Prints JSON, one object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l schema -d 'Also reads all commits, and lists those that changed the schema'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l key-file -d 'The key of an encrypted backup' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l json -d 'Prints JSON, one object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "list" -d 'Shows from when to when a backup can restore'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "verify" -d 'Builds every moment of a backup, and checks its digest. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "list" -d 'Shows the time range that a backup can restore'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l key-file -d 'The key of an encrypted backup' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l at -d 'The moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest' -r
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l position -d 'The moment after this commit: its version, or its whole position' -r
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l to -d 'Writes that moment to a new SQLite file' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l into -d 'Brings a running database back to it, by one new commit: any node\'s admin address, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `admin`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l at -d 'The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l position -d 'Restores the state after this commit: its version, or its whole position' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l to -d 'Writes the restored database to a new SQLite file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l into -d 'Restores into a running database, as one new commit: any node\'s admin address, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `admin`' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l database -d 'With --into: the database to change. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l tables -d 'With --into: only these tables, with their indexes and triggers' -r
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l json -d 'Prints JSON, one object a line'
-complete -c syncline -n "__fish_syncline_using_subcommand restore" -l dry-run -d 'Only shows the moment, and with --into what would change'
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l json -d 'Prints one JSON object per line'
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l dry-run -d 'Only shows the restore point, and with --into what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l yes -d 'With --into: commits without asking'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l node -d 'A node, and the address at which clients and the other nodes reach it: a=https://db1.example:8080. Give three or more for a cluster, or one for a single node' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l out -d 'The folder to write' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l host -d 'A further name or IP address of all nodes, such as a load balancer\'s. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l zone -d 'A node\'s zone: nodes that can fail together share one. May be given several times' -r
-complete -c syncline -n "__fish_syncline_using_subcommand init" -l admin-port -d 'A node\'s port for operators. Default: the next port below its URL\'s that no node uses' -r
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l admin-port -d 'A node\'s admin port. Default: the next port below its URL\'s that no node uses' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l days -d 'For how many days the nodes\' certificates are valid. Safari refuses those of more than 825' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l kubernetes -d 'Also writes DIR/kustomization.yaml, the Secret for this namespace. Without --node, the nodes are the three pods of the StatefulSet `syncline`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l add -d 'Adds the nodes to an existing folder. They join its cluster when they start'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l renew -d 'Replaces the certificates of all nodes in an existing folder'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -l compose -d 'Also writes DIR/compose.yaml. Without --node, the nodes are a, b and c'
-complete -c syncline -n "__fish_syncline_using_subcommand init" -l json -d 'One JSON object a line'
+complete -c syncline -n "__fish_syncline_using_subcommand init" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand init" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "demo" -d 'Shows three nodes at work on real data'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "serve" -d 'Runs a node'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "shell" -d 'Runs SQL on a node'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "status" -d 'Shows the state of a node and its databases'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "health" -d 'Checks whether a node is alive, or ready for a role'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "explain" -d 'Says what a configuration promises, and what each failure costs'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "explain" -d 'Explains what a configuration guarantees, and what each failure costs'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "config" -d 'Checks or shows a configuration'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "import" -d 'Imports a CSV or SQLite file into a database'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "verify" -d 'Recounts every row of a copy and compares'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "held" -d 'Shows, replays or discards what a copy could not apply or had to undo'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "verify" -d 'Checks every row of a node\'s copy against its recorded digest'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "held" -d 'Shows, replays or discards writes that a node could not apply or had to undo'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "promote" -d 'Makes a reader the writer, or a follower the leader'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "cluster" -d 'Shows or changes a cluster\'s nodes, or a leader\'s followers'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "database" -d 'Creates, lists, moves and drops databases, and runs a script on many'
@@ -406,11 +422,11 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "gateway" -d 'Serves a database to remote `diff` and `sync`, transferring only what differs'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "forward" -d 'Publishes the commits of a node or a backing database to a queue'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "conflicts" -d 'Lists or decides the conflicts between many writers'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "lock" -d 'Runs a command while it holds a lock, so on one machine at a time'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "lock" -d 'Runs a command under a distributed lock, so that only one machine runs it at a time'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "end" -d 'Ends a lock or a prepared transaction'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "export" -d 'Writes the database of this moment to a plain SQLite file'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "export" -d 'Writes a consistent snapshot of a database to a plain SQLite file'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "backup" -d 'Backs a database up to a folder or a bucket, or lists or verifies a backup'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "restore" -d 'Brings back any moment of a backup, as a file or in a running database'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "restore" -d 'Restores a backup to any point in time, as a file or into a running database'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "init" -d 'Writes the configurations, certificates and tokens of a cluster'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and not __fish_seen_subcommand_from demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from config" -f -a "check" -d 'Reports every problem in the configuration'
@@ -423,8 +439,8 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "add" -d 'Makes a running node a voter, and a member of the databases that it has'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "remove" -d 'Takes a node out of the cluster. Outside a cluster: takes a stopped follower off the leader\'s list. Also removes a retired destination or writer'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "set" -d 'Changes a database\'s acknowledge level, or where leaders should be, while the cluster runs'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "drain" -d 'Moves the copies of all placed databases off a node, and places no more there'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from cluster" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "create" -d 'Creates a database: empty, as a copy of another, or from a backup'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "list" -d 'Lists the databases, problems first. Exits with 1 if one has a problem'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from database" -f -a "move" -d 'Moves a database to other nodes, or changes its number of copies'
@@ -435,9 +451,9 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "list" -d 'Lists tokens with their scopes and expiry'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from token" -f -a "revoke" -d 'Revokes a token'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from conflicts" -f -a "list" -d 'Lists the conflicts'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from conflicts" -f -a "show" -d 'Shows all versions of one in full'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from conflicts" -f -a "show" -d 'Shows all values of one conflict in full'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from conflicts" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from end" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from end" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "list" -d 'Shows from when to when a backup can restore'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "verify" -d 'Builds every moment of a backup, and checks its digest. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "list" -d 'Shows the time range that a backup can restore'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'

@@ -146,7 +146,7 @@ fn fill_source(body: &CreateBody, principal: &Principal) -> Result<Option<FillSo
         }
         (None, Some(place), at) => {
             let at = at.as_deref().map(str::parse).transpose().map_err(|()| {
-                Error::invalid(codes::REQUEST_INVALID, "`at` is no time")
+                Error::invalid(codes::REQUEST_INVALID, "`at` is not a valid time")
                     .hint("write it in RFC 3339: 2026-01-31T12:00:00Z")
             })?;
             Ok(Some(FillSource::Backup { place: place.clone(), at }))

@@ -356,7 +356,8 @@ fn unsupported_protocol(head: &Parts) -> Option<Error> {
     let unsupported_protocol = grpc || path.split('/').take(2).any(|part| embedded.contains(&part));
     unsupported_protocol.then(|| {
         reply::not_implemented(
-            "embedded replicas and sync modes of the libSQL SDKs are another protocol, not spoken here",
+            "embedded replicas and sync modes of the libSQL SDKs use another protocol, which Syncline \
+             does not support",
             "use the SDK in remote mode: give it this node's http:// address and no sync URL",
         )
     })

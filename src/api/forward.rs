@@ -84,7 +84,7 @@ impl Forwarder {
         let mut request = http_client::request(method, url, None, body).map_err(|error| {
             Error::unavailable(
                 codes::WRITER_UNAVAILABLE,
-                format!("{url:?} is no address of a writer"),
+                format!("{url:?} is not the address of a writer"),
             )
             .hint("check `writer` in the configuration, or the writer's `advertise`")
             .source(error)
@@ -252,7 +252,7 @@ pub(super) fn ensure_not_forwarded(headers: &HeaderMap, database: &Database) -> 
     let writer = writer.as_deref().unwrap_or("not known here");
     Err(Error::unavailable(
         codes::NOT_WRITER,
-        format!("{from:?} takes this node for the writer, but the writer is {writer}"),
+        format!("{from:?} forwarded a write to this node, but the writer is {writer}"),
     )
     .hint("the other node will learn of the new writer; try again"))
 }

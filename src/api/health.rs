@@ -143,8 +143,8 @@ const CONFIRMED_SURVIVES: &str = "loss of the writer, as long as the stream keep
 /// `/v1/databases/{db}/receipts/{receipt}`: how far a write has got.
 pub(super) async fn receipt(database: &Database, receipt: &str) -> ApiResult {
     let receipt: Position = receipt.parse().map_err(|_| {
-        Error::invalid(codes::RECEIPT_INVALID, format!("{receipt:?} is no receipt"))
-            .hint("a write's answer has it in the header Syncline-Receipt; show it as it came")
+        Error::invalid(codes::RECEIPT_INVALID, format!("{receipt:?} is not a receipt"))
+            .hint("send the Syncline-Receipt header of the write's response unchanged")
     })?;
     let (state, durable_on, survives) =
         match on_database(database, move |db| db.receipt_state(receipt)).await? {

@@ -40,7 +40,7 @@ pub(super) async fn acquire(
     let asked: LockBody = serde_json::from_slice(&body.bytes).map_err(|error| {
         Error::invalid(
             codes::REQUEST_INVALID,
-            format!("the body is no request for a lock: {error}"),
+            format!("the body is not a request for a lock: {error}"),
         )
         .hint(r#"send {"owner": "me", "ttl": "30s"}, and "wait": "1m" to wait in line"#)
     })?;
@@ -86,7 +86,7 @@ fn response(outcome: LockOutcome) -> Response {
                 codes::LOCK_HELD,
                 format!("{owner} holds the lock {name:?}"),
             )
-            .hint("try again later, or wait in line");
+            .hint("try again later, or let the request wait for the lock");
             let mut body = reply::error_body(&error);
             (body["owner"], body["expires_in"]) = (owner.into(), seconds(expires_in_ms).into());
             reply::json(StatusCode::CONFLICT, &body)

@@ -188,6 +188,7 @@ impl Node {
 }
 
 fn gateway_has_no_names(name: &str) -> Error {
-    let what = format!("this is a gateway of one database, and no node with one called {name:?}");
+    let what =
+        format!("this is a gateway for a single database, not a node with a database {name:?}");
     Error::invalid(codes::DATABASE_UNKNOWN, what).hint("leave the name out: http(s)://HOST:PORT")
 }

@@ -32,7 +32,7 @@ pub(super) async fn answer(node: &Node, database: &str, call: ApiRequest) -> Api
         .map_err(|error| {
             Error::invalid(
                 codes::REQUEST_INVALID,
-                format!("the body is no request to a queue: {error}"),
+                format!("the body is not a request to a queue: {error}"),
             )
         })?;
     // A database that stored its own commits would never come to rest.

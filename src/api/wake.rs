@@ -91,7 +91,7 @@ pub(super) async fn register(node: &Node, database: &Database, call: ApiRequest)
     ensure_writer(database)?;
     let body = read(&node.limits, &call.head.headers, call.body, 64 << 10).await?;
     let report: ReportBody = serde_json::from_slice(&body.bytes).map_err(|error| {
-        Error::invalid(codes::JSON_INVALID, format!("the body is no report: {error}"))
+        Error::invalid(codes::JSON_INVALID, format!("the body is not a report: {error}"))
             .hint("send {\"node\": \"NAME\", \"position\": \"EPOCH.VERSION.CHAIN\"}")
     })?;
     let is_from_node = call.principal.is_node_of(database);

@@ -74,7 +74,7 @@ impl Archive {
                 folders.join(", ")
             );
             return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
-                .hint("move each of these folders to a place of its own"));
+                .hint("move each of these folders to a separate backup location"));
         }
         Ok(Contents { database: databases.pop_first(), listing, nested })
     }
@@ -98,8 +98,10 @@ impl Archive {
         let mut start = [0; MAGIC.len()];
         stored.read_exact(&mut start).map_err(failed)?;
         let wrong_key = |why: &str| {
-            Error::invalid(codes::BACKUP_KEY, format!("{}/{name} {why}", self.place))
-                .hint("use the key with which this backup began, or none if it had none; a new key needs a new place")
+            Error::invalid(codes::BACKUP_KEY, format!("{}/{name} {why}", self.place)).hint(
+                "use the key with which this backup began, or none if it had none; a new key needs \
+                    a new backup location",
+            )
         };
         let packed: Box<dyn Read + Send> = match (&self.key, start == *MAGIC) {
             (None, false) => Box::new(Cursor::new(start).chain(stored)),
@@ -121,7 +123,10 @@ impl Archive {
 
     pub(super) fn damaged(&self, name: &str, why: impl Display) -> Error {
         Error::corrupt(codes::BACKUP_DAMAGED, format!("{}/{name} is damaged: {why}", self.place))
-            .hint("moments before it can be restored; move it away, and a running backup stores its rows again")
+            .hint(
+                "earlier points in time can still be restored; move the damaged object away, and a \
+                running backup stores its rows again",
+            )
     }
 }
 

@@ -29,7 +29,7 @@ impl Catalog {
         if database.is_none() {
             let nested: Vec<String> = nested.into_iter().map(|it| format!("/{it}")).collect();
             let hint = if nested.is_empty() {
-                "check the place; `syncline status` at the leader shows where its backup goes"
+                "check the backup location; `syncline status` at the leader shows where its backup goes"
                     .into()
             } else {
                 format!("there are backups below it: append {}", nested.join(" or "))
@@ -39,8 +39,10 @@ impl Catalog {
         let lineage = deciding_lineage(&archive, &listing)?;
         let history = History::of(&listing, &lineage);
         if history.ranges.is_empty() {
-            return Err(empty("lacks a snapshot, or the segment that says which snapshots stand")
-                .hint("a running backup stores both; a first snapshot takes a while"));
+            return Err(empty(
+                "lacks a snapshot, or the segment that records which snapshots are valid",
+            )
+            .hint("a running backup stores both; a first snapshot takes a while"));
         }
         Ok(Catalog { archive, listing, lineage, history })
     }
@@ -75,7 +77,8 @@ impl Catalog {
         let message =
             format!("commits are missing between version {after} and {place}/{before_object}");
         Error::corrupt(codes::BACKUP_MISSING, message).hint(format!(
-            "`--position {after}` restores the last moment before them; a running backup closes the gap if the log reaches back"
+            "`--position {after}` restores the last state before the gap; a running backup fills the gap \
+             if the log still has those commits"
         ))
     }
 

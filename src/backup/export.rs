@@ -91,7 +91,7 @@ fn read_note(response: &mut impl Read) -> io::Result<Note> {
     let mut head = [0; 8];
     response.read_exact(&mut head)?;
     let Some(length) = head.strip_prefix(&SKIPPABLE) else {
-        return Err(io::Error::other("it is not a node's"));
+        return Err(io::Error::other("it was not written by a node"));
     };
     let length = u32::from_le_bytes(length.try_into().expect("four bytes are left"));
     let mut json = Vec::new();

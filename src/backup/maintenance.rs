@@ -72,7 +72,7 @@ impl BackupJob {
             && entry.as_ref() == epoch_at(&standing.lineage, position.version);
         let Some(entry) = entry.filter(|_| stands) else {
             let message =
-                format!("the leader's log does not go on from the snapshot at {position}");
+                format!("the leader's log does not continue from the snapshot at {position}");
             return Err(Error::retry(codes::BACKUP_INTERRUPTED, message)
                 .hint("after a failover, try again; if it repeats, raise log.keep_size"));
         };

@@ -91,7 +91,8 @@ impl Catalog {
         if stands {
             return Ok(version);
         }
-        let why = if was_undone { "was undone by a failover" } else { "is of another history" };
+        let why =
+            if was_undone { "was undone by a failover" } else { "belongs to a different history" };
         Err(Error::invalid(codes::MOMENT_UNAVAILABLE, format!("that commit {version} {why}"))
             .hint("`syncline backup list` shows what can be restored, and what was undone"))
     }

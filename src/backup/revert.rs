@@ -135,8 +135,7 @@ fn match_formats(now: &SqliteStore, moment: &mut SqliteStore) -> Result<()> {
         return if moment.replicates_rowids() { Ok(()) } else { moment.switch_scratch_copy() };
     }
     if moment.replicates_rowids() {
-        let message =
-            "that moment depends on hidden rowids, which this database does not replicate yet";
+        let message = "that point in time depends on hidden rowids, which this database does not replicate yet";
         return Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(
             "nothing was restored; set format_upgrade = \"now\" at its leader, or under many writers and PostgreSQL use `restore --to FILE`",
         ));

@@ -140,7 +140,7 @@ impl<'a> SegmentReader<'a> {
             && header.at <= self.name.latest
             && self.chain.is_none_or(|chain| chain == header.previous);
         if !is_in_place {
-            return Err(self.damaged(format_args!("commit {} is out of place", header.version)));
+            return Err(self.damaged(format_args!("commit {} is out of order", header.version)));
         }
         self.version = header.version;
         self.chain = Some(commit.chain());

@@ -174,7 +174,7 @@ impl Shipper {
             self.tip = None;
             let message = format!("{} holds the backup of another database", archive.place);
             return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
-                .hint("choose an empty place; each of many writers needs one of its own"));
+                .hint("choose an empty backup location; under the preset `writers`, each writer needs its own"));
         }
         // This checks the key. A damaged segment must not keep newer commits out.
         match deciding_lineage(&archive, &contents.listing) {
@@ -195,7 +195,8 @@ impl Shipper {
                 archive.place, highest[0].epoch, leader.head
             );
             return Err(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(
-                "a deposed leader needs nothing; a database that was put back from an older file needs a new place",
+                "if this leader was replaced, no action is needed; if the database was restored from an \
+                 older file, choose a new backup location",
             ));
         }
 

@@ -61,7 +61,7 @@ fn verify_from(
     let checked = store.prove().and_then(|_| store.check_integrity());
     checked.map_err(|error| catalog.blame(&snapshot.name, error))?;
     if let Some(next) = next.filter(|next| next.chain != store.position().chain) {
-        let why = "the commits before it lead to another chain";
+        let why = "the commits before it belong to a different history";
         return Err(catalog.archive.damaged(&next.to_string(), why));
     }
     Ok(store)

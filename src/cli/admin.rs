@@ -24,7 +24,7 @@ pub async fn connect_within(
     target: &DatabaseArgs,
     timeout: Duration,
 ) -> Result<(Client, String, NodeStatus), Failure> {
-    let client = target.node.client(timeout)?;
+    let client = target.client(timeout)?;
     let mut status = client.status().await?;
     if let Some(name) = named(&client, target)
         && status.database(name).is_none()
@@ -103,13 +103,15 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
             ))?;
             // Each inexact object is a finding, which no repair removes.
             if answer.findings.len() > mirror.inexact.len() {
-                note("  hint: `--repair` builds the copy anew from the application's file");
+                note("  hint: `--repair` rebuilds the copy from the application's file");
             }
             return Ok(Exit::No);
         }
-        print_line(format_args!("{database}: rows do not give the digest at {position}"))?;
+        print_line(format_args!(
+            "{database}: the rows do not match the recorded digest at {position}"
+        ))?;
         note(
-            "  hint: `--adopt` makes a commit of what is there, `--repair` writes the old rows back",
+            "  hint: `--adopt` commits the rows as they are now; `--repair` restores the previous rows",
         );
         Ok(Exit::No)
     })
@@ -134,8 +136,8 @@ pub async fn promote(arguments: &PromoteArgs) -> Outcome {
     let position = client.promote(&database, arguments.accept_loss).await?;
     print_line(format_args!("{} is the writer of {database} at {position}", status.node))?;
     note(
-        "  hint: until it is started again. To keep it so, set role = \"writer\" in its configuration, and \
-             \"reader\" in that of the old writer",
+        "  hint: this role lasts until the node restarts. To keep it, set role = \"writer\" in this \
+         node's configuration, and \"reader\" in the old writer's",
     );
     Ok(Exit::Yes)
 }
@@ -165,7 +167,8 @@ async fn promote_follower(
         );
     } else if doubt.is_some() {
         note(
-            "  hint: a node that comes back holds the writes that only it has; see `syncline held list` there",
+            "  hint: if a node returns with writes that the new leader lacks, `syncline held list` on \
+             that node shows them",
         );
     }
     Ok(())
@@ -223,7 +226,7 @@ pub fn resolve(arguments: &ResolveArgs) -> Outcome {
         let (client, database, _) = connect(&arguments.target).await?;
         let position = client.resolve(&database, keep).await?;
         print_line(format_args!(
-            "{database}: kept the {keep}'s side; {next} goes on from {position}"
+            "{database}: kept the {keep}'s side; {next} continues from {position}"
         ))?;
         Ok(Exit::Yes)
     })

@@ -39,9 +39,9 @@ pub fn release(arguments: &ReleaseArgs) -> Outcome {
     place.release(SystemClock.now())?;
     match arguments.json {
         true => print_line(json!({"type": "released"}))?,
-        false => {
-            print_line(format_args!("released: {place} has its rows, and nothing of Syncline's"))?
-        }
+        false => print_line(format_args!(
+            "released: {place} keeps its rows, and Syncline's objects are removed"
+        ))?,
     }
     Ok(Exit::Yes)
 }
@@ -99,10 +99,10 @@ fn not_carried_over(plan: &Adoption) -> String {
         return text;
     }
     format!(
-        "\nnot carried over:\n{text}\
-         Nodes fill in no default and number no key but a bigint. PostgreSQL goes on enforcing what it\n\
-         enforces: a write that it refuses fails with BACKING_DIFFERS. Rows that a trigger changes are\n\
-         rows that others change: `syncline verify` finds them.\n"
+        "\nnot carried over:\n{text}Nodes do not apply these defaults, and generate only bigint keys. \
+         PostgreSQL still enforces its\nconstraints: a write that it refuses fails with \
+         BACKING_DIFFERS. Changes made by a trigger count\nas external writes, which `syncline verify` \
+         detects.\n"
     )
 }
 
@@ -133,7 +133,7 @@ fn traces_text(traces: &Traces) -> String {
     }
     if !traces.texts.is_empty() {
         let texts = traces.texts.join(", ");
-        text += &format!("goes:  {texts}: the nodes' copies have them, PostgreSQL has not\n");
+        text += &format!("goes:  {texts}: they exist only in the nodes' copies\n");
     }
     if traces.held > 0 {
         text += &format!("goes:  {} held commits (`syncline held list`)\n", traces.held);

@@ -7,15 +7,15 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::comparison::duration;
 use super::exit::Failure;
+use super::target::{self, DATABASE_HELP, TargetArgs, URL_HELP, one_database};
 use crate::client::{Client, Endpoint};
-use crate::endpoint::http::Credentials;
 
 #[derive(Debug, Args)]
 pub struct DemoArgs {
     /// Which system to show.
     #[arg(value_enum, default_value_t = DemoPreset::Readers)]
     pub preset: DemoPreset,
-    /// The first node's port; the others take the next two, administration ten more.
+    /// The first node's client port. The other nodes use the next two; each admin port is 10 higher.
     #[arg(long, default_value_t = 8080)]
     pub port: u16,
     /// Ends by itself after this time, such as 30s.
@@ -33,11 +33,11 @@ pub enum DemoPreset {
     Readers,
     /// A leader and two followers; the leader is killed and replaced, and comes back.
     Leader,
-    /// A cluster of three; the leader is killed twice under load, and writes go on.
+    /// A cluster of three; the leader is killed twice under load, and writes continue.
     Quorum,
     /// Two datacenters and a queue on a third node; the link is cut and comes back.
     Relay,
-    /// Three writers; the stream is cut, they write against each other, and all end equal.
+    /// Three writers; the stream is cut, they make conflicting writes, and all end equal.
     Writers,
     /// An application on plain SQLite, its mirror and two followers; the mirror is killed and catches up.
     Mirror,
@@ -52,10 +52,10 @@ pub struct ServeArgs {
     /// Where the node keeps its own files.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Where clients connect.
+    /// The client address. Default: 127.0.0.1:8080.
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// Where operators connect.
+    /// The admin address. Default: 127.0.0.1:8079.
     #[arg(long, value_name = "ADDR")]
     pub admin_listen: Option<String>,
     /// A further address at which other nodes can connect; by default they use `--listen`.
@@ -64,7 +64,7 @@ pub struct ServeArgs {
     /// Follows the node at this address (`http(s)://HOST:PORT[/DATABASE]`), with a copy in `--data-dir`.
     #[arg(long, value_name = "URL")]
     pub follow: Option<String>,
-    /// Mirrors this SQLite file, which an application goes on writing. With `--follow`: once this node is promoted.
+    /// Mirrors this SQLite file, which an application keeps writing. With `--follow`: once this node is promoted.
     #[arg(long, value_name = "FILE")]
     pub mirror: Option<String>,
     /// How log lines are written.
@@ -84,33 +84,39 @@ pub enum LogFormat {
     /// For people.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     Json,
 }
 
 /// A node's address.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// The node: http(s)://HOST:PORT, or http(s)://HOST:PORT/DATABASE. SYNCLINE_TOKEN holds a token for it.
-    #[arg(env = "SYNCLINE_URL")]
+    #[arg(env = "SYNCLINE_URL", help = URL_HELP)]
     pub url: String,
 }
 
 impl NodeArgs {
     /// A client of this node.
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
-        let endpoint = Endpoint::parse(&self.url)?;
-        let credentials = Credentials::for_urls(&[&endpoint.base])?;
-        let admin = credentials.admin_of(&endpoint.base);
-        let client = Client::trusting(endpoint, timeout, credentials.ca())?;
-        Ok(client.with_admin(admin).with_token(credentials.login.token))
+        target::client(Endpoint::parse(&self.url)?, timeout)
+    }
+
+    /// A client of this node. Fails if the URL names a different database than `database`.
+    pub(super) fn client_for(
+        &self,
+        database: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Client, Failure> {
+        let client = self.client(timeout)?;
+        one_database(client.endpoint().database.as_deref(), database)?;
+        Ok(client)
     }
 }
 
 #[derive(Debug, Args)]
 pub struct ShellArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: TargetArgs,
     /// Runs this SQL and exits; without it, statements are read from standard input.
     #[arg(short, long = "command", value_name = "SQL", allow_hyphen_values = true)]
     pub command: Option<String>,
@@ -126,9 +132,9 @@ pub enum Format {
     Table,
     /// With a header line.
     Csv,
-    /// One JSON object a row and line.
+    /// One JSON object per row.
     Json,
-    /// Each value on a line of its own, behind its column's name.
+    /// Each value on a line of its own, after its column's name.
     Line,
 }
 
@@ -136,13 +142,13 @@ pub enum Format {
 pub struct StatusArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// Shows only this database. It may be one that was created at run time.
+    /// Shows only this database. You can also append /NAME to the URL.
     #[arg(long, value_name = "DB")]
     pub database: Option<String>,
-    /// Shows it again every second.
+    /// Refreshes the status every second.
     #[arg(long)]
     pub watch: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -150,15 +156,15 @@ pub struct StatusArgs {
 #[derive(Debug, Args)]
 pub struct HealthArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
-    /// Also checks that its databases are ready in this role.
+    pub node: TargetArgs,
+    /// Also checks that the named database, or else every configured one, is ready in this role.
     #[arg(long, value_enum)]
     pub role: Option<NodeRole>,
-    /// Also checks that their rows are no older than this, such as 5s.
+    /// Also checks that the data is no staler than this, such as 5s.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub max_stale: Option<Duration>,
-    /// For a probe beside the node: uses TLS if the node does, and accepts any certificate. The URL must name a loopback
-    /// address.
+    /// For a probe on the same host: uses TLS if the node does, and accepts any certificate. The URL must name a
+    /// loopback address.
     #[arg(long)]
     pub local: bool,
 }
@@ -174,18 +180,21 @@ pub enum NodeRole {
 
 #[derive(Debug, Args)]
 pub struct ExplainArgs {
-    /// The configuration; without it, what `serve` does without one.
+    /// The configuration file. Default: the same as for `serve`.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Only this database.
     pub database: Option<String>,
+    /// The same as the argument DATABASE.
+    #[arg(long = "database", value_name = "DB", conflicts_with = "for_writers")]
+    pub(super) database_option: Option<String>,
     /// An earlier configuration: says what changes from it, and how to get there.
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
     /// A SQLite file: says what the preset `writers` would refuse in it, and exits with 1 if there is anything.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["config", "database", "from"])]
     pub for_writers: Option<PathBuf>,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -218,9 +227,14 @@ pub enum ConfigAction {
 pub struct DatabaseArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The database; may be left out where the node has one, or the URL names it.
-    #[arg(long, value_name = "DB")]
+    #[arg(long, value_name = "DB", help = DATABASE_HELP)]
     pub database: Option<String>,
+}
+
+impl DatabaseArgs {
+    pub(super) fn client(&self, timeout: Duration) -> Result<Client, Failure> {
+        self.node.client_for(self.database.as_deref(), timeout)
+    }
 }
 
 #[derive(Debug, Args)]
@@ -230,7 +244,7 @@ pub struct VerifyArgs {
     /// Commits rows that were changed outside Syncline.
     #[arg(long, conflicts_with = "repair")]
     pub adopt: bool,
-    /// Writes the old rows back.
+    /// Undoes changes that were made outside Syncline.
     #[arg(long)]
     pub repair: bool,
 }
@@ -248,7 +262,7 @@ pub enum HeldAction {
     List {
         #[command(flatten)]
         target: DatabaseArgs,
-        /// One JSON object a line.
+        /// Prints one JSON object per line.
         #[arg(long)]
         json: bool,
     },
@@ -273,7 +287,7 @@ pub struct HeldOne {
 pub struct PromoteArgs {
     #[command(flatten)]
     pub target: DatabaseArgs,
-    /// The node that shall become the writer or leader. Outside a cluster it must be the one asked.
+    /// The node to promote. Outside a cluster, this must be the node at URL.
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
     /// Proceeds although acknowledged writes may be lost.
@@ -295,7 +309,7 @@ pub struct ResolveArgs {
 pub enum RestoreSide {
     /// This node's copy.
     Node,
-    /// What lies in the backing database.
+    /// The contents of the backing database.
     Backing,
     /// The history of the other node, which `status` names.
     Peer,
@@ -305,7 +319,7 @@ pub enum RestoreSide {
 
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
-    /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.
+    /// The database: postgres://USER@HOST/DATABASE. If the URL has a password, set SYNCLINE_BACKING instead.
     #[arg(value_name = "POSTGRES", env = "SYNCLINE_BACKING", hide_env_values = true)]
     pub url: String,
     /// Leaves this table as it is; may be given several times.
@@ -314,20 +328,20 @@ pub struct AdoptArgs {
     /// Carries out the plan. Without it, the plan is only printed.
     #[arg(long)]
     pub yes: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
 
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
-    /// The database: postgres://USER@HOST/DATABASE. One with a password belongs into the environment.
+    /// The database: postgres://USER@HOST/DATABASE. If the URL has a password, set SYNCLINE_BACKING instead.
     #[arg(value_name = "POSTGRES", env = "SYNCLINE_BACKING", hide_env_values = true)]
     pub url: String,
     /// Carries out the plan. Without it, the plan is only printed.
     #[arg(long)]
     pub yes: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }

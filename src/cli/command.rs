@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::{
-    arguments, backup, cluster, conflicts, database, diff, end, forward, gateway, help, import,
-    init, lock, sync, token,
+    arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, help,
+    import, init, lock, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -14,6 +14,7 @@ use super::{
 #[derive(Debug, Parser)]
 #[command(name = "syncline", version, max_term_width = 100)]
 #[command(help_template = help::template(&Command::augment_subcommands(clap::Command::default())))]
+#[command(after_help = examples::of_program(), mut_subcommands = examples::add_to)]
 pub struct Cli {
     /// What to do.
     #[command(subcommand)]
@@ -32,16 +33,19 @@ pub enum Command {
     /// Shows the state of a node and its databases.
     Status(arguments::StatusArgs),
     /// Checks whether a node is alive, or ready for a role.
+    ///
+    /// With --role, --max-stale or --database, the command checks readiness. Otherwise it checks only that the process
+    /// answers.
     Health(arguments::HealthArgs),
-    /// Says what a configuration promises, and what each failure costs.
+    /// Explains what a configuration guarantees, and what each failure costs.
     Explain(arguments::ExplainArgs),
     /// Checks or shows a configuration.
     Config(arguments::ConfigArgs),
     /// Imports a CSV or SQLite file into a database.
     Import(import::ImportArgs),
-    /// Recounts every row of a copy and compares.
+    /// Checks every row of a node's copy against its recorded digest.
     Verify(arguments::VerifyArgs),
-    /// Shows, replays or discards what a copy could not apply or had to undo.
+    /// Shows, replays or discards writes that a node could not apply or had to undo.
     Held(arguments::HeldArgs),
     /// Makes a reader the writer, or a follower the leader.
     Promote(arguments::PromoteArgs),
@@ -67,15 +71,15 @@ pub enum Command {
     Forward(forward::ForwardArgs),
     /// Lists or decides the conflicts between many writers.
     Conflicts(conflicts::ConflictsArgs),
-    /// Runs a command while it holds a lock, so on one machine at a time.
+    /// Runs a command under a distributed lock, so that only one machine runs it at a time.
     Lock(lock::LockArgs),
     /// Ends a lock or a prepared transaction.
     End(end::EndArgs),
-    /// Writes the database of this moment to a plain SQLite file.
+    /// Writes a consistent snapshot of a database to a plain SQLite file.
     Export(backup::ExportArgs),
     /// Backs a database up to a folder or a bucket, or lists or verifies a backup.
     Backup(backup::BackupArgs),
-    /// Brings back any moment of a backup, as a file or in a running database.
+    /// Restores a backup to any point in time, as a file or into a running database.
     Restore(backup::RestoreArgs),
     /// Writes the configurations, certificates and tokens of a cluster.
     Init(init::InitArgs),

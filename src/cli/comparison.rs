@@ -148,10 +148,9 @@ pub fn cost(began: Instant, traffic: Traffic) -> String {
     let time = format!("{:.1} s", began.elapsed().as_secs_f64());
     match traffic.round_trips {
         0 => time,
-        trips => format!(
-            "{time}, {trips} round trips, {} over the line",
-            units::show_size(traffic.bytes)
-        ),
+        trips => {
+            format!("{time}, {trips} round trips, {} transferred", units::show_size(traffic.bytes))
+        }
     }
 }
 

@@ -31,7 +31,8 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
 pub fn no_default_database(config: &Config) -> Option<&'static str> {
     let has_default = config.databases.iter().any(|database| database.default);
     (config.databases.len() > 1 && !has_default).then_some(
-        "no database is at the root of the address, so clients must add /NAME; set default = true for the one that they reach without",
+        "there is no default database, so clients must add /NAME to the URL; to choose one, set default \
+         = true for it",
     )
 }
 

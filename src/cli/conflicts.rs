@@ -24,24 +24,24 @@ pub enum ConflictsAction {
     List {
         #[command(flatten)]
         target: DatabaseArgs,
-        /// One JSON object a line.
+        /// Prints one JSON object per line.
         #[arg(long)]
         json: bool,
     },
-    /// Shows all versions of one in full.
+    /// Shows all values of one conflict in full.
     Show {
         #[command(flatten)]
         target: DatabaseArgs,
-        /// As the list shows it.
+        /// The conflict's id, as `conflicts list` shows it.
         id: i64,
     },
     /// Keeps one value, at all writers.
     Resolve {
         #[command(flatten)]
         target: DatabaseArgs,
-        /// As the list shows it.
+        /// The conflict's id, as `conflicts list` shows it.
         id: i64,
-        /// The version of this writer.
+        /// Keeps the value of this writer.
         #[arg(
             long,
             value_name = "WRITER",

@@ -9,6 +9,7 @@ use super::comparison::{
 use super::exit::{Exit, Outcome};
 use super::output::{json_value, print, print_line, shown};
 use super::shell::table;
+use super::target;
 use crate::change::Value;
 use crate::endpoint::Traffic;
 use crate::endpoint::chunk::Difference;
@@ -23,6 +24,9 @@ pub struct DiffArgs {
     /// The other one.
     #[arg(value_name = "B", env = "SYNCLINE_B", hide_env_values = true)]
     pub b: String,
+    /// The database on each side that is a node. You can also append /NAME to a node's URL.
+    #[arg(long, value_name = "DB")]
+    database: Option<String>,
     #[command(flatten)]
     pub selected: SelectionArgs,
     /// How many differing rows of a table are printed; 0: all.
@@ -34,7 +38,7 @@ pub struct DiffArgs {
     /// Prints the type as which each column was compared.
     #[arg(long)]
     pub types: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -45,7 +49,8 @@ pub fn run(arguments: &DiffArgs) -> Outcome {
 
 fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let selection = arguments.selected.selection(&[])?;
-    let mut opened = open_both(&arguments.a, &arguments.b, Access::Read, false)?;
+    let (a, b) = target::sides(&arguments.a, &arguments.b, arguments.database.as_deref())?;
+    let mut opened = open_both(&a, &b, Access::Read, false)?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
     options.looks.extend(arguments.settle);
     let mut progress = Progress::new(arguments.json);
@@ -166,14 +171,16 @@ fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {
     }
     match report.equal() {
         true if !arguments.selected.columns.is_empty() => {
-            format!("equal in the named columns only: {tables}, every row by its hash{limits}\n")
+            format!(
+                "equal in the named columns only: {tables}, all rows compared by hash{limits}\n"
+            )
         }
-        true => format!("equal: {tables}, every row by its hash{limits}\n"),
+        true => format!("equal: {tables}, all rows compared by hash{limits}\n"),
         false if report.tables.is_empty() => {
             "nothing was compared: neither side has a table that was asked for\n".to_owned()
         }
         false => format!(
-            "not all was compared: {tables} equal, every row by its hash{limits}; of the rest see above\n"
+            "not all was compared: {tables} equal, all rows compared by hash{limits}; see above for the rest"
         ),
     }
 }
@@ -198,7 +205,7 @@ fn details(diff: &TableDiff) -> String {
     let mut out = String::new();
     if diff.multiset && diff.differing() > 0 {
         out += &format!(
-            "{}: without a key that both have; rows are compared as a whole\n",
+            "{}: the two sides have no common key; rows are compared as a whole",
             diff.table
         );
     }
@@ -222,14 +229,14 @@ fn details(diff: &TableDiff) -> String {
     }
     if diff.in_flight > 0 {
         out += &format!(
-            "{}: {} rows were on their way and are equal by now\n",
+            "{}: {} rows were still being replicated, and are equal now\n",
             diff.table,
             number(diff.in_flight)
         );
     }
     if diff.not_looked_at_again > 0 {
         let many = number(diff.not_looked_at_again);
-        out += &format!("{}: {many} of these were looked at only once\n", diff.table);
+        out += &format!("{}: {many} of these were not checked a second time\n", diff.table);
     }
     for (side, names) in [("A", &diff.columns_only_a), ("B", &diff.columns_only_b)] {
         if !names.is_empty() {

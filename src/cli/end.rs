@@ -62,7 +62,7 @@ pub fn run(EndArgs { what }: &EndArgs) -> Outcome {
                         Exit::No,
                         codes::LOCK_UNKNOWN,
                         &format!("the lock {name:?} is not held"),
-                        "`syncline status` shows those that are",
+                        "`syncline status` lists the locks that are held",
                     )
                 })?;
                 client.end_lock(&database, &lock.fence()).await?;

@@ -24,7 +24,8 @@ pub fn describe(database: &DatabaseStatus) -> String {
         out += &line(&replication.note);
     }
     if replication.needs_decision {
-        out += "  hint: `syncline resolve --keep node` or `--keep peer` decides which history counts\n";
+        out +=
+            "  hint: `syncline resolve --keep node` or `--keep peer` chooses the history to keep\n";
     }
     out
 }

@@ -5,13 +5,15 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches};
 
 use super::arguments::LogFormat;
 use super::comparison::duration;
 use super::exit::{Exit, Failure, Outcome};
 use super::log;
 use super::runtime::stop_on_signals;
+use super::target::{is_node, one_database};
 use crate::background::{Background, StopGuard};
 use crate::change::Position;
 use crate::codes;
@@ -35,18 +37,47 @@ pub struct ForwardArgs {
     /// The queue: http(s)://NODE, nats://…, kafka://… or sqs://…. SYNCLINE_TOKEN holds a token for nodes.
     #[arg(env = "SYNCLINE_QUEUE", hide_env_values = true)]
     pub to: String,
-    /// The database's name at the destinations, unless FROM names it.
+    // Must precede `database`, because clap removes each value that it has read.
+    #[command(flatten)]
+    explicit_database: ExplicitDatabase,
+    /// The database to forward, and its name at the destinations. You can also append /NAME to a node's URL.
     #[arg(long, value_name = "DB", default_value = "main")]
     pub database: String,
     /// This forwarder's name in the node's status.
     #[arg(long, default_value = "forwarder")]
     pub name: String,
-    /// How often it publishes while no commit comes: the destinations' `heartbeat`.
+    /// How often to publish a heartbeat while idle. Use the same value as the destinations' `heartbeat`.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
     pub heartbeat: Duration,
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
+}
+
+/// The value of `--database` if the user gave one. Unlike the default, it must agree with the URL.
+#[derive(Debug)]
+struct ExplicitDatabase(Option<String>);
+
+impl FromArgMatches for ExplicitDatabase {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_explicit = matches.value_source("database") == Some(ValueSource::CommandLine);
+        Ok(Self(matches.get_one::<String>("database").filter(|_| is_explicit).cloned()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for ExplicitDatabase {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        command
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        command
+    }
 }
 
 pub fn run(arguments: &ForwardArgs) -> Outcome {
@@ -57,11 +88,9 @@ pub fn run(arguments: &ForwardArgs) -> Outcome {
 fn start(arguments: &ForwardArgs) -> Outcome {
     let (broker, from) = (queue::broker(&arguments.to)?, arguments.from.as_str());
     let target = is_node(from).then(|| Target::read(from)).transpose().map_err(bad_source)?;
-    let database = target
-        .as_ref()
-        .and_then(|it| it.path.strip_prefix('/'))
-        .unwrap_or(&arguments.database)
-        .to_owned();
+    let in_url = target.as_ref().and_then(|it| it.path.strip_prefix('/'));
+    let named = one_database(in_url, arguments.explicit_database.0.as_deref())?;
+    let database = named.unwrap_or(&arguments.database).to_owned();
     let ca = target.as_ref().and_then(|it| it.ca.clone());
     let nodes: Vec<&str> = [from, &arguments.to].into_iter().filter(|url| is_node(url)).collect();
     let peers = Credentials::for_urls(&nodes)?.into_peers(ca);
@@ -84,11 +113,6 @@ fn start(arguments: &ForwardArgs) -> Outcome {
     let reports = ReportReader::new(broker.clone(), topic.clone(), heartbeat);
     let (_thread, resends) = collect_reports(reports, node)?;
     forward(LogForwarder::new(origin, broker, topic, heartbeat), &resends)
-}
-
-fn is_node(url: &str) -> bool {
-    let scheme = url.split("://").next().unwrap_or_default();
-    url.contains("://") && ["http", "https"].iter().any(|it| it.eq_ignore_ascii_case(scheme))
 }
 
 fn bad_source(why: &str) -> Failure {

@@ -26,7 +26,7 @@ pub struct GatewayArgs {
     /// Where diff and sync connect.
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// [tls], [auth], [limits], and node.listen, node.hosts.
+    /// A configuration file. A gateway uses `[tls]`, `[auth]`, `[limits]`, node.listen and node.hosts.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Refuses all writes.

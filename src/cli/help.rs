@@ -31,7 +31,7 @@ pub fn template(program: &clap::Command) -> String {
             let _ = writeln!(out, "  {literal}{name:<9}{literal:#}  {about}");
         }
     }
-    let _ = writeln!(out, "\n{header}Options:{header:#}\n{{options}}");
+    let _ = writeln!(out, "\n{header}Options:{header:#}\n{{options}}{{after-help}}");
     out.push_str("\n`syncline help COMMAND` describes a command.");
     out
 }

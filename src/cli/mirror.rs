@@ -9,6 +9,13 @@ use crate::engine::{InexactObject, MirrorStatus};
 pub fn describe(database: &DatabaseStatus) -> String {
     let Some(mirror) = &database.mirror else { return String::new() };
     let mut lines = vec![source(mirror), work(mirror)];
+    if let Some(error) = &mirror.lease_error {
+        lines.push(format!(
+            "the mirror keeps the file open, because it cannot take a file lease to tell when the application has \
+             closed it: {error}"
+        ));
+        lines.push("to allow leases on Linux, run the node as the owner of the -shm file, or give it CAP_LEASE".into());
+    }
     for InexactObject { name, reason } in &mirror.inexact {
         lines.push(format!("{name} is not mirrored exactly: {reason}"));
     }

@@ -1,4 +1,4 @@
-//! The command line. Each command has a module with a `run` function, and a group in `help`.
+//! The command line. Each command has a module with a `run` function, a group in `help`, and a row in `examples`.
 //!
 //! All commands share the exit codes of [`Exit`]. Results go to standard output and everything else to standard error,
 //! both through `output`, because `println!` panics on a closed pipe.
@@ -20,6 +20,7 @@ mod database;
 mod demo;
 mod diff;
 mod end;
+mod examples;
 mod exit;
 mod explain;
 mod followers;
@@ -43,6 +44,7 @@ mod status;
 mod supervisor;
 mod sync;
 mod sync_file;
+mod target;
 mod token;
 mod wait;
 mod watch;

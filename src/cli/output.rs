@@ -39,7 +39,7 @@ pub fn draw(text: &str) -> Result<bool> {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
             let what = format!("the output could not be written: {error}");
             Err(Error::storage(codes::OUTPUT_FAILED, what)
-                .hint("free space where it goes")
+                .hint("free space on the disk that receives the output")
                 .source(error))
         }
         written => Ok(written.is_ok()),

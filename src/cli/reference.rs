@@ -22,12 +22,11 @@ pub fn reference() -> String {
 
 fn section(out: &mut String, command: &mut clap::Command, parent: &str) {
     let name = format!("{parent} {}", command.get_name());
-    let has_parts = command.has_subcommands();
-    if !has_parts {
+    // `backup` has subcommands, and also runs without one.
+    if !command.is_subcommand_required_set() {
         let help = command.clone().disable_help_flag(true).render_long_help().to_string();
         let help: Vec<&str> = help.lines().map(str::trim_end).collect();
         let _ = write!(out, "\n## {name}\n\n```text\n{}\n```\n", help.join("\n").trim_end());
-        return;
     }
     for sub in command.get_subcommands_mut().filter(|sub| sub.get_name() != "help") {
         section(out, sub, &name);
@@ -38,20 +37,24 @@ const HEAD: &str = "# Command line
 
 *Generated from the code (`src/cli/command.rs`); a test keeps it current.*
 
-A URL is `http://HOST:PORT`, or `http://HOST:PORT/DATABASE`. `shell` and `health` take the address
-that clients use (`listen`), the others the one for operators (`admin_listen`). The environment
-variable `SYNCLINE_URL` stands in for it; `SYNCLINE_TOKEN` holds a token, or `SYNCLINE_TOKEN_FILE` names its file: no argument does.
-`SYNCLINE_DIR` names [the folder of `init`](../init.md#run-commands), which has the token, the authority and the admin addresses.
+A node has a client address (`node.listen`, port 8080 by default) and an admin address (`node.admin_listen`, port 8079
+by default). Each command below says which one it needs. If you leave the URL out, most commands read `SYNCLINE_URL`.
+
+To choose a database, write `http://HOST:PORT/NAME` or add `--database NAME`. If the two name different databases, the
+command exits with 2 and does nothing. On a node with a single database, most commands need neither.
+
+No argument takes a token: set `SYNCLINE_TOKEN`, or name a file with `SYNCLINE_TOKEN_FILE`. If `SYNCLINE_DIR` names
+[the folder of `init`](../init.md#run-commands), commands find the token, the CA certificate and the admin addresses.
 `adopt` and `release` take a PostgreSQL URL, or find it in `SYNCLINE_BACKING`.
 
-| exit code | says |
+| exit code | meaning |
 | --: | --- |
 | 0 | yes, or done |
 | 1 | no, different, unhealthy |
 | 2 | usage, configuration, or an unreachable server |
-| 3 | it may or may not have happened: look before you try again |
+| 3 | the outcome is unknown: check before you try again |
 | 4 | a person must decide: fenced, diverged, restored |
 | 5 | the storage failed; a restart is safe |
 
-With `--json` a command prints one object a line, `{\"type\": …}`.
+With `--json` a command prints one object per line, `{\"type\": …}`.
 ";

@@ -45,7 +45,7 @@ impl ServerSecurity {
     pub async fn close(&self) {
         if tokio::time::timeout(AUDIT_FLUSH_TIMEOUT, self.audit.flush()).await.is_err() {
             tracing::error!(
-                "the audit log's file takes nothing: its last lines are in this log alone"
+                "writes to the audit log file are blocked: its last lines appear only in this log"
             );
         }
     }

@@ -337,7 +337,7 @@ async fn serve(
     let shutdown = async {
         let reason = tokio::select! {
             end = signals.end() => StopReason::Requested(end),
-            () = stdin_ended(until_stdin_ends) => StopReason::Requested("the parent is gone"),
+            () = stdin_ended(until_stdin_ends) => StopReason::Requested("the parent process has exited"),
             (code, why) = any_stopped(databases, cluster) => {
                 tokio::time::sleep(GRACE_PERIOD).await;
                 StopReason::Fatal(code, why)

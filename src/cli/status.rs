@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::comparison::number;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{print, print_line, printable};
+use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
 use super::shell::table;
 use super::{admin, followers, watch};
@@ -24,26 +24,16 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Asks whether a node is alive, or whether it may be used as asked.
 pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
-        let role = arguments.role.map(|role| match role {
-            NodeRole::Writer => "writer",
-            NodeRole::Reader => "reader",
-        });
-        let asked = Asked { role, max_stale: arguments.max_stale };
-        let asked = (role.is_some() || asked.max_stale.is_some()).then_some(asked);
-        let problems = if arguments.local {
-            let endpoint = Endpoint::parse(&arguments.node.url)?;
-            let probe = LocalProbe::new(&endpoint, Login::from_environment()?.token, TIMEOUT)?;
-            match asked {
-                Some(asked) => probe.unready(&asked),
-                None => probe.health().map(|()| Vec::new()),
-            }
-        } else {
-            let client = arguments.node.client(TIMEOUT)?;
-            match asked {
-                Some(asked) => client.unready(&asked).await,
-                None => client.health().await.map(|()| Vec::new()),
-            }
-        };
+        let endpoint = arguments.node.endpoint()?;
+        let mut problems = probe(arguments, &endpoint, endpoint.database.as_deref()).await?;
+        // A node hides its databases from callers without a token. Such probes often use the application's URL.
+        let is_hidden = matches!(&problems, Err(it) if it.code() == codes::DATABASE_UNKNOWN);
+        if is_hidden && arguments.node.database.is_none() {
+            note(
+                "note: the database in the URL is unknown or needs a token; checking the whole node",
+            );
+            problems = probe(arguments, &endpoint, None).await?;
+        }
         let reasons = match problems {
             Err(crate::client::Failure::Refused(refusal)) => vec![refusal.message],
             reasons => reasons?,
@@ -57,10 +47,37 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
     })
 }
 
+/// The node's reasons for being unhealthy. The outer error means that no request could be made.
+async fn probe(
+    arguments: &HealthArgs,
+    endpoint: &Endpoint,
+    database: Option<&str>,
+) -> Result<client::Result<Vec<String>>, Failure> {
+    let role = arguments.role.map(|role| match role {
+        NodeRole::Writer => "writer",
+        NodeRole::Reader => "reader",
+    });
+    let asked = Asked { role, max_stale: arguments.max_stale };
+    let checks_readiness =
+        role.is_some() || asked.max_stale.is_some() || arguments.node.database.is_some();
+    if arguments.local {
+        let probe = LocalProbe::new(endpoint, Login::from_environment()?.token, TIMEOUT)?;
+        return Ok(match checks_readiness {
+            true => probe.unready(&asked, database),
+            false => probe.health().map(|()| Vec::new()),
+        });
+    }
+    let client = arguments.node.client(TIMEOUT)?;
+    Ok(match checks_readiness {
+        true => client.unready_in(&asked, database).await,
+        false => client.health().await.map(|()| Vec::new()),
+    })
+}
+
 pub fn run(arguments: &StatusArgs) -> Outcome {
     block_on(async {
-        let client = arguments.node.client(TIMEOUT)?;
-        let only = arguments.database.as_deref();
+        let client = arguments.node.client_for(arguments.database.as_deref(), TIMEOUT)?;
+        let only = arguments.database.as_deref().or(client.endpoint().database.as_deref());
         if arguments.watch {
             return watch::run(&client, only, arguments.json).await;
         }
@@ -76,10 +93,10 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
     })
 }
 
-/// The status as the node wrote it. Its databases are those of the configuration, the one in the URL, and the placed ones
+/// The status as the node wrote it. Its databases are those of the configuration and the placed ones
 /// that are unwell; or `only` that one.
 pub async fn fetch(client: &Client, only: Option<&str>) -> client::Result<Json> {
-    let mut status = match only.or(client.endpoint().database.as_deref()) {
+    let mut status = match only {
         Some(name) => client.status_with(name).await?,
         None => client.status_json().await?,
     };
@@ -103,7 +120,12 @@ pub async fn fetch(client: &Client, only: Option<&str>) -> client::Result<Json> 
 pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
     NodeStatus::deserialize(written).map_err(|e| {
         let message = format!("the node's status cannot be read: {e}");
-        Failure::new(Exit::Usage, codes::ANSWER_STRANGE, &message, "is it another version?")
+        Failure::new(
+            Exit::Usage,
+            codes::ANSWER_STRANGE,
+            &message,
+            "check that this program and the node have the same version",
+        )
     })
 }
 
@@ -162,8 +184,8 @@ fn placed(PlacedCopies { copies, open, unwell, holding }: &PlacedCopies) -> Stri
         return String::new();
     }
     let health = match unwell.len() {
-        0 => "none in use is unwell".to_owned(),
-        shown => format!("the table shows {shown} unwell"),
+        0 => "all that are in use are healthy".to_owned(),
+        shown => format!("the table shows {shown} unhealthy"),
     };
     let copies = number(*copies as u64);
     let open = number(*open as u64);
@@ -204,11 +226,10 @@ pub fn stale(database: &DatabaseStatus) -> String {
 /// The operator's next step, unless the state resolves by itself.
 fn next_step(state: &str) -> Option<&'static str> {
     Some(match state {
-        "restored" => {
-            "`syncline resolve --keep node` or `--keep backing` decides which side counts"
-        }
+        "restored" => "`syncline resolve --keep node` or `--keep backing` chooses the side to keep",
         "source-damaged" => {
-            "`syncline verify` at the writer says which rows; with `--adopt` they count, `--repair` puts the old ones back"
+            "`syncline verify` at the writer shows what differs; `--adopt` accepts the changed rows, and \
+             `--repair` restores the previous ones"
         }
         "fenced" => {
             "start it again as a reader; if its configuration has the role writer, set role = \"reader\" first"
@@ -241,8 +262,10 @@ fn backup(database: &DatabaseStatus) -> String {
     let seconds = *age_ms as f64 / 1000.0;
     let state = match (version, behind) {
         (Some(version), Some(0)) => format!("has stored all commits, up to version {version}"),
-        (Some(version), _) => format!("has version {version}, a moment that is {seconds:.1} s old"),
-        (None, _) => format!("has had no known moment for {seconds:.0} s"),
+        (Some(version), _) => {
+            format!("has version {version}; its newest restore point is {seconds:.1} s old")
+        }
+        (None, _) => format!("has had no known restore point for {seconds:.0} s"),
     };
     format!("{}: the backup at {} {state}\n", database.name, printable(to))
 }
@@ -274,9 +297,10 @@ pub fn notes(database: &DatabaseStatus) -> String {
         let place = if same {
             "is at the same position".into()
         } else {
-            format!("last told of version {version}")
+            format!("last reported version {version}")
         };
-        let lost = if reader.lost { "; the log no longer reaches back to it" } else { "" };
+        let lost =
+            if reader.lost { "; the log no longer has the commits that it needs" } else { "" };
         out.push_str(&format!("{}: reader {} {place}{lost}\n", database.name, reader.node));
     }
     if database.held > 0 {
@@ -337,7 +361,7 @@ mod tests {
         main      writer  ok         3       42        40       2   7 ms     2  abababababab
 
         main: look here
-        main: reader r1 last told of version 41
+        main: reader r1 last reported version 41
         main: 2 held; see `syncline held list`
         ");
     }

@@ -23,7 +23,7 @@ pub fn stopping() {
 fn try_print(message: &str) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&socket, message) {
-        tracing::warn!(%error, "the supervisor at {} does not hear {message}", socket.display());
+        tracing::warn!(%error, "the supervisor at {} did not receive {message}", socket.display());
     }
 }
 

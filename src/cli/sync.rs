@@ -17,7 +17,7 @@ use super::exit::{Exit, Outcome};
 use super::output::{note, print, print_line, printable};
 use super::runtime::stop_on_signals;
 use super::shell::table;
-use super::sync_file;
+use super::{sync_file, target};
 use crate::codes;
 use crate::config::units;
 use crate::endpoint::Traffic;
@@ -33,9 +33,10 @@ use crate::sync::{
 const HELD_SHOWN: usize = 20;
 
 /// Arguments that would have no effect with `--config`.
-const CONFLICTS_WITH_CONFIG: [&str; 18] = [
+const CONFLICTS_WITH_CONFIG: [&str; 19] = [
     "a",
     "b",
+    "database",
     "tables",
     "exclude",
     "filters",
@@ -72,6 +73,9 @@ pub struct SyncArgs {
         required_unless_present = "config"
     )]
     pub b: Option<String>,
+    /// The database on each side that is a node. You can also append /NAME to a node's URL.
+    #[arg(long, value_name = "DB")]
+    database: Option<String>,
     /// A file with [[sync]] tables, all of which are followed.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_CONFIG)]
     pub config: Option<PathBuf>,
@@ -96,7 +100,7 @@ pub struct SyncArgs {
     /// How long a transaction may stay open after taking a version (detected automatically on PostgreSQL).
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
     pub overlap: Duration,
-    /// Within this time a table with a version column is compared whole, a part in each round.
+    /// The period over which a table with a version column is fully compared, a part in each round.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "24h")]
     pub walk: Duration,
     /// Keeps the position in this file, and makes no table in B for it.
@@ -105,16 +109,16 @@ pub struct SyncArgs {
     /// Stops before more of a table than this is deleted: a number of rows, or a share.
     #[arg(long, value_name = "20%", default_value = "20%")]
     pub max_delete: MaxDelete,
-    /// Deletes however many rows must go.
+    /// Deletes rows without the limit of --max-delete.
     #[arg(long)]
     pub yes: bool,
-    /// Bytes of rows a second, such as 1MiB/s.
+    /// The maximum rate of row data, such as 1MiB/s.
     #[arg(long, value_name = "SIZE/s", value_parser = rate)]
     pub limit_rate: Option<u64>,
     /// Tries held rows again although they have not changed.
     #[arg(long)]
     pub force_retry: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -150,10 +154,12 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     if let Some(file) = &arguments.config {
         return sync_file::run(file, arguments.json, &stop);
     }
-    let a = Reloading::new(arguments.a.clone().unwrap_or_default());
-    let b = Reloading::new(arguments.b.clone().unwrap_or_default());
+    let a = arguments.a.as_deref().unwrap_or_default();
+    let b = arguments.b.as_deref().unwrap_or_default();
+    let (a, b) = target::sides(a, b, arguments.database.as_deref()).map_err(refuse)?;
     let options = arguments.options().map_err(refuse)?;
-    let job = SyncCommand { a, b, options, json: arguments.json };
+    let job =
+        SyncCommand { a: Reloading::new(a), b: Reloading::new(b), options, json: arguments.json };
     match arguments.follow {
         false => job.once(&stop).map_err(refuse),
         true => job.follow(arguments.every, &stop, is_transient),
@@ -464,18 +470,18 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
         ),
         () if proved => proof(report, options),
         () if report.done() && !options.selection.columns.is_empty() => {
-            "what is newer by its version has arrived, in the named columns only; `diff` compares all rows\n".into()
+            "rows with a newer version were synced, in the named columns only; `diff` compares all rows\n".into()
         }
         () if report.done() => {
-            "what is newer by its version has arrived, and what was compared is equal; `diff` compares all of it\n"
+            "rows with a newer version were synced, and the rows compared are equal; `diff` compares all rows\n"
                 .into()
         }
         () if report.left_out().next().is_some() => {
-            "not all was synced: see above what cannot be\n".into()
+            "not all was synced: see the reasons above\n".into()
         }
         () => format!(
-            "B is not what was written to it, after {} rounds: another client writes there, or a trigger or a rule makes \
-             other rows of these; `diff` shows which\n",
+            "B still differs after {} rounds: another client writes to it, or a trigger or rule changes \
+             the synced rows; `diff` shows which rows\n",
             report.rounds
         ),
     }
@@ -490,7 +496,7 @@ fn proof(report: &SyncReport, options: &SyncOptions) -> String {
         true => "",
         false => ", of the rows and columns that were named",
     };
-    let compared = format!("{tables}, {rows} rows, every row by its hash{limits}");
+    let compared = format!("{tables}, {rows} rows, all rows compared by hash{limits}");
     match (report.equal(), report.done()) {
         (true, _) if !selection.columns.is_empty() => {
             format!("equal in the named columns only: {compared}\n")

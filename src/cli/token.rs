@@ -31,7 +31,7 @@ pub enum TokenAction {
         /// The token's name, as shown in the audit log.
         name: String,
         /// What it may do, DATABASE:SCOPE[,SCOPE]: read, write, ddl, replicate, admin. * stands for all databases, and
-        /// PREFIX* for those whose names begin so. May be given several times.
+        /// PREFIX* for those whose names have this prefix. May be given several times.
         #[arg(long = "scope", value_name = "SCOPES", required = true, value_parser = grants)]
         scopes: Vec<Grants>,
         /// When it expires: a time from now, such as 30d, or a date, such as 2027-01-31.
@@ -44,7 +44,7 @@ pub enum TokenAction {
     List {
         #[command(flatten)]
         place: TokenFileArgs,
-        /// One JSON object a line.
+        /// Prints one JSON object per line.
         #[arg(long)]
         json: bool,
     },
@@ -61,10 +61,10 @@ pub enum TokenAction {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub struct TokenFileArgs {
-    /// The file of tokens.
+    /// The tokens file.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// The configuration whose auth.tokens_file it is.
+    /// Uses the auth.tokens_file of this configuration.
     #[arg(short, long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// The folder of `init`, for the files of all its nodes. Default: SYNCLINE_DIR.
@@ -85,7 +85,7 @@ fn expiry(text: &str) -> Result<Timestamp, String> {
     let at = Timestamp(at.0 / 1_000_000 * 1_000_000);
     match at.to_string().parse::<Timestamp>() {
         Ok(read) if read == at => Ok(at),
-        _ => Err("that is after the year 9999: a token without --expires is good for ever".into()),
+        _ => Err("that is after the year 9999: a token without --expires never expires".into()),
     }
 }
 
@@ -103,7 +103,7 @@ impl TokenFileArgs {
             _ => Err(Failure::new(
                 Exit::Usage,
                 codes::TOKENS_FILE,
-                "this configuration names no file of tokens",
+                "this configuration names no tokens file",
                 "write auth.mode = \"tokens\" and auth.tokens_file, or name the file with --file",
             )),
         }
@@ -119,7 +119,7 @@ impl TokenFileArgs {
             return Err(Failure::new(
                 Exit::Usage,
                 codes::TOKENS_FILE,
-                "no file of tokens is named",
+                "no tokens file is named",
                 hint,
             ));
         };
@@ -194,8 +194,8 @@ fn refuse_past(expires: Option<Timestamp>) -> Result<(), Failure> {
         Some(at) => Err(Failure::new(
             Exit::Usage,
             codes::TOKEN_EXPIRED,
-            &format!("{} is over: such a token would come in nowhere", short(at)),
-            "name a time to come, such as 30d",
+            &format!("{} is in the past, so the token would already be expired", short(at)),
+            "give a time in the future, such as 30d",
         )),
     }
 }

@@ -163,7 +163,7 @@ impl WatchState {
         if let Some((_, why, said)) = &mut self.away {
             return match std::mem::replace(said, true) {
                 true => String::new(),
-                false => format!("{at} the node is away: {why}\n"),
+                false => format!("{at} the node is unreachable: {why}\n"),
             };
         }
         let mut out = String::new();
@@ -209,11 +209,13 @@ impl WatchState {
     fn screen(&self, (width, height): (usize, usize)) -> String {
         let Some(status) = &self.status else { return String::new() };
         let state = match &self.away {
-            Some((since, why, _)) => format!("away for {} s: {why}", since.elapsed().as_secs()),
+            Some((since, why, _)) => {
+                format!("unreachable for {} s: {why}", since.elapsed().as_secs())
+            }
             None => format!("at {}", clock()),
         };
         let mut lines =
-            vec![plain(&format!("node {}, {state}  (q ends)", status.node)), Vec::new()];
+            vec![plain(&format!("node {}, {state}  (q quits)", status.node)), Vec::new()];
         lines.extend(self.table());
         for database in &status.databases {
             let history = self.histories.get(&database.name);
@@ -404,7 +406,7 @@ mod tests {
         let mut watched = WatchState::default();
         watched.see(status(40, 0)).unwrap();
         watched.away("gone\x1b[2J");
-        assert!(watched.lines().contains("the node is away: gone\\u{1b}[2J"));
+        assert!(watched.lines().contains("the node is unreachable: gone\\u{1b}[2J"));
         watched.away("gone");
         assert_eq!(watched.lines(), "");
         let away: Json = serde_json::from_str(&watched.object()).unwrap();

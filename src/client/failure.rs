@@ -74,14 +74,14 @@ impl Failure {
                 (!refusal.hint.is_empty()).then(|| refusal.hint.clone())
             }
             Failure::Unreachable { perhaps_done: true, .. } => {
-                Some("the request may have been carried out; look before you send it again".into())
+                Some("the request may have been carried out; check its effect before you send it again".into())
             }
             Failure::Unreachable { why, .. } => Some(transport_hint(why).into()),
             Failure::Strange { status: 413, .. } => {
                 Some("a proxy refuses a request of this size: raise its limit (client_max_body_size in nginx)".into())
             }
             Failure::Strange { status: 502..=504, .. } => {
-                Some("a proxy got no answer from the node; look whether a write happened before you send it again".into())
+                Some("a proxy got no answer from the node; check whether a write happened before you send it again".into())
             }
             Failure::Strange { .. } => {
                 Some("is this the address of a Syncline node? status and administration are at admin_listen".into())
@@ -120,11 +120,12 @@ fn transport_hint(why: &str) -> &'static str {
             "the node's certificate is for other names than the one in this URL: use one of those"
         }
         () if says(&["invalid peer certificate"]) => {
-            "if the certificate is of a CA of your own, name that: SSL_CERT_FILE=ca.pem. SYNCLINE_DIR names the folder of `syncline init`, for its nodes"
+            "if the certificate comes from a private CA, set SSL_CERT_FILE=ca.pem. For nodes set up by \
+             `syncline init`, set SYNCLINE_DIR to its folder"
         }
         () if says(&[NOT_HTTP]) => TRY_HTTPS,
         () if says(&["InvalidContentType", "corrupt message"]) => {
-            "it may speak no TLS there: try http://"
+            "the node may not use TLS: try http://"
         }
         () => "is the node running, and is this its address? `syncline serve` prints it",
     }
@@ -133,7 +134,9 @@ fn transport_hint(why: &str) -> &'static str {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::Address { url, why } => write!(f, "{url:?} is no address of a node: {why}"),
+            Failure::Address { url, why } => {
+                write!(f, "{url:?} is not the address of a node: {why}")
+            }
             Failure::Unreachable { url, why, .. } => write!(f, "{url} cannot be reached: {why}"),
             Failure::Refused(refusal) => f.write_str(&refusal.message),
             Failure::Strange { url, status, start } => {

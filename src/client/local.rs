@@ -45,8 +45,8 @@ impl LocalProbe {
     }
 
     /// Like [`Client::unready`](super::Client::unready), but it blocks.
-    pub fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
-        let path = format!("/ready?{}", asked.query());
+    pub fn unready(&self, asked: &Asked, database: Option<&str>) -> Result<Vec<String>> {
+        let path = format!("/ready?{}", asked.query(database));
         let (status, body) = self.get(&path)?;
         read_reasons(&self.url(&path), status, &body)
     }

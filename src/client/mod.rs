@@ -70,7 +70,7 @@ impl Endpoint {
             return Err(bad("write http(s)://HOST:PORT or http(s)://HOST:PORT/DATABASE"));
         }
         if rest.contains('@') {
-            return Err(bad("a password or token does not belong into a URL: set SYNCLINE_TOKEN"));
+            return Err(bad("a password or token does not belong in a URL: set SYNCLINE_TOKEN"));
         }
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         let path = path.trim_end_matches('/');
@@ -182,7 +182,16 @@ impl Client {
 
     /// The reasons why the node is not ready as asked; empty if it is.
     pub async fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
-        let url = format!("{}/ready?{}", self.endpoint.base, asked.query());
+        self.unready_in(asked, None).await
+    }
+
+    /// Like [`Client::unready`], but checks only `database` if one is given.
+    pub(crate) async fn unready_in(
+        &self,
+        asked: &Asked,
+        database: Option<&str>,
+    ) -> Result<Vec<String>> {
+        let url = format!("{}/ready?{}", self.endpoint.base, asked.query(database));
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
         read_reasons(&url, status, &bytes)
     }
@@ -277,10 +286,11 @@ pub struct Asked {
 }
 
 impl Asked {
-    fn query(&self) -> String {
+    fn query(&self, database: Option<&str>) -> String {
         let role = self.role.map(|role| format!("role={role}"));
         let max_stale = self.max_stale.map(|most| format!("max_stale={}ms", most.as_millis()));
-        role.into_iter().chain(max_stale).collect::<Vec<_>>().join("&")
+        let database = database.map(|name| format!("database={}", databases::encode(name)));
+        role.into_iter().chain(max_stale).chain(database).collect::<Vec<_>>().join("&")
     }
 }
 

@@ -77,7 +77,7 @@ enum PipelineResult {
 const EXPIRED: &str = codes::STREAM_EXPIRED;
 /// The message for a client that had a transaction open in such a stream.
 const LOST: &str =
-    "the open transaction was rolled back: it was idle for too long, or the node was started anew";
+    "the open transaction was rolled back: it was idle for too long, or the node was restarted";
 const LIMITS: &str = "begin it again; the node's limits.idle_transaction and limits.idle_stream say how long it may \
                       be idle";
 

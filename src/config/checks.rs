@@ -42,7 +42,7 @@ const POLICY_CONFLICTS: &[PolicyConflict] = &[
     PolicyConflict {
         one: ("merge", "refuse"),
         other: ("order", "clock"),
-        why: "many writers will disagree, and `refuse` has no answer to that",
+        why: "many writers can conflict, and `refuse` cannot resolve conflicts",
         instead: "write merge = \"last-writer\"",
     },
     PolicyConflict {
@@ -254,7 +254,7 @@ fn missing_advertise(config: &Config) -> Option<Error> {
     let unspecified = ip.is_ok_and(|ip| ip.is_unspecified());
     (unspecified && node.advertise.is_none()).then(|| {
         let message =
-            format!("node.listen = \"{}\" is no address that others can reach", node.listen);
+            format!("node.listen = \"{}\" is not an address that others can reach", node.listen);
         Error::invalid(codes::CONFIG_MISSING, message).hint(
             "write node.advertise = \"http://NAME:PORT\", the address that clients and readers use",
         )
@@ -266,7 +266,7 @@ fn two_defaults(config: &Config) -> Option<Error> {
         config.databases.iter().filter(|db| db.default).map(|db| db.name.as_str()).collect();
     (defaults.len() > 1).then(|| {
         let message = format!("databases {} are all the default one", defaults.join(" and "));
-        conflict(message, "one database stands at the root of `listen`: keep one default = true")
+        conflict(message, "set default = true for only one database")
     })
 }
 

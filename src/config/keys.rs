@@ -93,22 +93,32 @@ macro_rules! declare_keys {
 declare_keys! {
     fn node(read) -> Node {
         [.name NODE_NAME] key("node.name", Text, None, "The node's name in status, receipts and leases. Default: the host name."),
-        [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its marks, and disk copies."),
-        [RELATIVE_TO] key("node.relative_to", Choice(&["working-directory", "file"]), Some("working-directory"), "Where the relative paths in this file start: keys whose value is a path, `KEY_file`, and a folder in `backup.to`. With `file`, its folder can be moved, and commands that run in that folder find a `syncline.toml` without `-c`."),
-        [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "Where clients connect."),
-        [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "Where operators connect: status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a free port and logs it."),
+        [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its last positions, and disk copies."),
+        [RELATIVE_TO] key("node.relative_to", Choice(&["working-directory", "file"]), Some("working-directory"), "The base directory of \
+            relative paths in this file: keys whose value is a path, `KEY_file`, and a folder in \
+            `backup.to`. With `file`, its folder can be moved, and commands that run in that folder \
+            find a `syncline.toml` without `-c`."),
+        [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "The client address, for SQL and replication."),
+        [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "The admin address, for \
+            status, metrics, held, verify, promote, resolve. If the default is taken, the node uses a \
+            free port and logs it."),
         [.peer_listen PEER_LISTEN] key("node.peer_listen", Address, Some("127.0.0.1:8081"), "A further address for `follow`, `push_to` and `cluster.members` of other nodes, which serves nothing else. The node listens there only if this is set, under the preset `leader` or in a cluster."),
         [.advertise ADVERTISE] key("node.advertise", Url, None, "How others reach `listen`; published in the lease and in `base_url`. Default: this node's address in `cluster.members`, or else `http://` (with TLS by files `https://`) and `listen`."),
         [.hosts] key("node.hosts", List, Some(""), "Further names this node answers to in `Host`. Its own address and loopback are always among them."),
-        [.audit_log] key("node.audit_log", Path, None, "Where administrative, schema and token operations and failed logins are written down, too: a file of JSON lines for its owner alone. They are in the log in any case."),
+        [.audit_log] key("node.audit_log", Path, None, "A file that also records administrative, schema \
+            and token operations and failed logins, as JSON lines that only its owner can read. These \
+            events always appear in the node's log."),
         [.host_queues] key("node.host_queues", Bool, Some("true"), "Whether other nodes may name this one as their `queue`. They need the scope `replicate` on their database."),
-        [.zone] key("node.zone", Text, None, "Its rack or availability zone. The copies of a placed database, and the voters, are spread over zones."),
-        [.takes_copies] key("node.takes_copies", Bool, Some("true"), "Whether it may get copies of placed databases. It serves them all the same."),
+        [.zone] key("node.zone", Text, None, "The node's rack or availability zone. The copies of a \
+            placed database, and the voters, are spread over zones."),
+        [.takes_copies] key("node.takes_copies", Bool, Some("true"), "Whether the node may store copies \
+            of placed databases (those created at run time). It accepts requests for them either way."),
         [.origins] key("node.origins", List, Some(""), "Origins whose web pages may use this node, such as `https://app.example`."),
 
         // `resolved` reads these by name, because the two modes decide which of them apply.
         [TLS_MODE] key("tls.mode", Choice(&["off", "files", "external"]), Some("off"), "`external`: a proxy in front terminates TLS. `files`: this process does, at `listen` and `admin_listen`."),
-        [TLS_CERT] key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again when it is exchanged, and at SIGHUP."),
+        [TLS_CERT] key("tls.cert", Path, None, "The certificate chain in PEM (with `files`). Read again \
+            when it changes, and at SIGHUP."),
         [TLS_KEY] key("tls.key", Path, None, "Its private key in PEM (with `files`)."),
         [TLS_CA] key("tls.ca", Path, None, "The certificate authorities of other nodes, in PEM. Read again when it changes, and at SIGHUP. Default: the system's."),
         [AUTH_MODE] key("auth.mode", Choice(&["none", "tokens", "jwt"]), Some("none"), "How clients authenticate: not at all, with a token of `tokens_file`, or with one signed with `jwt_key`."),
@@ -129,15 +139,17 @@ declare_keys! {
     fn cluster(read) -> ClusterSection {
         [.members MEMBERS] key("cluster.members", Members, None, "The first voters of a cluster, three or more: each `node.name` with the address at which the others reach it. The same on every node. Later changes are made with `syncline cluster`."),
         [.join JOIN] key("cluster.join", Url, None, "Instead of `members`: a node of a running cluster, which this node asks to be added."),
-        [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "After so long without a confirmed leader, another is chosen. The same on every node, and at least 100ms."),
-        [.replace_after REPLACE_AFTER] key("cluster.replace_after", Duration, Some("10m"), "After a node has been silent for so long, others take its copies of placed databases, and its vote."),
+        [.lease CLUSTER_LEASE] key("cluster.lease", Duration, Some("1s"), "How long a database may have \
+            no confirmed leader before another is elected. The same on every node, and at least 100ms."),
+        [.replace_after REPLACE_AFTER] key("cluster.replace_after", Duration, Some("10m"), "How long a node may be \
+            unreachable before its copies of placed databases, and its vote, move to other nodes."),
     } with {}
 
     fn http_limits(read) -> HttpLimits {
         [.body REQUEST_LIMIT] key("limits.request", Size, Some("8MiB"), "The largest request body."),
-        [.buffers] key("limits.buffers", Size, Some("256MiB"), "All large bodies, results and answers that are under way, together."),
+        [.buffers] key("limits.buffers", Size, Some("256MiB"), "The total memory for large request bodies, results and responses in progress."),
         [.connections] key("limits.connections", Count, Some("4096"), "Open connections."),
-        [.streams] key("limits.streams", Count, Some("4096"), "Open streams: clients that hold a baton."),
+        [.streams] key("limits.streams", Count, Some("4096"), "The maximum number of open streams (SQL sessions of clients)."),
         [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
         [.forward_wait FORWARD_WAIT] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it. In a cluster the default is five leases."),
         [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
@@ -147,9 +159,11 @@ declare_keys! {
         [.response_bytes] key("limits.response", Size, Some("10MiB"), "The largest answer."),
         [.response_rows] key("limits.response_rows", Count, Some("100000"), "The most rows in one answer."),
         [.statement] key("limits.statement", Duration, Some("5s"), "How long a statement may run."),
-        [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema step may run; also a transaction that has one, and each of its later statements."),
+        [.schema_statement] key("limits.schema_statement", Duration, Some("10m"), "How long a schema change may \
+            run. It also applies to a transaction that contains one, and to that transaction's later \
+            statements."),
         [.idle_transaction] key("limits.idle_transaction", Duration, Some("10s"), "How long a transaction may be idle."),
-        [.contended_idle_transaction] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long it may be idle while others wait for the writer."),
+        [.contended_idle_transaction] key("limits.contended_idle_transaction", Duration, Some("1s"), "How long a transaction may be idle while others wait for the writer."),
         [.total_transaction] key("limits.total_transaction", Duration, Some("30s"), "How long a transaction may last."),
         [.busy_timeout] key("limits.busy_timeout", Duration, Some("5s"), "How long a write waits for the writer."),
         [.commit_bytes] key("limits.commit", Size, Some("4GiB"), "The largest commit."),
@@ -159,12 +173,15 @@ declare_keys! {
     fn template(read) -> Template {
         [.limit] key("limits.databases", Count, Some("10000"), "How many databases may be created at run time, in the whole cluster."),
         [.copies] key("template.copies", Count, Some("3"), "How many nodes have a database that is created at run time. A node without a cluster has the only copy."),
-        [.acknowledge] key("template.acknowledge", Acknowledge, Some("quorum"), "Its acknowledge level. With one copy it is at most `disk`."),
-        [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "As for a database of the configuration."),
-        [.foreign_keys] key("template.foreign_keys", Bool, Some("true"), "As for a database of the configuration."),
-        [.read_connections] key("template.read_connections", Count, Some("4"), "As for a database of the configuration."),
-        [.close_after] key("template.close_after", Duration, Some("1m"), "After so long without a request, its copies close. The next request opens them."),
-        [.keep_open] key("template.keep_open", Count, Some("200"), "If clients have asked a node for more databases than this within `close_after`, those asked for longest ago close sooner."),
+        [.acknowledge] key("template.acknowledge", Acknowledge, Some("quorum"), "The acknowledge level of a \
+            database that is created at run time. With one copy it is at most `disk`."),
+        [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "Like the key of the same name in `[databases.NAME]`."),
+        [.foreign_keys] key("template.foreign_keys", Bool, Some("true"), "Like the key of the same name in `[databases.NAME]`."),
+        [.read_connections] key("template.read_connections", Count, Some("4"), "Like the key of the same name in `[databases.NAME]`."),
+        [.close_after] key("template.close_after", Duration, Some("1m"), "How long a database may be \
+            idle before its copies are closed. The next request reopens them."),
+        [.keep_open] key("template.keep_open", Count, Some("200"), "If clients use more databases than \
+            this on a node within `close_after`, the least recently used ones are closed early."),
         [.keep_dropped] key("template.keep_dropped", Duration, Some("24h"), "How long a dropped database can be brought back."),
         [.keep_for] key("template.log.keep_for", Duration, Some("24h"), "How long commits stay in its log."),
         [.keep_size] key("template.log.keep_size", Size, Some("1GiB"), "How large its log may grow."),
@@ -172,34 +189,47 @@ declare_keys! {
 
     fn database(read) -> Database {
         [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay", "mirror"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`; with `mirror.source` it is `mirror`."),
-        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under `leader` it counts at the first start, and a change to `leader` acts as `promote`. With `follow` the default is `follower`. In a cluster the manager decides it."),
+        [.role ROLE] key("databases.*.role", Choice(&["writer", "reader", "leader", "follower"]), Some("writer"), "This node's role. Under \
+            `leader` it applies at the first start, and a change to `leader` acts as `promote`. With \
+            `follow` the default is `follower`. In a cluster the manager decides it."),
         [.backing BACKING] secret("databases.*.backing", Backing, "The backing database: `sqlite:PATH`, relative to `data_dir`, or `postgres://USER@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE`. Default for a writer: `sqlite:NAME.db`. Only its password is hidden."),
-        [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy lies in `data_dir`."),
+        [.working_copy] key("databases.*.working_copy", Choice(&["disk", "memory"]), Some("disk"), "Where the copy that serves SQL lives. A reader's disk copy is in `data_dir`."),
         [.copy_file COPY_FILE] key("databases.*.copy_file", Path, None, "Keeps this node's copy under this name, with mode 0640, for programs that read it with their own SQLite. Default: a file in `data_dir`, whose name changes at a rebuild."),
-        [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: what the live holder advertises, read from the backing database."),
-        [.default DEFAULT] key("databases.*.default", Bool, None, "Whether it is the one at the root of `listen`. Default: true for an only database."),
-        [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: which write comes first?"),
-        [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when may we say \"done\"? `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under `leader` the default is one follower, and a promoted follower keeps its leader's level."),
-        [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how does a commit travel? Under `leader` the default is `stream`."),
+        [.writer] key("databases.*.writer", Url, None, "Where a reader forwards writes. Default: the \
+            address that the current writer advertises, read from the backing database."),
+        [.default DEFAULT] key("databases.*.default", Bool, None, "Whether clients reach this database \
+            without `/NAME` in the URL. Default: true if it is the only database."),
+        [ORDER] key("databases.*.order", Choice(&["leader", "manager", "raft", "clock", "source"]), Some("leader"), "ORDER: what decides the order of writes."),
+        [.acknowledge ACKNOWLEDGE] key("databases.*.acknowledge", Acknowledge, Some("disk"), "ACKNOWLEDGE: when a write is \
+            reported as successful: `memory`, `disk`, `{ followers = N }`, `all` or `quorum`. Under \
+            `leader` the default is one follower, and a promoted follower keeps its leader's level."),
+        [.ship SHIP] key("databases.*.ship", Choice(&["shared", "pull", "stream", "push", "queue"]), Some("shared"), "SHIP: how commits reach other nodes. Under `leader` the default is `stream`."),
         [.follow FOLLOW] key("databases.*.follow", List, Some(""),
-            "The nodes that a follower follows: the first that has a way to the leader."),
+            "The nodes to replicate from. The follower uses the first one that is the leader or is connected to it."),
         [.queue QUEUE] secret("databases.*.queue", Queue, "The queue of the presets `relay` and `writers`: `http(s)://NODE[/DATABASE]`, `nats://HOST:4222`, `kafka://HOST:9092` or `sqs://REGION/PREFIX`. Under another preset, the node that leads publishes its commits there. Only credentials and parameters are hidden."),
-        [.heartbeat] key("databases.*.heartbeat", Duration, Some("1s"), "How often an idle leader publishes to `queue`, so how old an idle destination may be. The same on every node. Less than 1s counts as 1s. Many writers do not use it."),
+        [.heartbeat] key("databases.*.heartbeat", Duration, Some("1s"), "How often an idle leader \
+            publishes to `queue`, which bounds the staleness that an idle destination reports. The same \
+            on every node. Less than 1s counts as 1s. Many writers do not use it."),
         [.trusted_nodes] key("databases.*.trusted_nodes", List, Some(""), "Nodes, besides those in `follow`, `push_to`, `writer` and `queue`, that may get this node's token when the queue names them. Each can confirm further ones."),
-        [PULL_EVERY] key("databases.*.pull_every", Duration, Some("10s"), "Under `pull`: how often a follower asks."),
+        [PULL_EVERY] key("databases.*.pull_every", Duration, Some("10s"), "Under `pull`: how often a follower polls for new commits."),
         [.push_to] key("databases.*.push_to", List, Some(""),
-            "Followers with `ship = \"push\"`, which this node dials."),
+            "Followers with `ship = \"push\"`, which this node connects to."),
         [.on_timeout] key("databases.*.on_timeout", Choice(&["unknown", "degrade"]), Some("unknown"),
             "When too few followers confirm a write in time: fail it as unknown, or acknowledge at `disk` until they are back."),
-        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: a label for who feeds whom. Each node's `follow` decides it."),
-        [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: what if two disagree?"),
+        [TOPOLOGY] key("databases.*.topology", Choice(&["star", "ring", "mesh"]), Some("star"), "SHIP: a label for the \
+            replication topology. Each node's `follow` sets the actual topology."),
+        [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: how conflicting writes are resolved."),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
         [.foreign_keys] key("databases.*.foreign_keys", Bool, Some("true"),
             "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. The same on every node."),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
-        [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "When the backing database turns out to be an older copy: stop writing and ask, or take it as the truth."),
-        [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to replicate hidden rowids and compress the log, which nodes of 0.2.0 cannot read: where it helps and every copy has shown that it is later, at once, or not yet."),
+        [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "What to do when the backing \
+            database was restored to an older state: stop writing until you run `syncline resolve`, or \
+            accept the restored data."),
+        [.format_upgrade] key("databases.*.format_upgrade", Choice(&["auto", "now", "never"]), Some("auto"), "When to switch to format 2, \
+            which replicates hidden rowids and compresses the log: when it helps and every copy has \
+            reported that it supports the format, immediately, or never. See [upgrading](../upgrade.md)."),
         [.lease] key("databases.*.lease", Duration, Some("10s"), "How long the writer's lease lasts without renewal."),
         [.read_connections] key("databases.*.read_connections", Count, Some("4"), "Read connections, each with a thread."),
         [MERGE_DEFAULT] key("databases.*.merge.default", Choice(&["last-writer", "versions"]), Some("last-writer"), "Under `writers`: the rule of columns that have none of their own."),
@@ -209,18 +239,24 @@ declare_keys! {
         [WRITER_NAME] key("databases.*.merge.name", Text, None, "Under `writers`: this writer's name, which its followers share. Default: the `node.name` of its first leader."),
         [MIRROR_SOURCE] key("databases.*.mirror.source", Path, None, "The application's SQLite file, which must be in WAL mode: `sqlite:PATH` or `PATH`. A follower leaves it alone until it is promoted."),
         [MIRROR_EXCLUDE] key("databases.*.mirror.exclude", List, Some(""), "The tables to leave out."),
-        [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The least time between two rounds. The application's transactions between them become one commit."),
+        [MIRROR_EVERY] key("databases.*.mirror.every", Duration, Some("10ms"), "The minimum time between two \
+            reads of the file. The application's transactions between them become one commit."),
         [MIRROR_LINGER] key("databases.*.mirror.linger", Duration, Some("1s"), "How long the file stays open after the application has closed it. Each reopening reads the whole file, so raise it if the application connects for each request."),
         [MIRROR_MAX_DELETE] key("databases.*.mirror.max_delete", Text, Some("20%"), "If the first change after opening the file would delete more than this share of all rows, or this number of rows, the mirror waits for `syncline resolve`."),
         [.check_every] key("databases.*.heal.check_every", Duration, Some("40s"), "HEAL: how often a reader polls the backing database when nothing wakes it."),
-        [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy recounts its rows; a sync that found work starts this clock anew, but after four times as long a copy recounts all the same."),
-        [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: rebuild only what differs from its source, or always."),
+        [.full_every] key("databases.*.heal.full_every", Duration, Some("5m"), "HEAL: how often a copy checks \
+            all its rows against its digest. Applying new commits restarts this timer, but the check is \
+            never delayed beyond four times this interval."),
+        [.full] key("databases.*.heal.full", Choice(&["compare", "always"]), Some("compare"), "HEAL: whether the periodic \
+            check rebuilds the copy only when it differs from its source, or always."),
         [.keep_for] key("databases.*.log.keep_for", Duration, Some("24h"), "How long commits stay in the log."),
         [.keep_size] key("databases.*.log.keep_size", Size, Some("10GiB"), "How large the log may grow, even if a reader still needs it."),
-        [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long a reader that fell silent is remembered, and holds the log back. Under `relay` the default is 30d. Under `writers` it is 24h, and a writer that is silent for so long is removed."),
+        [.reader_expiry READER_EXPIRY] key("databases.*.log.reader_expiry", Duration, Some("1h"), "How long the log is kept for \
+            a reader that has stopped reporting. Under `relay` the default is 30d. Under `writers` it \
+            is 24h, and a writer that is silent for so long is removed."),
         [BACKUP_TO] key("databases.*.backup.to", Text, None, "Where the leader keeps a continuous backup: a folder, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`. Default: the database's name below `backup.to`."),
         [BACKUP_EVERY] key("databases.*.backup.every", Duration, Some("1s"), "How far the backup may be behind. Each interval with a commit costs one request."),
-        [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "How long a moment can be restored."),
+        [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "The retention period: how far back in time you can restore."),
         [BACKUP_KEY_FILE] key("databases.*.backup.key_file", Path, None, "Encrypts the backup with the key in this file, of 32 bytes or more. It cannot be restored without that key."),
         [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup."),
     } with {

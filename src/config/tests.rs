@@ -235,7 +235,10 @@ fn what_cannot_work_is_refused_with_a_reason_and_a_way_out() {
         ("[databases.v2]", &["CONFIG_DATABASE_NAME", "HTTP interface"]),
         ("[databases.Health]", &["CONFIG_DATABASE_NAME"]),
         ("[databases.'a/b']", &["CONFIG_DATABASE_NAME", "URL"]),
-        ("[databases.a]\ndefault = true\n[databases.b]\ndefault = true", &["a and b", "keep one"]),
+        (
+            "[databases.a]\ndefault = true\n[databases.b]\ndefault = true",
+            &["a and b", "for only one"],
+        ),
         (
             "[databases.a]\nbacking = 'sqlite:x.db'\n[databases.b]\nbacking = 'sqlite:x.db'",
             &["x.db"],

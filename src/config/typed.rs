@@ -108,7 +108,7 @@ impl FromSetting for String {
             let hint = format!("write one of: {}", words.join(", "));
             return read.text(key, &hint, |text| words.contains(&text).then(|| text.into()));
         }
-        read.text(key, "write a text in quotes, not an empty one", |text| {
+        read.text(key, "write a non-empty string in quotes", |text| {
             (!text.is_empty() || declared(key).default.is_none()).then(|| text.into())
         })
     }
@@ -376,7 +376,7 @@ impl FromSetting for BackingPlace {
                 Self::File(PathBuf::new())
             });
         }
-        let hint = "write \"sqlite:PATH\" (a relative PATH lies in node.data_dir) or \"postgres://USER@HOST/DATABASE\"";
+        let hint = "write \"sqlite:PATH\" (a relative PATH is in node.data_dir) or \"postgres://USER@HOST/DATABASE\"";
         let data_dir = read.data_dir;
         Self::File(read.text(key, hint, |text| match text.strip_prefix("sqlite:") {
             Some(path) => (!path.is_empty()).then(|| data_dir.join(path)),

@@ -175,7 +175,7 @@ fn is_ordered(agreed: Type, kinds: [Type; 2]) -> bool {
 fn unfit_version(table: &Table, column: &str, agreed: Type) -> Error {
     let what = format!("{}.{column} cannot be the version: it is compared as {agreed}", table.name);
     Error::invalid(codes::VERSION_UNFIT, what)
-        .hint("name a column of integers, of moments, or a rowversion; without one, all rows are compared")
+        .hint("name an integer, timestamp or rowversion column; without one, all rows are compared")
 }
 
 fn incomparable(table: &Table, a: &Column, b: &Column) -> Error {

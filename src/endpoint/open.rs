@@ -58,7 +58,7 @@ pub fn none_yet(address: &str) -> Option<Box<dyn Endpoint>> {
 fn unknown(scheme: &str) -> Error {
     Error::invalid(
         codes::ENDPOINT_UNKNOWN,
-        format!("{scheme}:// is no kind of database that is known here"),
+        format!("{scheme}:// is not a supported kind of database"),
     )
     .hint(
         "write sqlite:PATH, a path, postgres://…, mysql://… or http(s)://… of a gateway or a node",

@@ -148,7 +148,10 @@ fn collision(plan: &Plan, key: &[u8], as_stored: &[String]) -> Error {
     let as_types = as_types.collect::<Vec<_>>().join(", ");
     let what = match as_stored {
         [one, other, ..] if one != other => {
-            format!("{}: the keys {one} and {other} are one, compared as {as_types}", plan.table)
+            format!(
+                "{}: the keys {one} and {other} are equal when compared as {as_types}",
+                plan.table
+            )
         }
         _ => {
             let key = canon::decode_key(key).unwrap_or_default();

@@ -56,9 +56,9 @@ impl Target {
     pub fn read(url: &str) -> Result<Target, &'static str> {
         let (address, query) = url.split_once('?').unwrap_or((url, ""));
         if address.contains('@') {
-            return Err("a password or token does not belong into a URL");
+            return Err("a password or token does not belong in a URL");
         }
-        let uri: Uri = address.parse().map_err(|_| "it is no URL")?;
+        let uri: Uri = address.parse().map_err(|_| "it is not a URL")?;
         let is_secure = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
@@ -68,7 +68,7 @@ impl Target {
         let ca = match query.strip_prefix("ca=") {
             _ if query.is_empty() => None,
             Some(file) if is_secure && !file.is_empty() => Some(PathBuf::from(file)),
-            _ => return Err("behind `?` there may only be ca=FILE, with https"),
+            _ => return Err("the only parameter allowed is ca=FILE, with https"),
         };
         Ok(Target {
             is_secure,
@@ -275,7 +275,7 @@ impl Connection for Box<dyn HttpSocket> {
 pub fn piece(body: &mut Incoming, limit: Duration) -> Result<Option<Bytes>, Lost> {
     loop {
         match wait(limit, body.frame()) {
-            None => return Err(Lost::Broken("nothing came for too long".into())),
+            None => return Err(Lost::Broken("timed out waiting for data".into())),
             Some(None) => return Ok(None),
             Some(Some(Err(error))) => return Err(Lost::Broken(root_cause(&error))),
             Some(Some(Ok(frame))) => {
@@ -298,7 +298,7 @@ pub(crate) fn root_cause(mut error: &dyn std::error::Error) -> String {
 
 /// The typical result of sending plain HTTP to a TLS port, and what to do about it.
 pub(crate) const NOT_HTTP: &str = "the answer is not HTTP";
-pub(crate) const TRY_HTTPS: &str = "it may speak TLS there: write https://";
+pub(crate) const TRY_HTTPS: &str = "the server may use TLS: write https://";
 
 pub(crate) struct CountingSocket {
     pub stream: TcpStream,

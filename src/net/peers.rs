@@ -83,7 +83,7 @@ impl Peers {
             let files = WatchedFiles::new(file.into_iter().collect());
             let first = Reloading::new(Authorities::load(ca.as_deref()));
             let read = move || reload_authorities(ca.as_deref()).map(Ok);
-            first.watching("the list of trusted authorities", files, read)
+            first.watching("the list of trusted CA certificates", files, read)
         };
         self.0.authorities.get_or_init(load).get()
     }
@@ -93,7 +93,7 @@ fn reload_authorities(ca: Option<&Path>) -> Result<Authorities> {
     let unusable = |why: &dyn fmt::Display| {
         let file = ca.unwrap_or(Path::new("the system's store")).display();
         Error::invalid(codes::TLS_FILES, format!("{file} cannot be used: {why}"))
-            .hint("tls.ca names the certificates of the trusted authorities, in PEM")
+            .hint("tls.ca names a PEM file with the trusted CA certificates")
     };
     if let Some(file) = ca {
         reloading::ensure_regular(file).map_err(|e| unusable(&e))?;

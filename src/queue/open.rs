@@ -10,7 +10,7 @@ use crate::codes;
 use crate::error::{Error, Result};
 use crate::reloading::{Reloading, SecretFile};
 
-/// Parses a queue's URL without connecting. `docs/relay.md` lists the forms.
+/// Parses a queue's URL without connecting. `docs/reference/queues.md` lists the forms.
 pub fn broker(url: &str) -> Result<Arc<dyn Broker>> {
     let scheme = url.split("://").next().unwrap_or_default();
     Ok(match scheme {

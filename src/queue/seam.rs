@@ -153,7 +153,7 @@ pub(super) fn unavailable(why: impl fmt::Display) -> Error {
     let message = format!("the queue cannot be used: {why}");
     // These are the names of TLS alerts, which the brokers' libraries pass on as text.
     let next_step = if message.contains("UnknownIssuer") {
-        "name the authority of the broker's certificate with ?ca=FILE in `queue`"
+        "name the CA that signed the broker's certificate with ?ca=FILE in `queue`"
     } else if message.contains("CertificateRequired") || message.contains("UnknownCA") {
         "name a certificate that the broker trusts with ?cert=FILE&key=FILE in `queue`"
     } else {

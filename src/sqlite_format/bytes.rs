@@ -37,6 +37,6 @@ fn long_varint(bytes: &mut &[u8]) -> Result<u64> {
 }
 
 pub(crate) fn damaged() -> Error {
-    Error::corrupt(codes::ENDPOINT_CORRUPT, "a page of the file is not what SQLite writes")
+    Error::corrupt(codes::ENDPOINT_CORRUPT, "a page of the SQLite file is corrupt")
         .hint("PRAGMA integrity_check says more")
 }

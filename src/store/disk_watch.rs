@@ -209,7 +209,7 @@ impl WatchedDirectory {
         let _resizing = self.resizing.lock().unwrap_or_else(PoisonError::into_inner);
         let Ok(space) = self.space() else { return };
         if self.is_low.swap(space.is_low(), Ordering::Relaxed) != space.is_low() {
-            tracing::warn!(directory = %self.path.display(), is_low = space.is_low(), "the room on the disk has changed");
+            tracing::warn!(directory = %self.path.display(), is_low = space.is_low(), "the free space on the disk has changed");
         }
         let wanted = wanted(space);
         if wanted == space.reserved {

@@ -16,15 +16,16 @@ use crate::error::{Error, Result};
 pub(crate) fn diverged(version: Version, what: impl std::fmt::Display) -> Error {
     Error::diverged(
         codes::DIVERGED,
-        format!("this copy parts from its source at version {version}: {what}"),
+        format!("this copy diverges from its source at version {version}: {what}"),
     )
-    .hint("it heals by itself; `syncline status` says how, `syncline held list` what was kept")
+    .hint("the copy repairs itself; `syncline status` shows the progress, and `syncline held list` any \
+        writes that were undone")
 }
 
 /// The error of a writer whose position row is not as it left it.
 pub(crate) fn fenced() -> Error {
     Error::diverged(codes::FENCED, "the position in the backing database is not as this writer left it")
-        .hint("another writer took over, or the database was put back from a backup: see `syncline status`")
+        .hint("another writer took over, or the database was restored from a backup: see `syncline status`")
 }
 
 /// The error of a rewind that the log does not reach far enough for.
@@ -50,7 +51,7 @@ pub(crate) fn each_part(
         each(&body)?;
     }
     if hasher.finish(h.digest) != commit.chain() {
-        return Err(diverged(h.version, "its parts do not give its chain"));
+        return Err(diverged(h.version, "its parts do not match its chain hash"));
     }
     Ok(())
 }
@@ -131,17 +132,17 @@ pub(crate) fn source_damaged(
     Error::corrupt(
         codes::SOURCE_DAMAGED,
         format!(
-            "the source's rows at {} do not give the digest that it claims; tables: {}",
+            "the source's rows at {} do not match its recorded digest; tables: {}",
             standing.position,
             wrong.join(", ")
         ),
     )
-    .hint("run `syncline verify` on the writer: rows were changed behind its back, or rotted")
+    .hint("run `syncline verify` on the writer: rows were changed outside Syncline, or are corrupt")
 }
 
 /// The error for rows that violate the schema, which only an external write can produce.
 pub(crate) fn rows_invalid(what: &str) -> Error {
     let message = format!("rows in the backing database are not as the schema demands: {what}");
     Error::invalid(codes::ROWS_INVALID, message)
-        .hint("nothing was done: put those rows right in the backing database first")
+        .hint("nothing was done: correct those rows in the backing database first")
 }

@@ -84,7 +84,7 @@ impl<'a> WriteContext<'a> {
 /// The error after a stop request. All written batches are complete.
 pub fn interrupted() -> Error {
     Error::retry(codes::INTERRUPTED, "stopped; what was written by now is complete and kept")
-        .hint("run the same command again: it goes on where it stopped")
+        .hint("run the same command again to resume")
 }
 
 /// Limits the bytes written per second.
@@ -404,7 +404,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
 fn too_many_held(table: &str, rows: u64, why: &str) -> Error {
     let what = format!("{rows} rows of {table} could not be written; the last one: {why}");
     Error::new(Kind::Diverged, codes::TOO_MANY_HELD, what)
-        .hint("something else than single rows is wrong: compare the two tables' definitions")
+        .hint("the cause probably affects the whole table: compare its definitions on both sides")
 }
 
 pub(super) fn as_text(value: &impl serde::Serialize) -> Result<String> {

@@ -137,7 +137,7 @@ pub(super) fn estimate(ends: &Ends<'_>, pairs: &Pairs, events: &mut Events<'_>) 
             ["127.0.0.1", "localhost", "[::1]"].iter().any(|host| end.address().contains(host));
         if end.engine() != Engine::Sqlite && end.sends_every_row() && !near {
             events(Event::Note(&format!(
-                "{side} sends every row over the line to be compared; `syncline gateway` beside it sends digests"
+                "{side} sends every row over the network to be compared; `syncline gateway` beside it sends digests"
             )));
         }
     }

@@ -411,7 +411,7 @@ fn guard(b: &mut dyn Endpoint, jobs: &[TableJob<'_>], options: &SyncOptions) -> 
                 options.max_delete
             );
             return Err(Error::new(Kind::Diverged, codes::TOO_MANY_DELETES, what).hint(
-                "look with --dry-run; if that is meant, say --yes or a larger --max-delete",
+                "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete",
             ));
         }
     }

@@ -96,12 +96,14 @@ pub(super) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     };
     let then = match is_small(job.pair) {
         true => format!("all rows are compared in the next {DOUBTED} rounds"),
-        false => "such rows arrive only when --walk comes by".to_owned(),
+        false => {
+            "such rows are synced only by the full comparison that --walk schedules".to_owned()
+        }
     };
     events(Event::Note(&format!(
-        "{}: rows differed that are not new by their {column}; {then}. Either another program writes in B, or {column} \
-         does not grow with every insert and update, over the whole table, as a version column must (a counter of each \
-         row does not): leave out --version-column then",
+        "{}: some rows differed although their {column} had not increased; {then}. Either another \
+         program writes to B, or {column} does not increase across the whole table with every insert \
+         and update (a per-row counter does not). In that case, leave out --version-column",
         job.pair.name()
     )));
 }

@@ -104,7 +104,7 @@ pub struct Work {
 
 impl Work {
     /// Nothing to do yet.
-    #[allow(clippy::new_without_default, reason = "it is no value")]
+    #[allow(clippy::new_without_default, reason = "it is not a value")]
     pub fn new() -> Work {
         let (puts, deletes) = (Spool::new(), Spool::new());
         Work { puts, ranges: Vec::new(), deletes, counts: Counts::default() }

@@ -78,5 +78,5 @@ impl Tunnel {
 }
 
 fn silent() -> Error {
-    unreachable(PUSHING_SOURCE, "it has not dialled in").hint("check push_to at the source")
+    unreachable(PUSHING_SOURCE, "it has not connected").hint("check push_to at the source")
 }

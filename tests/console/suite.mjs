@@ -106,7 +106,7 @@ async function ofADeath(browser, { writer, reader }) {
   await test("a reader that dies and comes back is seen", { browser, url: writer.admin }, async (page) => {
     await page.until(shows("#verdict-title", "In step"));
     await reader.stop("SIGKILL");
-    await page.until(shows("#verdict-title", "reader is away"), 40_000);
+    await page.until(shows("#verdict-title", "reader is unreachable"), 40_000);
     check((await page.get(`document.querySelector("#verdict").dataset.level`)) === "warn", "a warning");
     await reader.start();
     await page.until(shows("#verdict-title", "In step"));
@@ -246,7 +246,7 @@ async function ofSilence(browser, { writer }) {
     await page.until(shows("#verdict-title", "In step"));
     await writer.stop("SIGKILL");
     await page.until(shows("#fresh", "no answer"));
-    await page.until(shows("#away", "What you see is of"));
+    await page.until(shows("#away", "The data shown is from"));
     await page.until(`document.querySelector("#main").dataset.old === "true"`);
     // So long that its reader would be away, had nothing been heard of it.
     await page.until(`/ 1[2-9] s ago/.test(document.querySelector("#away").innerText)`);

@@ -75,7 +75,7 @@ async fn writer_digests(
     let sent =
         node.forwarder.send(Method::GET, &url, caller, Bytes::new(), Some(CATCH_UP_TIMEOUT * 5));
     let answered = sent.await.map_err(|error| {
-        Error::unavailable(codes::WRITER_UNAVAILABLE, "the writer does not say where it stands")
+        Error::unavailable(codes::WRITER_UNAVAILABLE, "the writer does not report its position")
             .hint("see whether its process runs, and can be reached from this node")
             .source(error)
     })?;
@@ -93,7 +93,7 @@ async fn writer_digests(
 /// Wraps the writer's error.
 fn writer_error(status: StatusCode, error: &Value) -> Error {
     let word = |name: &str| error[name].as_str().unwrap_or_default().to_owned();
-    let message = format!("the writer did not say where it stands: {status} {}", word("message"));
+    let message = format!("the writer did not report its position: {status} {}", word("message"));
     Error::new(Kind::Unavailable, codes::WRITER_UNAVAILABLE, message).hint(word("hint"))
 }
 

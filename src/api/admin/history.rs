@@ -184,8 +184,11 @@ impl Histories {
     pub fn answer(&self, database: &Database, uri: &Uri) -> ApiResult {
         let after = query(uri, "after").map_or(Ok(0), |text| {
             text.parse::<u64>().map_err(|_| {
-                Error::invalid(codes::QUERY_INVALID, format!("after is not {text:?}"))
-                    .hint("give milliseconds since 1970, such as the `at` of the last sample")
+                Error::invalid(
+                    codes::QUERY_INVALID,
+                    format!("{text:?} is not a valid value for `after`"),
+                )
+                .hint("give milliseconds since 1970, such as the `at` of the last sample")
             })
         })?;
         let mut rings = self.rings();

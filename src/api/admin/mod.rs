@@ -137,7 +137,7 @@ fn timestamp_json(at: Option<Timestamp>) -> Value {
 fn id(text: &str) -> Result<i64> {
     text.parse().map_err(|_| {
         Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held as {text:?}"))
-            .hint("`syncline held list` shows what is")
+            .hint("`syncline held list` shows the ids")
     })
 }
 

@@ -89,8 +89,12 @@ fn reword_write_error(error: Error) -> Error {
 }
 
 fn reads_only() -> Error {
-    Error::new(Kind::Forbidden, codes::SQLITE_READONLY, "only one statement that reads is run here")
-        .hint("write with `syncline shell`, or through a client at `listen`")
+    Error::new(
+        Kind::Forbidden,
+        codes::SQLITE_READONLY,
+        "only a single read-only statement can run here",
+    )
+    .hint("write with `syncline shell`, or through a client at `listen`")
 }
 
 fn lock(found: &Mutex<QueryResult>) -> MutexGuard<'_, QueryResult> {

@@ -165,7 +165,7 @@ fn describe(what: &str) -> &str {
         "denied" => "a caller lacks a scope",
         "schema" => "SQL changed the schema",
         "gateway_write" => "a session may write through the gateway",
-        "tokens" => "the file of tokens is another one",
+        "tokens" => "the tokens file has changed",
         "cluster_change" => "a change of the cluster was asked for",
         "voters" => "the cluster's voters have changed",
         "verify" => "verify was asked for",

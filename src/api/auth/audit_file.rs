@@ -63,7 +63,7 @@ impl AuditFile {
             self.has_gap.store(true, Ordering::Relaxed);
             if !had_gap {
                 tracing::error!(
-                    "the audit log's file takes nothing: what follows is in this log alone"
+                    "writes to the audit log file are blocked: further entries appear only in this log"
                 );
             }
         }
@@ -72,7 +72,7 @@ impl AuditFile {
     /// Opens it again: another program may have moved it away.
     pub fn reopen(&self) {
         if self.commands.try_send(AuditCommand::Reopen).is_err() {
-            tracing::error!("the audit log's file takes nothing, and is not opened again");
+            tracing::error!("writes to the audit log file are blocked, so it is not reopened");
         }
     }
 
@@ -114,7 +114,7 @@ impl AuditWriter {
                 Ok(anew) => self.open = anew,
                 Err(error) => {
                     self.open.rotate_at = self.open.length + RETRY_ROTATE_BYTES;
-                    tracing::error!(%error, file = %self.path.display(), "the audit log is large and cannot be put aside: it grows");
+                    tracing::error!(%error, file = %self.path.display(), "the audit log cannot be rotated, and keeps growing");
                 }
             }
         }

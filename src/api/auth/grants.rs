@@ -126,7 +126,7 @@ impl Grants {
             None => database.to_owned(),
         };
         check_name(&example)
-            .map_err(|_| "what stands before the `:` is no database's name, `PREFIX*` or `*`")?;
+            .map_err(|_| "the part before `:` must be a database name, `PREFIX*` or `*`")?;
         match self.databases.iter_mut().find(|(name, _)| name == database) {
             Some((_, before)) => *before = before.or(scopes),
             None => self.databases.push((database.to_owned(), scopes)),

@@ -204,8 +204,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 fn too_many() -> Error {
     let what = "too many tokens from this address were wrong";
-    Error::retry(codes::AUTH_RATE, what)
-        .hint("wait a minute; a token that is right comes in at any time")
+    Error::retry(codes::AUTH_RATE, what).hint("wait a minute; a valid token is still accepted")
 }
 
 fn auth_required(why: &str) -> Error {

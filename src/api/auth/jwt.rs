@@ -130,7 +130,7 @@ impl Jwt {
     pub fn new(algorithm: &str, key: &str) -> Result<Jwt> {
         let known = ALGORITHMS.into_iter().find(|known| *known == algorithm);
         let algorithm =
-            known.ok_or_else(|| unusable("auth.jwt_algorithm is none of those that are known"))?;
+            known.ok_or_else(|| unusable("auth.jwt_algorithm is not a supported algorithm"))?;
         Ok(Jwt { algorithm, keys: Reloading::new(keys(algorithm, key)?), audience: None })
     }
 
@@ -160,18 +160,19 @@ impl Jwt {
 
     /// Verifies a token and returns its subject.
     pub(crate) fn subject(&self, token: &str, now: Timestamp) -> Result<Principal, &'static str> {
-        let (signed, signature) = token.rsplit_once('.').ok_or("this is no signed token")?;
-        let (head, claims) = signed.split_once('.').ok_or("this is no signed token")?;
+        let (signed, signature) = token.rsplit_once('.').ok_or("this is not a signed token")?;
+        let (head, claims) = signed.split_once('.').ok_or("this is not a signed token")?;
         if token.len() > MAX_TOKEN_BYTES {
             return Err("this token is too long");
         }
-        let head: Head = part(head).ok_or("this is no signed token")?;
+        let head: Head = part(head).ok_or("this is not a signed token")?;
         if head.alg != self.algorithm || head.crit.is_some() {
-            return Err("this token is signed in another way than the one that is accepted");
+            return Err("this token's algorithm is not auth.jwt_algorithm");
         }
-        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| "this is no signed token")?;
+        let signature =
+            URL_SAFE_NO_PAD.decode(signature).map_err(|_| "this is not a signed token")?;
         if !self.keys.get().iter().any(|key| key.verifies(signed.as_bytes(), &signature)) {
-            return Err("this token's signature is not of the key that is known here");
+            return Err("this token's signature does not match a configured key");
         }
         let claims: Claims =
             part(claims).ok_or("this token lacks one of the claims sub, scopes, exp")?;
@@ -188,13 +189,13 @@ impl Claims {
             return Err("this token has expired");
         }
         if self.exp.0 > now.0.saturating_add(MAX_LIFETIME) {
-            return Err("this token would be good for more than a year");
+            return Err("this token would be valid for more than a year");
         }
         if self.sub.trim().is_empty() || self.sub.len() > MAX_NAME_BYTES {
             return Err("this token's `sub` is empty, or longer than 200 bytes");
         }
         if self.nbf.0.saturating_sub(SKEW) > now.0 {
-            return Err("this token is not good yet");
+            return Err("this token is not valid yet");
         }
         let grants = Grants::parse(&self.scopes)?;
         Ok(Principal::new(&self.sub, Identity::Subject(self.sub.clone()), grants))
@@ -225,7 +226,7 @@ fn keys(algorithm: &str, text: &str) -> Result<Vec<JwtKey>> {
     if algorithm == "HS256" {
         return secrets(text).iter().map(|it| secret(it)).collect();
     }
-    let no_pem = || unusable("auth.jwt_key is no public key in PEM");
+    let no_pem = || unusable("auth.jwt_key is not a public key in PEM");
     let mut keys = Vec::new();
     for der in SubjectPublicKeyInfoDer::pem_slice_iter(text.as_bytes()) {
         keys.push(public(algorithm, &der.map_err(|_| no_pem())?)?);

@@ -187,6 +187,6 @@ fn out_of_scope(wanted: Scopes, database: Option<&str>) -> Error {
     };
     let what = format!("this needs the scope {words} on {place}");
     Error::new(Kind::Forbidden, codes::AUTH_SCOPE, what).hint(
-        "show a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one",
+        "use a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one",
     )
 }

@@ -53,16 +53,16 @@ impl Entry {
         };
         let scopes = words.next().ok_or("has a name and nothing else")?;
         if hash_in(scopes).is_some() {
-            return Err("has no scopes: what the token may do stands before its hash");
+            return Err("has no scopes before its hash");
         }
         let grants = Grants::parse(scopes)?;
         let hash =
-            words.next().and_then(hash_in).ok_or("has no SHA-256 in hex behind its scopes")?;
+            words.next().and_then(hash_in).ok_or("has no SHA-256 in hex after its scopes")?;
         let mut expires = None;
         // `sha256sum` puts a dash behind it.
         for word in words.filter(|word| *word != "-") {
-            let date = word.strip_prefix("expires=").ok_or("has words behind its hash")?;
-            expires = Some(date.parse().map_err(|()| "has an `expires=` that is no date")?);
+            let date = word.strip_prefix("expires=").ok_or("has unexpected text after its hash")?;
+            expires = Some(date.parse().map_err(|()| "has an `expires=` that is not a date")?);
         }
         Ok(Some(Entry { name, grants, hash, expires }))
     }
@@ -128,7 +128,7 @@ impl Tokens {
         let file = file.to_owned();
         let watched = WatchedFiles::new(vec![file.clone()]);
         let read = move || TokenTable::read(&text_of(&file)?);
-        Ok(Tokens(Reloading::new(read()?).watching("the file of tokens", watched, read)))
+        Ok(Tokens(Reloading::new(read()?).watching("the tokens file", watched, read)))
     }
 
     /// Reads a file's text.
@@ -164,14 +164,14 @@ fn text_of(file: &Path) -> Result<String> {
         Error::invalid(codes::TOKENS_FILE, format!("{} cannot be read: {e}", file.display())).hint(
             reloading::next_step(
                 &e,
-                "auth.tokens_file names the file of tokens; `syncline token create` makes it",
+                "auth.tokens_file names the tokens file; `syncline token create` makes it",
             ),
         )
     })
 }
 
 fn unreadable(line: usize, why: &str) -> Error {
-    Error::invalid(codes::TOKENS_FILE, format!("line {line} of the file of tokens: it {why}"))
+    Error::invalid(codes::TOKENS_FILE, format!("line {line} of the tokens file: it {why}"))
         .hint(HINT)
 }
 

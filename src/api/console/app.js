@@ -146,13 +146,13 @@ function events(samples) {
   samples.forEach((sample, i) => {
     const before = samples[i - 1];
     const tell = (level, text) => found.push({ at: sample.at, level, text });
-    if (before && sample.at - before.at > 5000) tell("warn", `no samples for ${span(sample.at - before.at)}: the node stood still`);
+    if (before && sample.at - before.at > 5000) tell("warn", `no samples for ${span(sample.at - before.at)}: the node was paused`);
     if (before && before.state !== sample.state) tell(levelOf(sample.state), `${before.state} → ${sample.state}`);
     if (!before && sample.state !== "ok") tell(levelOf(sample.state), `${sample.state}, since before these samples begin`);
     if (sample.mismatches) tell("bad", `a digest did not agree (${count(sample.mismatches, "time", "times")})`);
     if (sample.rewind) tell("warn", "rewind: undid what the source does not have");
     if (sample.diff) tell("warn", "diff: fetched the ranges that differ");
-    if (sample.full) tell("warn", "full: made the whole copy anew");
+    if (sample.full) tell("warn", "full: rebuilt the whole copy");
     if (before && sample.verified !== before.verified) tell("good", `recounted: rows agree at version ${number(sample.verified)}`);
   });
   return found.reverse().slice(0, EVENTS);
@@ -219,7 +219,7 @@ function showFreshness() {
   mark(by("fresh"), "data-state", fresh);
   say(by("fresh-text"), { live: "live", wait: "asking…", away: "no answer", locked: "no token", old: "old" }[fresh]);
   mark(by("main"), "data-old", String(old));
-  const since = seen.at ? ` What you see is of ${time(seen.at)}, ${span(Math.floor(age / 1000) * 1000)} ago.` : "";
+  const since = seen.at ? ` The data shown is from ${time(seen.at)}, ${span(Math.floor(age / 1000) * 1000)} ago.` : "";
   if (seen.silent) sayOrHide(by("away"), `${seen.silent}${since}`);
   else if (!old) show(by("away"), false);
 }
@@ -251,7 +251,7 @@ async function verify() {
   try {
     const { equal, position, findings } = await ask(of(name, "verify"), { method: "POST", body: { mode: "report" }, patient: true });
     const version = number(place(position).version);
-    sayOrHide(by("verified"), equal ? `Every stored row was read: they give the digest of version ${version}.` : `Not equal at version ${version}: ${findings.join("; ")}.${next}`);
+    sayOrHide(by("verified"), equal ? `Every stored row was read: they match the digest of version ${version}.` : `Not equal at version ${version}: ${findings.join("; ")}.${next}`);
     mark(by("verified"), "data-level", equal ? "good" : "bad");
   } catch (error) {
     sayOrHide(by("verified"), `${error.message}. ${error.hint ?? ""}`);

@@ -4,8 +4,8 @@ import { by, say, sayOrHide, show } from "./dom.js";
 import { count, number, span } from "./words.js";
 
 function state({ version, behind, age_ms }) {
-  if (version === null) return `no moment is known to be stored, for ${span(age_ms)}`;
-  const lacks = behind ? `the newest moment is ${span(age_ms)} old, ${count(behind, "commit", "commits")} behind` : "no commit is waiting";
+  if (version === null) return `no known restore point for ${span(age_ms)}`;
+  const lacks = behind ? `the newest restore point is ${span(age_ms)} old, ${count(behind, "commit", "commits")} behind` : "no commit is waiting";
   return `stored up to version ${number(version)}; ${lacks}`;
 }
 

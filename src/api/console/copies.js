@@ -28,7 +28,7 @@ function showFacts(database, now) {
   say(by("proved"), proved ? number(database.verified) : "–");
   const when = database.verified_at ? `recounted ${ago(database.verified_at, now)} (${time(database.verified_at)})` : "recounted before this start";
   say(by("proved-more"), proved
-    ? `${when}; ${since > 0n ? count(String(since), "commit", "commits") + " since, each checked by digest" : "nothing came since"}`
+    ? `${when}; ${since > 0n ? count(String(since), "commit", "commits") + " since, each checked by digest" : "no commits since"}`
     : "stored rows were not recounted since this database was made");
   // Many writers differ in their bookkeeping, so only the digest of their tables can be compared.
   const { digest } = database.writers ?? database;
@@ -43,7 +43,7 @@ function showLag(database, now) {
     const behind = BigInt(database.source_version) - BigInt(place(database.position).version);
     say(by("lag-title"), "Lag");
     say(by("lag"), database.stale_ms === null ? "–" : span(database.stale_ms));
-    say(by("lag-more"), behind > 0n ? `${count(String(behind), "commit", "commits")} behind the source` : "had everything that long ago");
+    say(by("lag-more"), behind > 0n ? `${count(String(behind), "commit", "commits")} behind the source` : "since it was last up to date");
     return;
   }
   const isHeard = ({ silent_ms }) => silent_ms !== null && silent_ms <= followerSilence(database);
@@ -51,7 +51,7 @@ function showLag(database, now) {
   say(by("lag-title"), database.replication ? "Followers" : "Readers");
   say(by("lag"), `${here.length} of ${followersOf(database).length + readersOf(database).length}`);
   const most = here.reduce((most, reader) => Math.max(most, reader.behind ?? 0), 0);
-  say(by("lag-more"), here.length ? (most ? `the slowest was ${count(most, "commit", "commits")} behind` : "none was behind when last heard of") : "none is heard of");
+  say(by("lag-more"), here.length ? (most ? `the slowest was ${count(most, "commit", "commits")} behind` : "none was behind at its last report") : "none has reported");
 }
 
 function showReaders(database, now) {
@@ -96,7 +96,7 @@ export function showCopies({ status, database, comparison, now, moves }) {
   say(by("picture-legend"), database.replication?.role === "leader"
     ? "“Confirmed”: the follower has synced this version to its own disk. A follower in a chain confirms straight to the leader."
     : database.role === "writer"
-    ? `Readers tell every second where they stand. “Same history”: the chain of hashes up to there is this writer's, and each commit's digest agreed with the reader's own rows.${hidden > 0 ? ` ${count(hidden, "more reader is", "more readers are")} in the table.` : ""}`
+    ? `Readers report their position every second. “Same history”: the chain of hashes up to there is this writer's, and each commit's digest agreed with the reader's own rows.${hidden > 0 ? ` ${count(hidden, "more reader is", "more readers are")} in the table.` : ""}`
     : "“Equal”: this copy and the writer's had the same history and the same rows at one version.");
   showFollowers(database);
   showReaders(database, now);

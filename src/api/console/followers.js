@@ -21,7 +21,7 @@ export function replicationVerdict(database, awayMs) {
       todo: `syncline resolve URL --database ${name} --keep node|peer` };
   }
   if (database.queue?.problem && ["ok", "stale"].includes(state)) {
-    const text = replication.role === "leader" ? "Writes go on, and are published later." : "Reads are answered from what is here.";
+    const text = replication.role === "leader" ? "Writes continue, and are published later." : "Reads are answered from the local copy.";
     return { level: "warn", title: "Nothing passes through the queue", text, todo: database.queue.problem };
   }
   if (database.writers && state === "ok") {
@@ -36,7 +36,7 @@ export function replicationVerdict(database, awayMs) {
   if (database.queue && replication.role === "leader" && needed(database) === 0 && !replication.followers.length) return null;
   if (replication.role === "leader") return state === "ok" ? ofLeader(database, awayMs) : null;
   if (state === "stale" || (state === "ok" && !replication.source)) {
-    return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from what is here; writes are refused.",
+    return { level: "warn", title: "This follower reaches no leader", text: "Reads are answered from the local copy; writes are refused.",
       todo: replication.needed !== null ? "syncline cluster status URL" : `Start the leader, or promote a follower: syncline promote URL --database ${name}` };
   }
   const text = `This node follows ${replication.source} (${replication.ship}). The leader is ${replication.leader ?? "unknown"}.`;
@@ -52,7 +52,7 @@ function ofMirror({ source, inexact }) {
 function ofWriters({ problem, others, equal, conflicts }) {
   if (problem) return { level: "bad", title: "This writer needs attention", text: problem };
   const odd = others.filter(({ state }) => ["silent", "differs"].includes(state)).map(({ writer, state }) => `${writer}: ${state}`);
-  if (odd.length) return { level: "warn", title: odd.join(", "), text: "Writes go on. Writers catch up by themselves." };
+  if (odd.length) return { level: "warn", title: odd.join(", "), text: "Writes continue. Writers catch up by themselves." };
   const title = equal ? "All writers are equal" : "Merging";
   return conflicts ? { level: "warn", title, text: "Some columns have several versions.", todo: "Decide the conflicts, below." }
     : { level: "good", title, text: "Each writer takes writes, and merges the others' in the stream's order." };
@@ -71,7 +71,7 @@ function ofLeader(database, awayMs) {
   }
   if (missing.length) {
     return { level: "warn", title: `No confirmation from ${missing.join(", ")}`, todo,
-      text: database.replication.needed !== null ? "Writes go on." : "Writes go on. If this leader fails while a listed follower is down, a promotion needs --accept-loss." };
+      text: database.replication.needed !== null ? "Writes continue." : "Writes continue. If this leader fails while a listed follower is down, a promotion needs --accept-loss." };
   }
   return { level: "good", title: "In step", text: `This node leads and acknowledges at ${acknowledge}. Followers that count: ${counting.join(", ") || "none"}.` };
 }

@@ -120,7 +120,7 @@ export class HeldPanel {
     const agreed = await sure({
       title: replays ? `Apply held #${item.id} again?` : `Forget held #${item.id}?`,
       text: replays
-        ? "It becomes a new commit at the writer, or nothing happens and the node says what is in its way."
+        ? "It becomes a new commit at the writer, or nothing happens and the node reports the conflict."
         : "Its changes are gone for good: nothing else keeps them.",
       lines, yes: replays ? "Replay it" : "Discard it", danger: !replays,
     });

@@ -51,7 +51,7 @@ function ofFollower(follower) {
 function ofReader(reader, now) {
   const sub = `version ${number(place(reader.position).version)}, ${ago(reader.seen, now)}`;
   if (reader.agrees === false) return { sub, level: "bad", verdict: "another history" };
-  if (isAway(reader, now)) return { sub, level: "away", verdict: `heard of ${ago(reader.seen, now)}` };
+  if (isAway(reader, now)) return { sub, level: "away", verdict: `last seen ${ago(reader.seen, now)}` };
   if (reader.behind > 0) return { sub, level: "busy", verdict: `${number(reader.behind)} behind` };
   return { sub, level: "good", verdict: reader.agrees ? "same history" : "in step" };
 }

@@ -20,7 +20,7 @@ function hint(database, comparison) {
   const version = number(place(comparison.here).version);
   if (comparison.equal === true) return `Compared with the writer at version ${version}: every table is equal, and so is the history.`;
   if (comparison.equal === false) return `Compared with the writer at version ${version}: not equal.`;
-  return `Under steady writes the two were not met at one version: here ${version}, at the writer ${number(place(comparison.there).version)}. What has the same digest is equal.`;
+  return `Ongoing writes prevented a comparison at the same version: here ${version}, at the writer ${number(place(comparison.there).version)}. Tables with the same digest are equal.`;
 }
 
 /** Shows them. */

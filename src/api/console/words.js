@@ -41,21 +41,21 @@ export const AWAY_MS = 10_000;
 const STATES = {
   loading: ["busy", "Loading its first copy", "This reader copies everything once, and answers from then on.",
     "Wait. Other nodes serve meanwhile."],
-  healing: ["busy", "Healing", "It replays, rewinds or rebuilds, and serves what it has meanwhile.",
+  healing: ["busy", "Healing", "This copy is catching up or being repaired, and serves its last state meanwhile.",
     "Nothing, unless it lasts. What it did shows below, under Healing."],
-  stale: ["warn", "The backing database is away", "Reads are answered from what is here; writes are refused.",
-    "See whether the backing database runs and can be reached from here. The node goes on by itself."],
-  restored: ["bad", "The backing database was restored", "It lacks commits that this node knows of. Writing has stopped; reads go on.",
+  stale: ["warn", "The backing database is unreachable", "Reads are answered from the local copy; writes are refused.",
+    "See whether the backing database runs and can be reached from here. The node resumes automatically."],
+  restored: ["bad", "The backing database was restored", "It lacks commits that this node knows of. Writing has stopped; reads continue.",
     "Decide which side is right: syncline resolve URL --database DB --keep node|backing"],
   fenced: ["bad", "Another writer has taken over", "This node writes no more. What it had acknowledged from memory is held.",
     "Stop this process, or start it as a reader. Then look at what is held."],
-  "disk-full": ["bad", "No space left", "A writer refuses writes, a reader gets staler; reads go on. Nothing acknowledged was lost.",
-    "Make space on this node's disks. It goes on by itself."],
-  "source-damaged": ["bad", "The source's rows do not give the digest that it claims",
-    "A reader keeps what it has and gets staler. A writer goes on, but refuses writes if it has no other rows.",
+  "disk-full": ["bad", "No space left", "A writer refuses writes, a reader gets staler; reads continue. Nothing acknowledged was lost.",
+    "Make space on this node's disks. It resumes automatically."],
+  "source-damaged": ["bad", "The source's rows do not match its recorded digest",
+    "A reader keeps what it has and gets staler. A writer refuses writes unless it has an intact copy of its own.",
     "At the writer: syncline verify URL --database DB, then --repair or --adopt"],
   failed: ["bad", "The storage failed", "Nothing more is acknowledged; the process is about to stop.",
-    "See to the disk, then start the node again: that is safe."],
+    "Check the disk, then start the node again: that is safe."],
 };
 
 /** At a mirror, these states are about the application's file. */
@@ -63,13 +63,13 @@ const MIRROR_STATES = {
   loading: ["busy", "Waiting for the first copy", "This mirror reads the application's whole file once, and answers from then on.",
     "Wait. If the file is missing, start the application, or check mirror.source."],
   stale: ["warn", "The mirror is behind the application's file", "Reads are answered from the last state that was mirrored.",
-    "Wait if it is reading the file, or else remove the cause. It goes on by itself."],
+    "Wait if it is reading the file, or else remove the cause. It resumes automatically."],
   restored: ["bad", "The application's file has lost many rows", "It may have been replaced. The copies keep the earlier state, and get no commits.",
     "If the file is right: syncline resolve URL --database DB --keep source. If not, syncline export gives the earlier state back."],
   "source-damaged": ["bad", "The application's file cannot be mirrored", "The copies keep the last state that was mirrored.",
     "Check the file with PRAGMA integrity_check. If it is lost, syncline export gives that state back."],
-  "disk-full": ["bad", "No space left", "The mirror falls behind the application's file; reads go on.",
-    "Make space on this node's disks. It goes on by itself."],
+  "disk-full": ["bad", "No space left", "The mirror falls behind the application's file; reads continue.",
+    "Make space on this node's disks. It resumes automatically."],
 };
 
 const GRADES = { degraded: "warn", "read-only": "bad", unavailable: "bad" };
@@ -119,7 +119,7 @@ function inWords(database, now, comparison) {
 
 /** All is well, but an operator has to decide. */
 function withHeld({ title, text }, held) {
-  return { level: "warn", title: `${title}, and ${count(held, "thing is", "things are")} held`, text,
+  return { level: "warn", title: `${title}, and ${count(held, "entry is", "entries are")} held`, text,
     todo: "Look at what is held, below: replay it, or discard it." };
 }
 
@@ -127,20 +127,20 @@ function ofWriter({ readers }, now) {
   const named = (list) => list.map((reader) => reader.node).join(", ");
   const apart = readers.filter((reader) => reader.agrees === false);
   if (apart.length) {
-    return { level: "bad", title: `${named(apart)}: another history`,
-      text: "A reader told of a position that is not in this writer's history.",
+    return { level: "bad", title: `${named(apart)}: conflicting history`,
+      text: "A reader reported a position that is not in this writer's history.",
       todo: "It rewinds by itself if it can. If this stays, look at its own console, and at what it holds." };
   }
   const lost = readers.filter((reader) => reader.lost);
   if (lost.length) {
     return { level: "warn", title: `${named(lost)} will copy everything`,
-      text: "The log no longer reaches back to where it stood.",
+      text: "The log no longer has the commits that the reader needs.",
       todo: "Nothing. If it happens often, raise log.keep_size." };
   }
   const away = readers.filter((reader) => isAway(reader, now));
   if (away.length) {
-    return { level: "warn", title: `${named(away)} ${away.length > 1 ? "are" : "is"} away`,
-      text: "It was not heard of for a while. Writing does not wait for it, and it catches up by itself.",
+    return { level: "warn", title: `${named(away)} ${away.length > 1 ? "are" : "is"} unreachable`,
+      text: "The reader has not reported recently. Writing does not wait for it, and it catches up by itself.",
       todo: "See whether its process runs." };
   }
   const text = readers.length
@@ -151,12 +151,12 @@ function ofWriter({ readers }, now) {
 
 function ofReader({ name, mismatches }, comparison) {
   if (comparison?.code === "WRITER_UNAVAILABLE") {
-    return { level: "warn", title: "The writer does not answer", text: "Reads go on, writes are refused.",
+    return { level: "warn", title: "The writer does not answer", text: "Reads continue, writes are refused.",
       todo: `See whether its process runs. If it does not come back, a reader can take its place: syncline promote URL --database ${name}` };
   }
   if (mismatches > 0) {
     return { level: "good", title: "In step",
-      text: `This node follows the writer. Since its start a digest disagreed ${count(mismatches, "time", "times")}, and was mended.` };
+      text: `This node follows the writer. Since its start a digest disagreed ${count(mismatches, "time", "times")}, and the copy was repaired.` };
   }
   return { level: "good", title: "In step", text: "This node follows the writer, and every digest agreed." };
 }
@@ -175,16 +175,16 @@ export const readersOf = (database) => database.readers.filter(({ node }) => !fo
 
 /** The rungs of HEAL, in words. */
 export const RUNGS = {
-  incremental: "read the commits since, and applied them",
+  incremental: "applied the missing commits",
   rewind: "undid what the source does not have",
   diff: "fetched the ranges that differ",
-  full: "made the whole copy anew",
+  full: "rebuilt the whole copy",
 };
 
 /** Why something is held, in words. */
 export const REASONS = {
   undone: "undone: it was not in the source's history",
-  fenced: "acknowledged from memory by a writer that was overtaken",
+  fenced: "acknowledged from memory by a writer that was replaced",
   poison: "could not be applied",
   conflict: "lost a conflict",
 };

@@ -20,7 +20,7 @@ const keyOf = ({ id, versions }) => `${id} ${versions.map(version)}`;
 export function showWriters({ name, writers }) {
   show(by("writers-card"), Boolean(writers));
   if (!writers) return;
-  say(by("writers-hint"), `This writer's tables have the digest ${writers.digest.slice(0, 12)}.${writers.equal ? " So have those of all others." : ""}`);
+  say(by("writers-hint"), `This writer's tables have the digest ${writers.digest.slice(0, 12)}.${writers.equal ? " All other writers have the same digest." : ""}`);
   const all = [{ ...writers, state: "this one" }, ...writers.others];
   showRows("writers", all.map(({ writer, state, merged, unconfirmed }) => [writer, writer, state, known(merged), known(unconfirmed)]));
   const row = (it) => [keyOf(it), `${it.table}${JSON.stringify(it.key)}.${it.column}`, version(it.versions[0]), it.versions.slice(1).map(version).join(", ")];

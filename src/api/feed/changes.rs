@@ -246,6 +246,6 @@ impl Subscription {
 
 /// The copy undid a commit that the client has partly received.
 fn undone() -> Error {
-    Error::retry(codes::COMMIT_UNDONE, "the commit that was being told was undone")
-        .hint("ask for the changes after the last position that you have whole")
+    Error::retry(codes::COMMIT_UNDONE, "the commit that was being sent was undone")
+        .hint("request the changes after the last commit that you received completely")
 }

@@ -119,7 +119,7 @@ impl Gateway {
                 codes::GATEWAY_VERSION,
                 "this gateway speaks another protocol",
             )
-            .hint("both ends of the line must run the same version of syncline"));
+            .hint("the gateway and its client must run the same version of syncline"));
         }
         if hello.write && self.read_only {
             return Err(Error::new(
@@ -187,7 +187,7 @@ fn waiting() -> Vec<u8> {
 
 fn malformed() -> Error {
     Error::invalid(codes::REQUEST_INVALID, "the body is not what a gateway takes")
-        .hint("both ends of the line must run the same version of syncline")
+        .hint("the gateway and its client must run the same version of syncline")
 }
 
 /// All frames of a body. They can grow a thousandfold, so `share` covers each before it is decompressed.

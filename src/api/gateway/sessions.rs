@@ -156,8 +156,11 @@ impl Sessions {
             Ok(()) => Ok(CallResponse { pieces: answer, interrupt: session.interrupt.clone() }),
             Err(mpsc::TrySendError::Full(_)) => {
                 session.open.fetch_sub(1, Ordering::Relaxed);
-                Err(Error::retry(codes::SESSION_BUSY, "this session is at work for a call before")
-                    .hint("try again when that one has ended"))
+                Err(Error::retry(
+                    codes::SESSION_BUSY,
+                    "this session is still running an earlier call",
+                )
+                .hint("try again when that one has ended"))
             }
             Err(mpsc::TrySendError::Disconnected(_)) => {
                 by_name.remove(name);
@@ -217,8 +220,12 @@ pub(super) fn authorize(who: &Principal, access: Access) -> Result<()> {
 }
 
 fn died() -> Error {
-    Error::new(crate::error::Kind::Unknown, codes::INTERNAL, "this session met a bug in Syncline")
-        .hint("the gateway's log has the details; please report it")
+    Error::new(
+        crate::error::Kind::Unknown,
+        codes::INTERNAL,
+        "this session hit an internal error in Syncline",
+    )
+    .hint("the gateway's log has the details; please report it")
 }
 
 fn expired() -> Error {

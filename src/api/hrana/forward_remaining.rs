@@ -212,7 +212,7 @@ fn malformed(url: &str, what: &str) -> Error {
     Error::new(
         Kind::Unknown,
         codes::OUTCOME_UNKNOWN,
-        format!("the writer at {url} gave an answer that makes no sense: {what}"),
+        format!("the writer at {url} gave an invalid response: {what}"),
     )
     .hint("is there a Syncline node of the same version?")
 }

@@ -243,7 +243,7 @@ pub(super) fn too_large(limit: usize) -> Error {
         codes::RESPONSE_TOO_LARGE,
         format!("the answer is larger than {limit} bytes; what it ran has taken effect"),
     )
-    .hint("ask for fewer rows at a time, with LIMIT and a key to go on from")
+    .hint("ask for fewer rows at a time, with LIMIT and a key to continue from")
 }
 
 #[cfg(test)]

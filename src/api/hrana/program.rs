@@ -149,7 +149,7 @@ pub(super) fn statement(stmt: Option<Stmt<'_>>, texts: &StoredSql) -> Result<Sta
         (false, false) => {
             return Err(Error::invalid(
                 codes::ARGS_BOTH_POSITIONAL_AND_NAMED,
-                "the statement has arguments by place and by name",
+                "the statement has both positional and named arguments",
             )
             .hint("use one of them"));
         }
@@ -200,7 +200,7 @@ fn value(given: Value<'_>) -> Result<change::Value> {
     Ok(match (given.kind, given.value) {
         (ValueKind::Null, _) => change::Value::Null,
         (ValueKind::Integer, Some(Scalar::Text(text))) => change::Value::Integer(
-            text.parse().map_err(|_| wrong("of type integer is no 64-bit decimal number"))?,
+            text.parse().map_err(|_| wrong("of type integer is not a 64-bit decimal number"))?,
         ),
         (ValueKind::Integer, Some(Scalar::Integer(n))) => change::Value::Integer(n),
         (ValueKind::Float, Some(Scalar::Float(n))) => change::Value::Real(n),
@@ -215,7 +215,7 @@ fn value(given: Value<'_>) -> Result<change::Value> {
         (ValueKind::Blob, None) => {
             let base64 = given.base64.ok_or_else(|| wrong("of type blob has no base64"))?;
             let bytes = BASE64.decode(base64.0.as_bytes());
-            change::Value::Blob(bytes.map_err(|_| wrong("of type blob is no base64"))?)
+            change::Value::Blob(bytes.map_err(|_| wrong("of type blob is not valid base64"))?)
         }
         _ => return Err(wrong("has a value of another type than it says")),
     })

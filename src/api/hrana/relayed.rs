@@ -141,7 +141,7 @@ pub(super) fn malformed_response(what: &str) -> Error {
     Error::new(
         Kind::Unknown,
         codes::OUTCOME_UNKNOWN,
-        format!("the batch's answer makes no sense: {what}"),
+        format!("the response to the batch is invalid: {what}"),
     )
     .hint("is the writer a Syncline node of the same version?")
 }

@@ -283,7 +283,7 @@ pub(super) fn no_step_before(here: usize) -> Error {
 
 pub(super) fn from_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
-        Error::invalid(codes::JSON_INVALID, format!("this is not JSON as the protocol has it: {error}"))
+        Error::invalid(codes::JSON_INVALID, format!("the JSON is not a valid request: {error}"))
             .hint("send {\"baton\": null, \"requests\": [{\"type\": \"execute\", \"stmt\": {\"sql\": \"…\"}}, {\"type\": \"close\"}]}")
     })
 }

@@ -205,7 +205,7 @@ pub(in crate::api) async fn answer_phase(
     let request: PhaseRequest = postcard::from_bytes(&body.bytes).map_err(|error| {
         Error::invalid(
             codes::REQUEST_INVALID,
-            format!("the body is no phase of a transaction: {error}"),
+            format!("the body is not a phase of a transaction: {error}"),
         )
         .hint("clients post to /v1/transactions")
     })?;

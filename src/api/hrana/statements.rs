@@ -134,7 +134,7 @@ fn statement(query: PlainStatement) -> Result<Plain> {
     if text::control(&sql).is_some() {
         return Err(Error::invalid(
             codes::REQUEST_INVALID,
-            "a transaction cannot be begun or ended here: all statements of a request are one",
+            "a transaction cannot be begun or ended here: all statements of a request run in one transaction",
         )
         .hint("send them together, or use /v2/pipeline"));
     }
@@ -165,7 +165,7 @@ fn argument(value: Plain) -> Result<Plain> {
             json!({"type": "blob", "base64": blob["base64"]})
         }
         _ => {
-            return Err(Error::invalid(codes::ARGS_INVALID, "an argument is no value")
+            return Err(Error::invalid(codes::ARGS_INVALID, "an argument is not a valid value")
                 .hint("send null, a number, a string, or {\"base64\": \"…\"} for a blob"));
         }
     })

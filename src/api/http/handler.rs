@@ -21,8 +21,8 @@ pub(crate) struct ApiRequest {
 
 /// The error of a request that met a bug.
 pub(crate) fn panicked() -> Error {
-    tracing::error!("a request handler panicked; the node goes on");
-    Error::new(Kind::Unknown, codes::INTERNAL, "this request met a bug in Syncline")
+    tracing::error!("a request handler panicked; the node keeps running");
+    Error::new(Kind::Unknown, codes::INTERNAL, "this request hit an internal error in Syncline")
         .hint("the node's log has the details; please report it")
 }
 
@@ -32,8 +32,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let span = tracing::Span::current();
     tokio::task::spawn_blocking(move || span.in_scope(work)).await.unwrap_or_else(|error| {
-        Err(Error::new(Kind::Unknown, codes::INTERNAL, "this request met a bug in Syncline")
-            .source(error))
+        Err(Error::new(
+            Kind::Unknown,
+            codes::INTERNAL,
+            "this request hit an internal error in Syncline",
+        )
+        .source(error))
     })
 }
 

@@ -102,9 +102,10 @@ fn request_id(key: &str) -> Result<RequestId> {
         return Err(bad("names no client, or one of more than 200 bytes"));
     }
     if !sequence.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(bad("has a sequence that is no number"));
+        return Err(bad("has a sequence that is not a number"));
     }
-    let sequence = sequence.parse().map_err(|_| bad("has a sequence that is no 64-bit number"))?;
+    let sequence =
+        sequence.parse().map_err(|_| bad("has a sequence that is not a 64-bit number"))?;
     Ok(RequestId { client: client.to_owned(), sequence })
 }
 

@@ -25,7 +25,7 @@ pub(crate) enum Place {
 impl Place {
     pub fn parse(text: &str) -> Result<Place> {
         let invalid = |why: &str| {
-            let message = format!("{} is no place for a backup: {why}", discreet(text));
+            let message = format!("{} is not a valid backup location: {why}", discreet(text));
             Error::invalid(codes::BACKUP_PLACE_INVALID, message)
                 .hint("write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH")
         };

@@ -24,5 +24,6 @@ pub(in crate::backup) trait Objects: Send + Sync {
 /// `action` completes "… cannot be".
 pub(super) fn unavailable(object: impl Display, action: &str, why: impl Display) -> Error {
     Error::unavailable(codes::BACKUP_UNAVAILABLE, format!("{object} cannot be {action}: {why}"))
-        .hint("check the place, its free space, and the credentials; a running backup tries again by itself")
+        .hint("check the backup location, its free space, and the credentials; a running backup tries \
+            again by itself")
 }

@@ -11,6 +11,7 @@ use crate::change::{Clock, Position, SystemClock, Timestamp, Version};
 use crate::cli::arguments::LogFormat;
 use crate::cli::comparison::duration;
 use crate::cli::exit::Failure;
+use crate::cli::target::{self, DATABASE_HELP};
 use crate::client::Endpoint;
 use crate::endpoint::http::Credentials;
 use crate::quantity;
@@ -20,6 +21,8 @@ pub struct ExportArgs {
     /// Any node: http(s)://HOST:PORT, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `replicate`.
     #[arg(env = "SYNCLINE_URL")]
     pub url: String,
+    #[arg(long, value_name = "DB", help = DATABASE_HELP)]
+    pub(super) database: Option<String>,
     /// The new file.
     #[arg(long, value_name = "FILE")]
     pub to: PathBuf,
@@ -33,20 +36,22 @@ pub struct ExportArgs {
 pub struct BackupArgs {
     #[command(subcommand)]
     pub action: Option<BackupAction>,
-    /// Any node's client address, or several with commas. Add /DATABASE for another than the default. SYNCLINE_TOKEN
+    /// Any node's client address, or several with commas. Add /DATABASE to choose a database. SYNCLINE_TOKEN
     /// holds a token with the scope `replicate`.
     #[arg(env = "SYNCLINE_URL", required = true)]
     pub url: Option<String>,
+    #[arg(long, value_name = "DB", help = DATABASE_HELP)]
+    pub(super) database: Option<String>,
     /// A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
-    #[arg(long, value_name = "PLACE", required = true)]
+    #[arg(long, value_name = "LOCATION", required = true)]
     pub to: Option<String>,
-    /// Goes on storing new commits, until it is stopped.
+    /// Keeps backing up new commits until you stop it.
     #[arg(long)]
     pub follow: bool,
     /// With --follow: how far the backup may be behind.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
     pub every: Duration,
-    /// How long a moment can be restored. Older objects are deleted.
+    /// How far back in time you can restore. Older objects are deleted.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "7d")]
     pub keep_for: Duration,
     /// Encrypts with the key in this file.
@@ -65,7 +70,7 @@ impl BackupArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BackupAction {
-    /// Shows from when to when a backup can restore.
+    /// Shows the time range that a backup can restore.
     List {
         #[command(flatten)]
         place: PlaceArgs,
@@ -73,7 +78,7 @@ pub enum BackupAction {
         #[arg(long)]
         schema: bool,
     },
-    /// Builds every moment of a backup, and checks its digest. Needs room for one copy in TMPDIR.
+    /// Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR.
     Verify {
         #[command(flatten)]
         place: PlaceArgs,
@@ -83,11 +88,12 @@ pub enum BackupAction {
 #[derive(Debug, Args)]
 pub struct PlaceArgs {
     /// The backup: a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH.
+    #[arg(value_name = "LOCATION")]
     pub place: String,
     /// The key of an encrypted backup.
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// Prints JSON, one object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -101,27 +107,30 @@ impl PlaceArgs {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true).args(["to", "into"])))]
-#[command(after_help = "PLACE may also be a file that `syncline export` wrote.")]
+#[command(after_help = "LOCATION may also be a file that `syncline export` wrote.")]
 pub struct RestoreArgs {
     #[command(flatten)]
     pub place: PlaceArgs,
-    /// The moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest.
+    /// The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest.
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub at: Option<Timestamp>,
-    /// The moment after this commit: its version, or its whole position.
+    /// Restores the state after this commit: its version, or its whole position.
     #[arg(long, value_name = "P", value_parser = position, conflicts_with = "at")]
     pub position: Option<(Version, Option<Position>)>,
-    /// Writes that moment to a new SQLite file.
+    /// Writes the restored database to a new SQLite file.
     #[arg(long, value_name = "FILE")]
     pub to: Option<PathBuf>,
-    /// Brings a running database back to it, by one new commit: any node's admin address, or with /DATABASE.
+    /// Restores into a running database, as one new commit: any node's admin address, or with /DATABASE.
     /// SYNCLINE_TOKEN holds a token with the scope `admin`.
     #[arg(long, value_name = "URL")]
     pub into: Option<String>,
+    /// With --into: the database to change. You can also append /NAME to the URL.
+    #[arg(long, value_name = "DB", conflicts_with = "to")]
+    pub(super) database: Option<String>,
     /// With --into: only these tables, with their indexes and triggers.
     #[arg(long, value_name = "A,B", value_delimiter = ',', conflicts_with = "to")]
     pub tables: Vec<String>,
-    /// Only shows the moment, and with --into what would change.
+    /// Only shows the restore point, and with --into what would change.
     #[arg(long)]
     pub dry_run: bool,
     /// With --into: commits without asking.
@@ -140,9 +149,8 @@ impl RestoreArgs {
 }
 
 /// `urls` are separated by commas.
-pub(super) fn remote_node(urls: &str) -> Result<RemoteNode, Failure> {
-    let parse = |url: &str| Endpoint::parse(url.trim()).map(|endpoint| endpoint.sql());
-    let urls: Vec<String> = urls.split(',').map(parse).collect::<Result<_, _>>()?;
+pub(super) fn remote_node(urls: &str, database: Option<&str>) -> Result<RemoteNode, Failure> {
+    let urls: Vec<String> = target::endpoints(urls, database)?.iter().map(Endpoint::sql).collect();
     let credentials = Credentials::for_urls(&urls.iter().map(String::as_str).collect::<Vec<_>>())?;
     Ok(RemoteNode::new(urls, credentials.into_peers(None)))
 }

@@ -9,7 +9,7 @@ use crate::cli::exit::Outcome;
 use crate::store::sqlite::SqliteStore;
 
 pub(super) fn run(arguments: &ExportArgs) -> Outcome {
-    let node = remote_node(&arguments.url)?;
+    let node = remote_node(&arguments.url, arguments.database.as_deref())?;
     ensure_free(&arguments.to)?;
     let scratch = Scratch::below(folder_of(&arguments.to))?;
     let path = scratch.file("export.db");

@@ -108,13 +108,13 @@ pub(super) fn verify(arguments: &PlaceArgs) -> Outcome {
         }))?;
     } else if let Some(newest) = found.newest.filter(|_| is_whole) {
         print_line(format_args!(
-            "whole: {} and {} give their digests, up to version {}",
+            "intact: {} and {} match their digests, up to version {}",
             counted(found.snapshots as usize, "snapshot"),
             counted(found.commits as usize, "commit"),
             newest.version
         ))?;
     } else {
-        print_line(format_args!("not whole: {}", counted(found.problems.len(), "problem")))?;
+        print_line(format_args!("damaged: {}", counted(found.problems.len(), "problem")))?;
     }
     Ok(if is_whole { Exit::Yes } else { Exit::No })
 }

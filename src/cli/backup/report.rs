@@ -92,8 +92,7 @@ pub(super) fn print_commit(commit: &CommitSummary, mark: char, json: bool) -> Re
         let more = changes.split_off(MOST_CHANGES).len();
         changes.push(format!("{more} more"));
     }
-    let changes =
-        if changes.is_empty() { "no change of a table".into() } else { changes.join("; ") };
+    let changes = if changes.is_empty() { "no table changes".into() } else { changes.join("; ") };
     print_line(format_args!("{mark} {:>10}  {at}  {changes}", position.version.0))
 }
 
@@ -109,7 +108,7 @@ pub(super) fn publish_file(mut store: SqliteStore, target: &Path, json: bool) ->
     let position = standing.position;
     let at = (standing.at.0 > 0).then(|| standing.at.to_string());
     let summary = format!(
-        "wrote {}: version {}{}, {} with {}\nrecounted: the rows give that version's digest, {}",
+        "wrote {}: version {}{}, {} with {}\nverified: the rows match that version's digest, {}",
         target.display(),
         position.version,
         at.as_ref().map(|at| format!(" of {at}")).unwrap_or_default(),

@@ -14,6 +14,7 @@ use crate::change::Version;
 use crate::cli::confirm;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable};
+use crate::cli::target;
 use crate::codes;
 use crate::error::{Kind, Result};
 use crate::store::sqlite::SqliteStore;
@@ -40,7 +41,8 @@ fn find(arguments: &RestoreArgs) -> Result<Found<'_>, Failure> {
     let file = Path::new(&arguments.place.place);
     if file.is_file() {
         if arguments.moment() != Moment::Newest {
-            let message = format!("{} is a single file, which has only one moment", file.display());
+            let message =
+                format!("{} is a single file, which holds only one point in time", file.display());
             let hint = "leave --at and --position out, or name a backup's folder";
             return Err(Failure::new(Exit::Usage, codes::MOMENT_UNAVAILABLE, &message, hint));
         }
@@ -60,7 +62,7 @@ fn find(arguments: &RestoreArgs) -> Result<Found<'_>, Failure> {
     if json {
         print_line(json!({"type": "moment", "version": version.0}))?;
     } else {
-        print_line(format_args!("the moment is after version {version}"))?;
+        print_line(format_args!("the restore point is after version {version}"))?;
     }
     for commit in commits {
         print_commit(&commit, if commit.position.version == version { '>' } else { ' ' }, json)?;
@@ -92,7 +94,10 @@ fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
 
 fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     let json = arguments.place.json;
-    let node = remote_node(url)?;
+    let node = remote_node(url, arguments.database.as_deref())?;
+    // The preview must name the database that will change, also if only --database names it.
+    let endpoints = target::endpoints(url, arguments.database.as_deref())?;
+    let url = &endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let scratch = Scratch::below(&tempfile::env::temp_dir())?;
     let mut moment = build(find(arguments)?, &scratch, json)?;
 
@@ -125,8 +130,8 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
         )?;
     } else {
         print_line(format_args!(
-            "committed as version {}; each restored table has the digest of that moment\n\
-             to undo it, restore from the backup of {url} with --position {}",
+            "committed as version {}; each restored table matches the backup's digest\nto undo it, \
+             restore from the backup of {url} with --position {}",
             position.version,
             position.version.0.saturating_sub(1)
         ))?;
@@ -142,7 +147,7 @@ fn print_preview(preview: &Preview, url: &str, json: bool) -> Result<()> {
         }));
     }
     if preview.is_empty() {
-        return print_line(format_args!("{url} equals that moment already"));
+        return print_line(format_args!("{url} already matches that point in time"));
     }
     print_line(format_args!("one commit of {} to {url} would do this:", size(preview.bytes)))?;
     for step in &preview.steps {

@@ -1,4 +1,4 @@
-//! `backup URL --to PLACE`: backs a database up from a process of its own, once or continuously.
+//! `backup URL --to LOCATION`: backs a database up from a process of its own, once or continuously.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,7 +44,7 @@ fn job(arguments: &BackupArgs) -> Result<BackupJob, Failure> {
         unreachable!("both are required without a subcommand");
     };
     Ok(BackupJob {
-        origin: Arc::new(remote_node(url)?),
+        origin: Arc::new(remote_node(url, arguments.database.as_deref())?),
         archive: Archive::open(&Place::parse(to)?, arguments.key_file.as_deref())?,
         keep_for: arguments.keep_for,
         scratch: tempfile::env::temp_dir(),

@@ -54,8 +54,10 @@ pub async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Out
     let (client, database, node) = connect_within(target, TIMEOUT).await?;
     if node.database(&database).is_some_and(|it| has_writer(it, name)) {
         client.remove_follower(&database, name, accept_loss).await?;
-        print_line(format_args!("{database}: this writer's next beat removes the writer {name}"))?;
-        note("  hint: it counts again if it is running or restarts");
+        print_line(format_args!(
+            "{database}: this writer's next heartbeat removes the writer {name}"
+        ))?;
+        note("  hint: it joins again if it is running or restarts");
         return Ok(Exit::Yes);
     }
     if node

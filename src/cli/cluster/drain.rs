@@ -22,7 +22,7 @@ pub struct DrainArgs {
     /// Lets the node have copies again.
     #[arg(long)]
     undo: bool,
-    /// Returns at once. The copies move all the same.
+    /// Returns at once. The copies keep moving in the background.
     #[arg(long, conflicts_with = "undo")]
     no_wait: bool,
     /// Prints the result as JSON.
@@ -41,9 +41,9 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
         _ => wait_until_empty(&client, name, *json).await?,
     };
     let (word, sentence) = match state {
-        State::Undone => ("undone", "takes copies of placed databases again"),
+        State::Undone => ("undone", "accepts copies of placed databases again"),
         State::Draining => {
-            ("draining", "is draining; `syncline cluster status` shows how far it is")
+            ("draining", "is draining; `syncline cluster status` shows its progress")
         }
         State::Drained { .. } => {
             ("drained", "is drained: no live placed database has a copy there")
@@ -65,7 +65,8 @@ pub async fn run(arguments: &DrainArgs) -> Outcome {
         if dropped > 0 {
             let databases = counted(dropped, "dropped database");
             note(format_args!(
-                "  note: it keeps the files of {databases}; remove it while it runs, which checks that undrop can do without them"
+                "  note: the node still has the files of {databases}; keep it running while you remove \
+                 it, so that Syncline can check that undrop does not need them"
             ));
         }
         note(

@@ -38,7 +38,7 @@ pub enum ClusterAction {
     Status {
         #[command(flatten)]
         target: DatabaseArgs,
-        /// One JSON object a line.
+        /// Prints one JSON object per line.
         #[arg(long)]
         json: bool,
     },
@@ -56,15 +56,15 @@ pub enum ClusterAction {
         target: DatabaseArgs,
         /// The node's name, or a follower's member id, as `cluster status` shows them.
         name: String,
-        /// Outside a cluster: removes it although it is the last follower that counts.
+        /// Outside a cluster: removes the follower even if it is the last one that confirms writes.
         #[arg(long)]
         accept_loss: bool,
     },
     /// Changes a database's acknowledge level, or where leaders should be, while the cluster runs.
     Set(set::SetArgs),
-    /// Moves the copies of all placed databases off a node, and places no more there.
+    /// Moves all databases that were created at run time off a node, and places no new ones there.
     Drain(drain::DrainArgs),
-    /// Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a cluster anew.
+    /// Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster.
     Reset {
         /// The node's configuration.
         #[arg(short, long, value_name = "FILE")]
@@ -126,7 +126,7 @@ fn database_in(
 }
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
-    let client = target.node.client(STATUS_TIMEOUT)?;
+    let client = target.client(STATUS_TIMEOUT)?;
     let Some(mut cluster) = cluster_at(&client, target).await? else {
         return by_hand::show(target, as_json).await;
     };
@@ -162,7 +162,7 @@ async fn add(target: &NodeArgs, name: &str, url: &str) -> Outcome {
 }
 
 async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome {
-    let client = target.node.client(TIMEOUT)?;
+    let client = target.client(TIMEOUT)?;
     let databases = client.status().await?.databases;
     let is_behind_queue = databases
         .iter()
@@ -182,7 +182,7 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
     }
     client.change_cluster(json!({"action": "remove", "node": name})).await?;
     print_line(format_args!(
-        "{name} is no voter any more, and each database begins an epoch without it"
+        "{name} is no longer a voter, and each database begins an epoch without it"
     ))?;
     note("  hint: stop it when `syncline cluster status` at another node no longer lists it");
     Ok(Exit::Yes)
@@ -192,14 +192,15 @@ fn reset(config: Option<&Path>) -> Outcome {
     let node = super::configure::load(config, Vec::new())?.node;
     match Cluster::reset(&node.data_dir)? {
         Some(kept) => print_line(format_args!(
-            "{} has forgotten its cluster; what it knew is kept in {}",
+            "{} has forgotten its cluster; its cluster state is saved in {}",
             node.name,
             kept.display()
         ))?,
         None => print_line(format_args!("{} belongs to no cluster", node.name))?,
     }
     note(
-        "  hint: to form the cluster anew, reset every node and then start them all; the furthest copy of each database leads",
+        "  hint: to form the cluster again, reset every node and then start them all; the most \
+         up-to-date copy of each database leads",
     );
     Ok(Exit::Yes)
 }
@@ -207,7 +208,7 @@ fn reset(config: Option<&Path>) -> Outcome {
 /// `promote`: any node of a cluster can ask for any member. Other databases are promoted at their own node.
 pub fn promote(arguments: &PromoteArgs) -> Outcome {
     block_on(async {
-        let client = arguments.target.node.client(admin::TIMEOUT)?;
+        let client = arguments.target.client(admin::TIMEOUT)?;
         let managed = fetch(&client, &arguments.target).await.ok().and_then(|cluster| {
             Some((database_in(&cluster, &client, &arguments.target).ok()?, cluster.node))
         });

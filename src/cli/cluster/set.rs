@@ -16,19 +16,19 @@ use crate::protocol::acknowledge::Level;
 pub struct SetArgs {
     #[command(flatten)]
     target: DatabaseArgs,
-    /// `disk`, `followers(N)`, `quorum` or `all`, which outranks the files; `configured` returns to them.
+    /// `disk`, `followers(N)`, `quorum` or `all`, which overrides the configuration; `configured` removes the override.
     #[arg(long, value_name = "LEVEL")]
     acknowledge: Option<String>,
     /// The nodes that should lead; `none` clears the list. If no database is named, it is the default of all.
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     prefer: Option<Vec<String>>,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
 pub async fn run(arguments: &SetArgs) -> Outcome {
-    let client = arguments.target.node.client(TIMEOUT)?;
+    let client = arguments.target.client(TIMEOUT)?;
     if let Some(level) = &arguments.acknowledge {
         acknowledge(&client, arguments, level).await?;
     }

@@ -7,10 +7,10 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use crate::api::check_name;
 use crate::change::Timestamp;
-use crate::cli::arguments::NodeArgs;
 use crate::cli::backup::time;
 use crate::cli::comparison::duration;
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::target::{TargetArgs, one_database};
 use crate::client::Client;
 use crate::codes;
 
@@ -41,8 +41,8 @@ pub enum DatabaseAction {
 #[derive(Debug, Args)]
 pub struct NamedArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
-    /// The database; may be left out if the URL names it.
+    pub node: TargetArgs,
+    /// The database; optional if the URL or --database names it.
     pub name: Option<String>,
     /// Prints the result as JSON.
     #[arg(long)]
@@ -53,18 +53,11 @@ impl NamedArgs {
     /// A client of the node, and the database's name.
     pub fn connect(&self, timeout: Duration) -> Result<(Client, String), Failure> {
         let client = self.node.client(timeout)?;
-        let name = match (&self.name, &client.endpoint().database) {
-            (Some(name), Some(other)) if name != other => {
-                let message = format!("the command names {name:?}, but its URL names {other:?}");
-                let hint = "end the URL after the port";
-                return Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint));
-            }
-            (Some(name), _) | (None, Some(name)) => name.clone(),
-            (None, None) => {
-                let message = "the command names no database";
-                let hint = "write its name after the URL";
-                return Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint));
-            }
+        let named = one_database(client.endpoint().database.as_deref(), self.name.as_deref())?;
+        let Some(name) = named.map(str::to_owned) else {
+            let message = "the command names no database";
+            let hint = "write its name after the URL";
+            return Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint));
         };
         check_name(&name)?;
         Ok((client, name))
@@ -75,7 +68,7 @@ impl NamedArgs {
 pub struct CreateArgs {
     #[command(flatten)]
     pub target: NamedArgs,
-    /// How many nodes have it. Default: template.copies.
+    /// How many nodes store the database. Default: template.copies.
     #[arg(long, value_name = "N")]
     pub copies: Option<usize>,
     /// Pins it to these nodes.
@@ -85,9 +78,9 @@ pub struct CreateArgs {
     #[arg(long, value_name = "DATABASE", conflicts_with = "from_backup")]
     pub from: Option<String>,
     /// Starts it from this backup, which the node reads: a folder there, or s3://, gs:// or az://.
-    #[arg(long, value_name = "PLACE")]
+    #[arg(long, value_name = "LOCATION")]
     pub from_backup: Option<String>,
-    /// The backup's moment: a time in RFC 3339, or so long ago, such as 5m. Default: the newest.
+    /// The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest.
     #[arg(long, value_name = "TIME", value_parser = time, requires = "from_backup", conflicts_with = "from")]
     pub at: Option<Timestamp>,
 }
@@ -95,12 +88,12 @@ pub struct CreateArgs {
 #[derive(Debug, Args)]
 pub struct ListArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: TargetArgs,
     /// Only this database.
     #[arg(conflicts_with = "prefix")]
     pub name: Option<String>,
-    /// Only the databases whose names begin so.
-    #[arg(long, value_name = "TEXT")]
+    /// Only the databases whose names have this prefix.
+    #[arg(long, value_name = "TEXT", conflicts_with = "database")]
     pub prefix: Option<String>,
     /// Lists the dropped databases that can still be brought back.
     #[arg(long)]
@@ -108,7 +101,7 @@ pub struct ListArgs {
     /// Prints every row at a terminal, too. Without it, a terminal gets the first 40.
     #[arg(long)]
     pub all: bool,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -121,13 +114,13 @@ pub struct MoveArgs {
     /// Pins it to these nodes.
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
     pub to: Vec<String>,
-    /// How many nodes have it.
+    /// How many nodes store the database.
     #[arg(long, value_name = "N")]
     pub copies: Option<usize>,
     /// Unpins it, so that the cluster chooses its nodes.
     #[arg(long, conflicts_with = "to")]
     pub anywhere: bool,
-    /// Returns at once. The copies move all the same.
+    /// Returns at once. The copies keep moving in the background.
     #[arg(long)]
     pub no_wait: bool,
 }
@@ -157,7 +150,7 @@ pub struct UndropArgs {
 )]
 pub struct RunArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: TargetArgs,
     /// The statements.
     pub sql: Option<String>,
     /// Reads the statements from a file, or with - from standard input.

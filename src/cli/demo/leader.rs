@@ -80,8 +80,8 @@ impl LeaderDemo {
         let b = &self.nodes.all[B];
         step(
             &format!("3. b is promoted: syncline promote {}", b.admin_url),
-            "b and c promise to confirm nothing more for a. b fetches what only c has, and\n\
-             begins a new epoch. Had c not answered, b would have asked for --accept-loss.",
+            "b and c stop confirming a's writes. b fetches the commits that only c has, and begins\n\
+             a new epoch. If c were unreachable, the promotion would need --accept-loss.",
         )?;
         b.admin.promote("flights", false).await?;
         let version = b.client.position("flights").await?.number();

@@ -211,7 +211,7 @@ impl DemoRun {
         if victim.verdict(writer.position.as_ref()) == CopyComparison::Equal {
             let took = since.elapsed().as_secs_f64();
             self.phase = CrashPhase::After;
-            self.event(format!("{} is in step again, {took:.1} s after its start", victim.name))?;
+            self.event(format!("{} has caught up, {took:.1} s after its start", victim.name))?;
         }
         Ok(())
     }

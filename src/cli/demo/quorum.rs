@@ -79,8 +79,8 @@ impl QuorumDemo {
                 "{number}. The leader {name} is killed (SIGKILL) while a client writes at {}",
                 self.nodes.all[self.entry].name
             ),
-            "After a lease of 1 s the others miss it. The manager grants one of them an epoch;\n\
-             that one seals the other, fetches what it lacks, and leads.",
+            "The others notice when its lease of 1 s expires. The cluster manager elects one of them,\n\
+             which fences off the old leader, fetches any commits it lacks, and takes over.",
         )?;
         self.nodes.all[leader].kill();
         print_line(format_args!(

@@ -41,7 +41,7 @@ pub async fn show(arguments: &DemoArgs) -> Outcome {
 
     step(
         "2. The link is cut: the queue's node is killed",
-        "east goes on acknowledging writes. west serves what it has, and says how old that is.",
+        "east still acknowledges writes. west serves its last state, and reports how stale that is.",
     )?;
     nodes.all[QUEUE].kill();
     write_for(pause).await?;
@@ -88,7 +88,7 @@ async fn show_when(
         let queue = if db.queue.as_ref().is_some_and(|queue| queue.problem.is_none()) {
             "up"
         } else {
-            "away"
+            "down"
         };
         let age = seconds(db.stale_ms.unwrap_or(0));
         [

@@ -52,7 +52,7 @@ impl std::fmt::Display for CopyComparison {
             CopyComparison::Equal => f.write_str("equal"),
             CopyComparison::Behind(n) => write!(f, "{n} behind"),
             CopyComparison::Different => f.write_str("DIFFERENT"),
-            CopyComparison::Away => f.write_str("away"),
+            CopyComparison::Away => f.write_str("down"),
         }
     }
 }
@@ -86,7 +86,7 @@ pub fn full(nodes: &[NodeSample], commits: usize) -> String {
 pub fn line(nodes: &[NodeSample], at: Duration) -> String {
     let writer = nodes[0].position.clone();
     let one = |node: &NodeSample| match (&node.position, node.role) {
-        (None, _) => format!("{} away", node.name),
+        (None, _) => format!("{} down", node.name),
         (Some(p), "writer") => format!("writer at {} digest {:.16}", p.version, p.digest),
         (Some(p), _) => {
             format!(
@@ -168,12 +168,12 @@ mod tests {
             seen("reader", Some(9), "aa"),
             seen("reader", None, ""),
         ];
-        insta::assert_snapshot!(line(&nodes, Duration::from_secs(3)), @"[  3.0 s] writer at 9 digest aa | reader at 9 equal 1.5 ms | reader away");
+        insta::assert_snapshot!(line(&nodes, Duration::from_secs(3)), @"[  3.0 s] writer at 9 digest aa | reader at 9 equal 1.5 ms | reader down");
         insta::assert_snapshot!(full(&nodes, 5), @r"
         NODE    ADDRESS     VERSION  VERIFIED  LAG     DIGEST  IN STEP
         writer  http://h:1  9        1         -       aa      the source
         reader  http://h:1  9        1         1.5 ms  aa      equal
-        reader  http://h:1  -        -         1.5 ms  -       away
+        reader  http://h:1  -        -         1.5 ms  -       down
 
         5 writes since the data was loaded
         ");

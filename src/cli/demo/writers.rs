@@ -91,7 +91,7 @@ pub async fn show(arguments: &DemoArgs) -> Outcome {
     nodes.all[2].start()?;
     show_when_equal(&nodes).await?;
     step(
-        "4. What lost is kept, at every writer",
+        "4. Every writer keeps the writes that lost a conflict",
         "`syncline held` replays or discards a transaction; `syncline conflicts` decides a column.",
     )?;
     show_losers(&nodes.all[2]).await?;

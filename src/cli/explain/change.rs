@@ -29,9 +29,10 @@ fn steps(before: &Database, after: &Database) -> String {
             );
         }
         ((true, true), _) => "restart one node at a time; each hands its databases over first",
-        ((true, false), _) => "stop the clients and all nodes, then start the furthest node once with preset = \"leader\" and --take-over",
+        ((true, false), _) => "stop the clients and all nodes, then start the most up-to-date node once \
+            with preset = \"leader\" and --take-over",
         _ if after.own_disk && before.backing.file().is_none() => "a PostgreSQL backing database does not move: `syncline sync --create` its tables into a SQLite file first",
-        ((false, true), _) => "restart every node with [cluster]; the furthest copy leads when all voters run",
+        ((false, true), _) => "restart every node with [cluster]; the most up-to-date copy leads when all voters run",
         (_, (false, true)) => "stop the readers and restart the writer; its backing file becomes the leader's copy, in a new epoch",
         (_, (true, false)) => "restart the leader with preset = \"readers\" written out; its copy becomes the backing file, in a new epoch",
         _ => "restart the node; a writer or leader begins a new epoch",

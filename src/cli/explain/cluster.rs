@@ -27,7 +27,8 @@ fn promises(db: &Database) -> Vec<String> {
     let promises = [
         (
             db.acknowledge > Level::Memory,
-            "A write that was acknowledged at the database's level is in every later epoch, unless an operator says --accept-loss.",
+            "A write that was acknowledged at the database's level is in every later epoch, unless an \
+             operator passes --accept-loss.",
         ),
         (!waits, "Only the leader is sure to have every write, so there is no automatic failover."),
         (
@@ -48,9 +49,12 @@ fn promises(db: &Database) -> Vec<String> {
         ),
         (
             true,
-            "Roles come from the manager. A level that was set with `syncline cluster set` outranks this file.",
+            "Roles come from the manager. A level that was set with `syncline cluster set` overrides this file.",
         ),
-        (true, "What is undone is held: listed, shown and replayable with `syncline held`."),
+        (
+            true,
+            "Writes that a failover undoes are kept: `syncline held` lists, shows and replays them.",
+        ),
     ];
     promises.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
 }
@@ -74,10 +78,10 @@ fn failures(db: &Database) -> Vec<FailureCost> {
         _ => (nothing.as_str(), pause, rejoins),
     };
     let without_follower = match db.acknowledge {
-        Level::Memory | Level::Disk => "writes go on",
+        Level::Memory | Level::Disk => "writes continue",
         _ if degrades => "if too few followers are left, the leader acknowledges at disk",
         Level::All => "writes are refused",
-        _ => "writes go on while enough followers are left",
+        _ => "writes continue while enough followers are left",
     };
     vec![
         cost("loss of the leader's process", &nothing, without_leader, then),
@@ -91,7 +95,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
         cost(
             "loss of the manager's majority",
             "nothing",
-            "a confirmed leader goes on; no leader can start or be replaced",
+            "a confirmed leader keeps running; no leader can start or be replaced",
             "start the voters",
         ),
         cost(

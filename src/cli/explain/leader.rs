@@ -54,7 +54,7 @@ pub fn answers(db: &Database) -> Vec<PolicyAnswer> {
         ),
     };
     vec![
-        answer("ORDER", "leader", "the leader orders all writes; an operator says who leads"),
+        answer("ORDER", "leader", "the leader orders all writes; an operator chooses the leader"),
         answer(
             "ACKNOWLEDGE",
             &db.acknowledge.to_string(),
@@ -109,8 +109,11 @@ fn promises(db: &Database) -> Vec<String> {
             true,
             "A read that brings its receipt (`Syncline-Read: after=RECEIPT`) sees that write on any node, or an error.",
         ),
-        (true, "A node's recorded role survives restarts and outranks its configuration."),
-        (true, "What is undone is held: listed, shown and replayable with `syncline held`."),
+        (true, "A node's recorded role survives restarts and overrides its configuration."),
+        (
+            true,
+            "Writes that a failover undoes are kept: `syncline held` lists, shows and replays them.",
+        ),
     ];
     promises.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect()
 }
@@ -145,7 +148,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "loss of the leader's process",
             &unsynced,
             reads_only,
-            "restart it, or go on as after the loss of its disk",
+            "restart it, or proceed as after the loss of its disk",
         ),
         cost("loss of the leader's disk", unshipped, reads_only, promote),
         cost(
@@ -160,7 +163,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "the leader is cut off and replaced",
             unshipped,
             &format!("on the old side, {alone}"),
-            "the old leader follows when it reaches another node, and holds what only it had",
+            "the old leader follows when it reaches another node, and keeps its unreplicated writes as held entries",
         ),
         cost(
             "loss of power",
@@ -172,7 +175,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "a restore of the leader from an old backup",
             "nothing that a follower has",
             "the restored node stops leading; followers keep their commits and serve reads",
-            "`syncline promote` it or a follower: that goes on with the newest commits of any follower",
+            "`syncline promote` it or a follower; the new leader first fetches the newest commits from the followers",
         ),
     ]
 }

@@ -17,6 +17,7 @@ use super::arguments::ExplainArgs;
 use super::configure;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print};
+use super::target::one_database;
 use crate::codes;
 use crate::config::units::{show_duration, show_size};
 use crate::config::{Config, Database};
@@ -29,6 +30,7 @@ pub fn run(arguments: &ExplainArgs) -> Outcome {
     if let Some(path) = &arguments.for_writers {
         return file::run(path, arguments.json);
     }
+    let only = one_database(arguments.database.as_deref(), arguments.database_option.as_deref())?;
     let config = configure::load(arguments.config.as_deref(), Vec::new())?;
     if config.databases.is_empty() {
         note("this node has no database: it only votes in its cluster");
@@ -43,7 +45,7 @@ pub fn run(arguments: &ExplainArgs) -> Outcome {
     if had_default && let Some(warning) = configure::no_default_database(&config) {
         note(format_args!("warning: {warning}"));
     }
-    for database in chosen(&config, arguments.database.as_deref())? {
+    for database in chosen(&config, only)? {
         let explanation = explain(database);
         print(&match earlier
             .iter()
@@ -128,28 +130,28 @@ fn answers(db: &Database) -> Vec<PolicyAnswer> {
     };
     let full = match db.full {
         FullMode::Compare => "recounts its rows and compares",
-        FullMode::Always => "builds its copy anew",
+        FullMode::Always => "rebuilds its copy",
     };
     vec![
         answer(
             "ORDER",
             "leader",
-            "the one writer counts, in an epoch that it took in the backing database".into(),
+            "the single writer numbers the commits, in an epoch that it records in the backing database".into(),
         ),
         answer(
             "ACKNOWLEDGE",
             &db.acknowledge.to_string(),
-            format!("\"done\" is said when a commit is {acknowledged}"),
+            format!("a write is done when its commit is {acknowledged}"),
         ),
         answer(
             "SHIP",
             "shared",
             match db.backing {
                 BackingPlace::File(_) => {
-                    "readers follow the backing file; a wake-up tells them, and they look by themselves"
+                    "readers follow the backing file; the writer notifies them, and they also poll"
                 }
                 BackingPlace::Server(_) => {
-                    "readers follow the backing database; the writer and PostgreSQL tell them, and they look by themselves"
+                    "readers follow the backing database; the writer and PostgreSQL notify them, and they also poll"
                 }
             }
             .into(),
@@ -157,7 +159,7 @@ fn answers(db: &Database) -> Vec<PolicyAnswer> {
         answer(
             "MERGE",
             "refuse",
-            "there is one writer; a commit that does not fit is a fork, and HEAL's business".into(),
+            "there is one writer, so nothing is merged; a copy that diverges is repaired (see HEAL)".into(),
         ),
         answer(
             "HEAL",
@@ -166,7 +168,7 @@ fn answers(db: &Database) -> Vec<PolicyAnswer> {
                 show_duration(db.check_every),
                 show_duration(db.full_every)
             ),
-            format!("a reader looks at least this often, and this often it {full}"),
+            format!("a reader polls at the first interval; at the second it {full}"),
         ),
     ]
 }
@@ -177,19 +179,27 @@ fn promises(db: &Database) -> Vec<String> {
             "An acknowledged commit may be undone within {} of its answer; its receipt says `pending` until it is synced.",
             show_duration(db.flush_every)
         ),
-        _ => "An acknowledged commit survives the loss of any process and of power: it was synced before anyone heard of it.".into(),
+        _ => "An acknowledged commit survives the loss of any process and of power: it was synced before \
+            it was acknowledged.".into(),
     }];
     out.push("Commits have one order, without gaps, in all copies; two writers at once cannot both write.".into());
     out.push("A reader shows a state that the writer had, whole commits only, never a mixture; by default perhaps an older one.".into());
     out.push("A read that brings its receipt (`Syncline-Read: after=RECEIPT`) sees that write on any node, or an error.".into());
-    out.push("Every copy computes its digest from its own rows; a difference is shown in status and mended, never hidden.".into());
+    out.push(
+        "Every copy computes its digest from its own rows; a difference is shown in status and \
+        repaired, never hidden."
+            .into(),
+    );
     if db.working_copy == WorkingCopy::Memory {
         out.push(
-            "Reads never touch the backing database: the copy that serves them lies in memory."
+            "Reads never touch the backing database: the copy that serves them is in memory."
                 .into(),
         );
     }
-    out.push("What is undone is held: listed, shown and replayable with `syncline held`.".into());
+    out.push(
+        "Writes that a failover undoes are kept: `syncline held` lists, shows and replays them."
+            .into(),
+    );
     out
 }
 
@@ -197,10 +207,11 @@ fn writer_process(db: &Database) -> FailureCost {
     FailureCost {
         failure: "loss of the writer's process",
         lost: unsynced(db),
-        meanwhile: "reads go on at the readers, which say how old they may be; writes are refused"
-            .into(),
+        meanwhile:
+            "reads continue at the readers, which say how old they may be; writes are refused"
+                .into(),
         then: format!(
-            "start it again, or `syncline promote` a reader: its lease ends {} after its last word",
+            "start it again, or `syncline promote` a reader: its lease ends {} after the last renewal",
             show_duration(db.lease)
         ),
     }
@@ -217,7 +228,8 @@ fn writer_disk(db: &Database) -> FailureCost {
         failure: "loss of the disk with the backing database",
         lost: "every commit since the last backup: under `readers` this is the one durable log".into(),
         meanwhile: format!("{copies}; writes are refused"),
-        then: "put the newest backup in place and start the writer; what readers must undo becomes held, and `syncline held replay` brings it back".into(),
+        then: "restore the newest backup and start the writer; readers keep the newer commits as held, \
+            and `syncline held replay` applies them again".into(),
     }
 }
 
@@ -246,10 +258,10 @@ fn reader(db: &Database) -> FailureCost {
 fn power(db: &Database) -> FailureCost {
     let meanwhile = match db.backing {
         BackingPlace::File(_) => {
-            "everything on this machine is away: the backing file is shared by its processes only"
+            "all nodes are down, because they run on the machine that has the backing file"
         }
         BackingPlace::Server(_) => {
-            "what is on this machine is away; PostgreSQL, and readers on other machines, go on"
+            "the nodes on this machine are down; PostgreSQL and readers on other machines keep running"
         }
     };
     FailureCost {
@@ -263,11 +275,12 @@ fn power(db: &Database) -> FailureCost {
 fn restore(db: &Database) -> FailureCost {
     let (meanwhile, then) = match db.on_restore {
         OnRestore::Stop => (
-            "the writer notices by its mark and by readers or receipts that are ahead, and stops writing; reads go on",
+            "the writer detects the restore from its saved position, or from readers or receipts that \
+             are ahead, and stops writing; reads continue",
             "`syncline resolve --keep backing`, or `--keep node` where the node still has a copy of its own; a new epoch begins, readers follow it",
         ),
         OnRestore::Adopt => (
-            "the writer notices, and takes what was restored as the truth at once (on_restore = \"adopt\")",
+            "the writer detects the restore and accepts the restored data at once (on_restore = \"adopt\")",
             "nothing to decide: a new epoch has begun, readers follow it",
         ),
     };
@@ -285,23 +298,26 @@ fn backing_away(db: &Database) -> FailureCost {
             "this reader serves what it has and says how stale that is; with `max-stale` a read is refused when it is too old"
         }
         Role::Writer if db.backing.file().is_none() => {
-            "writes are refused with an error that may be retried; a write whose COMMIT was cut off hears that its outcome is unknown; reads go on"
+            "writes are refused with an error that may be retried; a write whose COMMIT was cut off \
+             fails with an unknown outcome; reads continue"
         }
         Role::Writer => {
-            "writes are refused: with no space left until there is some, and after a failed sync the writer stops (exit 5); readers serve what they have"
+            "writes are refused while the disk is full, and after a failed sync the writer stops (exit \
+             5); readers serve their last state"
         }
     };
     FailureCost {
-        failure: "the backing database is away",
+        failure: "the backing database is unreachable",
         lost: unsynced(db),
         meanwhile: meanwhile.into(),
         then: match db.role {
             Role::Reader => "it catches up by itself".into(),
             Role::Writer if db.backing.file().is_none() => {
-                "it goes on by itself: where an outcome was unknown it takes the next epoch first, and takes over what was committed".into()
+                "the writer resumes automatically; after an unknown outcome it first begins a new epoch \
+                 and loads what was committed".into()
             }
             Role::Writer => {
-                "start the writer again: it begins a new epoch where the last synced commit stands"
+                "start the writer again: it begins a new epoch after the last synced commit"
                     .into()
             }
         },
@@ -382,7 +398,7 @@ mod tests {
         let explained =
             explain(&database("[databases.main]\nacknowledge = 'memory'\nflush_every = '2s'"));
         for failure in
-            ["loss of the writer's process", "loss of power", "the backing database is away"]
+            ["loss of the writer's process", "loss of power", "the backing database is unreachable"]
         {
             let lost = &cost(&explained, failure).lost;
             assert!(lost.contains("last 2s") && lost.contains("undone"), "{failure}: {lost}");
@@ -406,7 +422,7 @@ mod tests {
         let explained = explain(&database(file));
         assert!(cost(&explained, "loss of a reader").then.contains("loads the backing database"));
         assert_eq!(
-            cost(&explained, "the backing database is away").then,
+            cost(&explained, "the backing database is unreachable").then,
             "it catches up by itself"
         );
         assert!(words(&explained).contains("main: reader of preset readers"));

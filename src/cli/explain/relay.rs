@@ -18,7 +18,7 @@ pub fn extend(mut explanation: Explanation, db: &Database, queue: &str) -> Expla
         show_size(db.keep_size)
     );
     explanation.failures.extend([
-        cost("the queue is away", "nothing", "writes go on; destinations serve what they have, and report `stale`", "all nodes reconnect and catch up"),
+        cost("the queue is unreachable", "nothing", "writes continue; destinations serve what they have, and report `stale`", "all nodes reconnect and catch up"),
         cost("the queue loses or expires messages", "nothing", "a destination stops at the gap",
             "it reads the queue again, then asks a node for its log, for the rows that differ, or for a full copy"),
         cost("loss of a destination", "nothing", &log, "restart it: it reads the queue, or heals in the same way"),

@@ -34,7 +34,8 @@ pub fn explain(
         (it.answer, it.means) = match it.question {
             "ORDER" => (
                 "clock".into(),
-                "the stream's order decides keys and constraints, and stamps decide columns".into(),
+                "the order in the stream decides conflicts over keys and constraints; timestamps decide \
+                 conflicts over columns".into(),
             ),
             "ACKNOWLEDGE" if db.acknowledge == Level::All => {
                 ("all".into(), "a write is done when the stream has confirmed it".into())
@@ -44,7 +45,7 @@ pub fn explain(
             }
             "MERGE" => (
                 rule_name(&options.rules.default).into(),
-                format!("in a column that was written twice, the newest write shows{rules}"),
+                format!("in a column that was written twice, the newest write wins{rules}"),
             ),
             _ => continue,
         };
@@ -69,7 +70,7 @@ pub fn explain(
 }
 
 fn failures(db: &Database) -> Vec<FailureCost> {
-    let (expiry, others) = (show_duration(db.reader_expiry), "the other writers go on");
+    let (expiry, others) = (show_duration(db.reader_expiry), "the other writers continue");
     vec![
         cost("loss of a writer's process", &unsynced(db), others, "restart it"),
         cost(
@@ -79,7 +80,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "promote its follower, or start it empty or from a backup",
         ),
         cost(
-            "the queue is away",
+            "the queue is unreachable",
             "nothing; more writes will conflict",
             "all go on writing, unconfirmed",
             "they merge when it is back",
@@ -91,7 +92,7 @@ fn failures(db: &Database) -> Vec<FailureCost> {
             "they publish again, or one takes another's rows",
         ),
         cost(
-            "a writer is away for long",
+            "a writer is offline for a long time",
             "nothing",
             &format!("after {expiry} the others remove it"),
             "its old writes apply where their rows are unchanged, and are held otherwise",

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
-use super::super::arguments::NodeArgs;
+use super::super::target::TargetArgs;
 use super::kinds::Decimal;
 use crate::config::units;
 
@@ -13,7 +13,7 @@ use crate::config::units;
 #[command(group = ArgGroup::new("source").required(true).args(["csv", "sqlite"]))]
 pub struct ImportArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
+    pub node: TargetArgs,
     /// The rows of this CSV file, `-` for standard input; gzip is recognised.
     #[arg(long, value_name = "FILE", requires = "table")]
     pub csv: Option<PathBuf>,
@@ -31,7 +31,7 @@ pub struct ImportArgs {
     /// How much goes into one request, and so into one transaction. It is halved when a node or a proxy refuses it.
     #[arg(long, value_name = "SIZE", default_value = "2MiB", value_parser = batch)]
     pub batch: usize,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -49,7 +49,7 @@ pub struct CsvArgs {
     /// The first line holds values, not names.
     #[arg(long, conflicts_with = "sqlite")]
     pub no_header: bool,
-    /// This spelling is NULL, too; an empty field without quotes always is. May be given several times.
+    /// Reads this text as NULL, like an unquoted empty field. May be given several times.
     #[arg(long, value_name = "TEXT", conflicts_with = "sqlite")]
     pub null: Vec<String>,
     /// The decimal separator: `,` reads 1.234,50 and `.` reads 1,234.50. Without it, such numbers stay text.

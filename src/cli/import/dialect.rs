@@ -23,8 +23,8 @@ const OTHERS: [(&[u8], &str, &str); 5] = [
     (b"\xfe\xff", "UTF-16", CONVERT),
 ];
 const SAVE: &str = "save it as CSV in the program that made it";
-const CONVERT: &str = "bring it to UTF-8 first, such as with iconv -f UTF-16 -t UTF-8";
-const CONVERT_UNMARKED: &str = "bring it to UTF-8 first, such as with iconv -f UTF-16LE -t UTF-8";
+const CONVERT: &str = "convert it to UTF-8 first, such as with iconv -f UTF-16 -t UTF-8";
+const CONVERT_UNMARKED: &str = "convert it to UTF-8 first, such as with iconv -f UTF-16LE -t UTF-8";
 
 pub fn check_text(sample: &[u8]) -> Result<(), Failure> {
     // UTF-16 without a byte order mark has a zero beside each ASCII letter.
@@ -43,7 +43,7 @@ pub fn check_encoding(sample: &[u8], above: usize) -> Result<(), Failure> {
         // The sample may end within a character.
         Err(wrong) if wrong.error_len().is_some() => {
             let before = sample[..wrong.valid_up_to()].iter().filter(|byte| **byte == b'\n');
-            let message = format!("line {} is no UTF-8", above + before.count() + 1);
+            let message = format!("line {} is not UTF-8", above + before.count() + 1);
             let hint = encodings::hint(sample);
             Err(Failure::new(Exit::No, codes::IMPORT_MALFORMED, &message, &hint))
         }
@@ -190,11 +190,12 @@ fn agreed(text: &[u8], delimiter: u8, least: usize) -> usize {
 
 fn titled(lines: usize, fields: usize) -> Failure {
     let message = format!(
-        "the lines from {} on have {fields} fields, and what stands above them has one: is that a title?",
+        "the lines from {} on have {fields} fields, and the lines above them have one: is that a title?",
         lines + 1
     );
     let hint = format!(
-        "--skip {lines} passes over it; if each line is one value, say so with a --delimiter that is in none of them"
+        "--skip {lines} skips the title; if each line is a single value, set --delimiter to a character \
+         that the file does not contain"
     );
     Failure::new(Exit::Usage, codes::IMPORT_TITLE, &message, &hint)
 }

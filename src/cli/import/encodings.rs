@@ -56,7 +56,7 @@ const WORDS: usize = 2000;
 
 pub fn hint(text: &[u8]) -> String {
     if is_mostly_utf8(text) {
-        return "the rest of it is UTF-8: mend that line, or drop such bytes with iconv -c -f UTF-8 -t UTF-8".into();
+        return "the rest of it is UTF-8: correct that line, or drop such bytes with iconv -c -f UTF-8 -t UTF-8".into();
     }
     let words: BTreeSet<&[u8]> = text
         .split(|byte| !byte.is_ascii_alphabetic() && byte.is_ascii())
@@ -82,7 +82,8 @@ pub fn hint(text: &[u8]) -> String {
     let Some(first) =
         fitting.first().map(|(name, _)| *name).or(asian.first().map(|(name, _)| *name))
     else {
-        return "bring it to UTF-8 first: iconv -f ENCODING -t UTF-8; the program that wrote it knows which one it is"
+        return "convert it to UTF-8 first: iconv -f ENCODING -t UTF-8; the program that wrote it knows \
+            which one it is"
             .into();
     };
     let differing = |at: &usize| fitting.iter().any(|(_, words)| words[*at] != fitting[0].1[*at]);
@@ -92,7 +93,7 @@ pub fn hint(text: &[u8]) -> String {
     let named: Vec<String> =
         fitting.iter().map(named).chain(asian.iter().map(of_language)).collect();
     format!(
-        "bring it to UTF-8 first, such as with iconv -f {first} -t UTF-8; of the encodings that fit, {}",
+        "convert it to UTF-8 first, such as with iconv -f {first} -t UTF-8; of the encodings that fit, {}",
         named.join(", ")
     )
 }

@@ -103,7 +103,7 @@ impl SqliteFile {
         versions: [i64; 2],
     ) -> Result<SqliteFile, Failure> {
         if !path.is_file() {
-            let there = if path.exists() { "it is no file" } else { "there is no such file" };
+            let there = if path.exists() { "it is not a file" } else { "there is no such file" };
             return Err(unreadable(path, there));
         }
         let small = path.metadata().is_ok_and(|about| about.len() <= COUNTED);
@@ -544,9 +544,9 @@ fn not_text(table: &SourceTable, column: usize, at: u64) -> Failure {
     Failure::new(
         Exit::No,
         codes::IMPORT_MALFORMED,
-        &format!("row {at} of {table} has a text in {column} that is no UTF-8"),
+        &format!("row {at} of {table} has a text in {column} that is not UTF-8"),
         &format!(
-            "mend it in the file, such as with UPDATE {table} SET {column} = CAST({column} AS BLOB)"
+            "correct it in the file, such as with UPDATE {table} SET {column} = CAST({column} AS BLOB)"
         ),
     )
 }

@@ -67,7 +67,7 @@ impl Guess {
             (false, false) => return self.outlier(column),
         };
         Some(format!(
-            "{column}: its numbers are written for people and stay text; {option} reads them as numbers"
+            "{column}: its numbers contain separators and stay text; {option} reads them as numbers"
         ))
     }
 
@@ -85,8 +85,8 @@ impl Guess {
         let (first, line) = self.first.as_ref()?;
         (!self.codes && self.numbers > self.others).then(|| {
             format!(
-                "{column}: its numbers stay text, since {first:?} on line {line} is none; --null takes a spelling for \
-                 no value, and --types {column}=REAL keeps it among numbers"
+                "{column}: its numbers stay text, since {first:?} on line {line} is not a number; --null \
+                 reads such a value as NULL, and --types {column}=REAL keeps it among numbers"
             )
         })
     }
@@ -227,7 +227,7 @@ mod tests {
             (&["1,234.50", "7.5"], Some("; --decimal . reads")),
             (&["−80.6", "12.5"], Some("; --decimal . reads")),
             (&["1,234"], Some("; --decimal , or --decimal . reads")),
-            (&["7", "n/a", "7.5"], Some("since \"n/a\" on line 3 is none")),
+            (&["7", "n/a", "7.5"], Some("since \"n/a\" on line 3 is not a number")),
             (&["7", "n/a", "unknown"], None),
             (&["7", "n/a", "8", "007"], None),
             (&["7", "7.5"], None),

@@ -440,9 +440,9 @@ pub fn changed() -> Failure {
     Failure::new(
         Exit::No,
         codes::IMPORT_SOURCE_CHANGED,
-        "what went in before an import was interrupted is not what the source begins with",
-        "go on with the same file and the same arguments; or begin anew: drop the tables that it made, then the rows of \
-         unfinished_imports that stand for it",
+        "the source does not begin with the rows that the interrupted import wrote",
+        "resume with the same file and arguments; or start over: drop the tables that the import \
+         created, then delete its rows from unfinished_imports",
     )
 }
 
@@ -451,8 +451,8 @@ pub fn stopped() -> Failure {
     Failure::new(
         Exit::No,
         codes::IMPORT_STOPPED,
-        "stopped before all rows were in",
-        "the same command goes on where this one stopped",
+        "stopped before all rows were imported",
+        "run the same command again to resume",
     )
 }
 

@@ -151,7 +151,7 @@ async fn file_job(
     }
     if !file.broken.is_empty() {
         note(format_args!(
-            "note: left out, too, since they use tables that are: {}",
+            "note: also left out, because they use excluded tables: {}",
             file.broken.join(", ")
         ));
     }
@@ -234,7 +234,8 @@ async fn transfer(
     show.clear();
     // Report the node's error first: it causes the reader's.
     committed?;
-    let panicked = |_| Failure::new(Exit::No, codes::INTERNAL, "reading the source met a bug", "");
+    let panicked =
+        |_| Failure::new(Exit::No, codes::INTERNAL, "internal error while reading the source", "");
     let (end, notes) = reader.join().map_err(panicked)??;
     show.done(end, &notes)?;
     target.leave().await;

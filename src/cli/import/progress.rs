@@ -30,7 +30,10 @@ pub struct ImportProgress {
 impl ImportProgress {
     pub fn new(json: bool, part: FractionRead, resume: ImportCheckpoint) -> ImportProgress {
         if resume.rows > 0 && !json {
-            note(format_args!("{} rows are in already; going on behind them", number(resume.rows)));
+            note(format_args!(
+                "{} rows are already imported; resuming after them",
+                number(resume.rows)
+            ));
         }
         ImportProgress { json, progress: Progress::new(json), part, resume, rows: 0, table: None }
     }
@@ -78,7 +81,7 @@ impl ImportProgress {
         }
         notes.iter().for_each(|text| note(format_args!("note: {text}")));
         let (rows, rate) = (number(end.rows), number(rate));
-        Ok(print_line(format_args!("{rows} rows are in, {seconds:.1} s, {rate} rows/s"))?)
+        Ok(print_line(format_args!("{rows} rows imported, {seconds:.1} s, {rate} rows/s"))?)
     }
 }
 

@@ -152,11 +152,12 @@ impl<R: BufRead> CsvParser<R> {
         let (found, expected) = (self.record.len(), self.fields);
         if *self.fields.get_or_insert(found) != found {
             let what = format!("has {found} fields, the first has {}", expected.unwrap_or(0));
-            let hint = "is a delimiter inside a field not quoted? --skip passes over a title above the names";
+            let hint =
+                "is a delimiter inside a field not quoted? --skip skips a title above the names";
             return Err(self.wrong(what, hint));
         }
         if std::str::from_utf8(&self.record.text).is_err() {
-            return Err(self.wrong("is no UTF-8".into(), self.record.encoding_hint()));
+            return Err(self.wrong("is not UTF-8".into(), self.record.encoding_hint()));
         }
         Ok(Some(&self.record))
     }
@@ -243,15 +244,15 @@ impl<R: BufRead> CsvParser<R> {
     }
 
     fn alone(&self) -> Malformed {
-        let what = "has a CR without a LF behind it".into();
+        let what = "has a CR that is not followed by LF".into();
         self.wrong(
             what,
-            "if each line ends so, bring it to LF first: tr '\\r' '\\n' < FILE; a field that holds a CR is quoted",
+            "if all lines end with CR, convert them first: tr '\\r' '\\n' < FILE; a field that holds a CR is quoted",
         )
     }
 
     fn strange(&self) -> Malformed {
-        let what = "has text behind a quoted field".into();
+        let what = "has text after a quoted field".into();
         self.wrong(what, "a quote inside a quoted field is written twice")
     }
 }
@@ -379,13 +380,13 @@ mod tests {
             (&b"a,b\n1\n"[..], 2, "1 fields, the first has 2"),
             (b"a,b\n1,2\n1,2,3\n", 3, "3 fields"),
             (b"a,b\n\"x\ny\",1\n\"z,2\n", 4, "does not end"),
-            (b"a,b\n\"x\"y,1\n", 2, "behind a quoted field"),
-            (b"a,b\n\"x\"\ry,1\n", 2, "behind a quoted field"),
-            (b"a,b\n\"1\n\n\",2\nx,\xff\n", 5, "no UTF-8"),
-            (b"a,b\r1,2\r3,4\r", 1, "CR without a LF"),
-            (b"a,b\n1,2\r3,4\n", 2, "CR without a LF"),
-            (b"a,b\r\n1,2\r", 2, "CR without a LF"),
-            (b"a,b\n1,\r\r\n", 2, "CR without a LF"),
+            (b"a,b\n\"x\"y,1\n", 2, "after a quoted field"),
+            (b"a,b\n\"x\"\ry,1\n", 2, "after a quoted field"),
+            (b"a,b\n\"1\n\n\",2\nx,\xff\n", 5, "not UTF-8"),
+            (b"a,b\r1,2\r3,4\r", 1, "CR that is not followed by LF"),
+            (b"a,b\n1,2\r3,4\n", 2, "CR that is not followed by LF"),
+            (b"a,b\r\n1,2\r", 2, "CR that is not followed by LF"),
+            (b"a,b\n1,\r\r\n", 2, "CR that is not followed by LF"),
         ] {
             let wrong = all(text).unwrap_err();
             assert_eq!(wrong.line, line, "{text:?}: {wrong:?}");

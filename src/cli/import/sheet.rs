@@ -266,7 +266,8 @@ impl ColumnConverter {
             "line {line}: the column {column} is {kind} and would change the digits of {shown:?}"
         );
         let hint = format!(
-            "drop the table and import with --types {column}=TEXT, or say --types {column}={kind} to have it so"
+            "drop the table and import with --types {column}=TEXT, or pass --types {column}={kind} to \
+             accept the change"
         );
         Failure::new(Exit::No, codes::IMPORT_VALUE_ALTERED, &message, &hint)
     }
@@ -277,7 +278,7 @@ impl ColumnConverter {
             "line {line}: the column {column} is the primary key and has no value; a number would be made up for it"
         );
         let hint =
-            "write the keys into the file, or leave the column out: then all of them are made";
+            "add the keys to the file, or leave the column out so that all keys are generated";
         Failure::new(Exit::No, codes::IMPORT_VALUE_ALTERED, &message, hint)
     }
 
@@ -288,7 +289,7 @@ impl ColumnConverter {
         }
         (*texts > 0).then(|| {
             format!(
-                "{column}: {texts} values are no numbers and stay text, the first on line {first}"
+                "{column}: {texts} values are not numbers and stay text, the first on line {first}"
             )
         })
     }
@@ -380,8 +381,7 @@ fn first_names(
         ([], true) => (1..=record.len()).map(|n| format!("c{n}")).collect(),
         (given, _) => given.to_vec(),
     };
-    let hint =
-        "--columns A,B,… gives names in the file's order; --skip 1 passes over a title above them";
+    let hint = "--columns A,B,… gives names in the file's order; --skip 1 skips a title above them";
     if names.len() != record.len() {
         let message = format!("{} columns are named, the file has {}", names.len(), record.len());
         return Err(Failure::new(Exit::Usage, codes::IMPORT_COLUMNS, &message, hint));

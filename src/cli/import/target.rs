@@ -225,7 +225,7 @@ impl ImportTarget {
             }
         };
         note(format_args!(
-            "note: all rows are in, but the row of {:?} is still in unfinished_imports; delete it: {why}",
+            "note: all rows are imported, but the row of {:?} is still in unfinished_imports; delete it: {why}",
             self.what
         ));
     }
@@ -349,7 +349,7 @@ fn describe_refusal(packed: &Packed, failed: &StepError, row: Option<u64>) -> Fa
     };
     let Failure { exit, text } = refused(&failed.error, &what);
     let kept = format!(
-        "{text}\n  {} rows are in; mend what follows them, and the same command goes on there",
+        "{text}\n  {} rows are imported; correct the rows after them, and run the same command again to resume",
         packed.from.rows
     );
     Failure { exit, text: kept }
@@ -371,8 +371,8 @@ fn too_large(packed: &Packed) -> Failure {
         packed.from.rows,
         packed.transaction.size()
     );
-    let hint = "a row goes as a whole: raise limits.request at the node, and the limit of a proxy in front \
-                (client_max_body_size in nginx); the same command goes on there";
+    let hint = "a row is sent in one request: raise limits.request on the node, and the limit of any \
+        proxy (client_max_body_size in nginx); then run the same command again to resume";
     Failure::new(Exit::Usage, codes::BODY_TOO_LARGE, &message, hint)
 }
 

@@ -27,7 +27,7 @@ pub struct InitArgs {
     /// A node's zone: nodes that can fail together share one. May be given several times.
     #[arg(long = "zone", value_name = "NAME=ZONE", value_parser = named)]
     pub zones: Vec<(String, String)>,
-    /// A node's port for operators. Default: the next port below its URL's that no node uses.
+    /// A node's admin port. Default: the next port below its URL's that no node uses.
     #[arg(long = "admin-port", value_name = "NAME=PORT", value_parser = named)]
     #[arg(conflicts_with = "kubernetes")]
     pub admin_ports: Vec<(String, String)>,
@@ -41,7 +41,7 @@ pub struct InitArgs {
     /// of the StatefulSet `syncline`.
     #[arg(long, value_name = "NAMESPACE")]
     pub kubernetes: Option<String>,
-    /// One JSON object a line.
+    /// Prints one JSON object per line.
     #[arg(long)]
     pub json: bool,
 }

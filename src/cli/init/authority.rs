@@ -63,9 +63,9 @@ impl Authority {
         validity: Validity,
     ) -> Result<String> {
         if validity.expires > self.expires {
-            let message = "the authority expires before the certificates would";
+            let message = "the CA certificate expires before the certificates would";
             return Err(Error::invalid(codes::INIT_CERTIFICATE, message)
-                .hint("give fewer --days, and replace the authority: docs/init.md"));
+                .hint("give fewer --days, and replace the certificate authority: docs/init.md"));
         }
         let mut params = CertificateParams::new(hosts).map_err(failed)?;
         params.distinguished_name = common_name(node.as_str());

@@ -202,7 +202,9 @@ fn parse_zone(zone: &str) -> Result<String> {
 
 fn parse_port(port: &str) -> Result<u16> {
     let parsed = port.parse().ok().filter(|port| *port > 0);
-    parsed.ok_or_else(|| invalid(format!("{port:?} is no port")).hint("give one from 1 to 65535"))
+    parsed.ok_or_else(|| {
+        invalid(format!("{port:?} is not a port number")).hint("give one from 1 to 65535")
+    })
 }
 
 /// The ports that nodes listen on, each with its node's client address.

@@ -10,11 +10,11 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::arguments::NodeArgs;
 use super::configure::host_name;
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, printable};
 use super::runtime::block_on;
+use super::target::{self, DATABASE_HELP};
 use crate::client::{self, Client};
 use crate::codes;
 use crate::engine::{Fence, duration};
@@ -29,15 +29,18 @@ pub struct LockArgs {
     /// A node's address for clients: http(s)://HOST:PORT/DATABASE, or several with commas between them.
     /// SYNCLINE_TOKEN holds a token for them.
     url: String,
-    /// The lock.
+    /// The name of the lock.
     name: String,
+    #[arg(long, value_name = "DB", help = DATABASE_HELP)]
+    database: Option<String>,
     /// How long the lock outlives this process. It is renewed after a third of that.
     #[arg(long, default_value = "30s", value_parser = duration)]
     ttl: Duration,
-    /// How long to wait in line before exiting with 1.
+    /// How long to wait for the lock before exiting with 1.
     #[arg(long, default_value = "0s", value_parser = duration)]
     wait: Duration,
-    /// Gets the token in SYNCLINE_LOCK, and gives the exit code. If the lock is lost, it is ended, and the code is 4.
+    /// The command to run. It gets the fencing token in SYNCLINE_LOCK, and its exit code is passed on. If the lock is
+    /// lost, the command is terminated and the exit code is 4.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -45,8 +48,9 @@ pub struct LockArgs {
 pub fn run(arguments: &LockArgs) -> Outcome {
     let code = block_on(async {
         let within = arguments.wait.min(LONGEST_WAIT) + RESPONSE_TIMEOUT;
-        let connect = |url: &str| NodeArgs { url: url.trim().into() }.client(within);
-        let clients = arguments.url.split(',').map(connect).collect::<Result<_, _>>()?;
+        let endpoints = target::endpoints(&arguments.url, arguments.database.as_deref())?;
+        let connect = |endpoint| target::client(endpoint, within);
+        let clients = endpoints.into_iter().map(connect).collect::<Result<_, _>>()?;
         // Containers share host names and process ids.
         let owner = format!(
             "{}:{}:{:08x}",
@@ -119,7 +123,7 @@ impl LockHolder<'_> {
                         Exit::No,
                         codes::LOCK_HELD,
                         &printable(&held.to_string()),
-                        "the command was not run; --wait waits in line",
+                        "the command was not run; --wait waits until the lock is free",
                     ));
                 }
                 Err(held) if held.code() == codes::LOCK_HELD => {

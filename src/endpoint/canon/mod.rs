@@ -43,7 +43,7 @@ pub fn level(key: &[u8]) -> u32 {
 
 fn damaged() -> Error {
     Error::corrupt(codes::ENDPOINT_BYTES, "a row or key in canonical form does not parse")
-        .hint("both ends of the line must run the same version of syncline")
+        .hint("the gateway and its client must run the same version of syncline")
 }
 
 pub(super) fn put_varint(out: &mut Vec<u8>, mut n: u64) {

@@ -47,7 +47,7 @@ impl RemoteSession {
     /// Begins one, and says which engine is behind it.
     pub fn open(url: &str, access: Access, login: &Login) -> Result<(RemoteSession, Engine)> {
         let target = Target::read(url).map_err(|why| {
-            Error::invalid(codes::URL_INVALID, format!("this is no address of a gateway: {why}"))
+            Error::invalid(codes::URL_INVALID, format!("this is not the address of a gateway: {why}"))
                 .hint("write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own")
         })?;
         let path = path(&target)?;
@@ -87,7 +87,7 @@ impl RemoteSession {
                 codes::GATEWAY_VERSION,
                 "the gateway speaks another protocol",
             )
-            .hint("both ends of the line must run the same version of syncline"));
+            .hint("the gateway and its client must run the same version of syncline"));
         }
         self.name = welcome.session;
         Ok(welcome.engine)
@@ -157,7 +157,7 @@ impl RemoteSession {
                 }
             }
         }
-        Err(lost(Lost::Broken("the answer has no end".into())))
+        Err(lost(Lost::Broken("the response is incomplete".into())))
     }
 
     /// A gateway or a proxy may close an idle connection just as a request leaves. A call that only reads is then sent
@@ -179,7 +179,7 @@ impl RemoteSession {
     fn rest(&self, body: &mut Incoming) -> Result<()> {
         match piece(body, READ_TIMEOUT) {
             Ok(None) => Ok(()),
-            Ok(Some(_)) => Err(wire::garbled("something stands behind the end")),
+            Ok(Some(_)) => Err(wire::garbled("unexpected data follows the end")),
             Err(lost) => Err(lost_error(&self.address, lost)),
         }
     }
@@ -221,7 +221,8 @@ fn path(target: &Target) -> Result<String> {
             Ok(format!("/v1/databases/{database}/gateway"))
         }
         _ => {
-            let what = format!("{} is no path of a gateway or of a node's database", target.path);
+            let what =
+                format!("{} is not the path of a gateway or of a node's database", target.path);
             Err(Error::invalid(codes::URL_INVALID, what).hint(
                 "write http(s)://HOST:PORT for a gateway, http(s)://HOST:PORT/DB for a node's database",
             ))
@@ -232,13 +233,13 @@ fn path(target: &Target) -> Result<String> {
 fn authorization(target: &Target, login: &Login) -> Result<Option<HeaderValue>> {
     let Some(token) = &login.token else { return Ok(None) };
     if !target.is_secure && !target.is_loopback() {
-        let what = "the token would go over the network for everyone to read";
+        let what = "the token would be sent over the network unencrypted";
         return Err(Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, what).hint(
             "write https://, or reach the gateway through a tunnel that ends on this machine",
         ));
     }
     let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| {
-        Error::invalid(codes::ENDPOINT_LOGIN, "the token has characters that no token has")
+        Error::invalid(codes::ENDPOINT_LOGIN, "the token contains invalid characters")
             .hint("SYNCLINE_TOKEN is the token alone, without quotes or lines")
     })?;
     value.set_sensitive(true);
@@ -308,7 +309,7 @@ fn refused_by_proxy(address: &str, status: StatusCode) -> Error {
 
 fn no_gateway(address: &str, why: &str) -> Error {
     Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("there is no gateway at {address}: {why}")).hint(
-        "start one beside the database: syncline gateway ENDPOINT --listen ADDR; a node is its own",
+        "start one beside the database: syncline gateway ENDPOINT --listen ADDR; a node needs no gateway",
     )
 }
 
@@ -321,15 +322,15 @@ fn lost_error(address: &str, lost: Lost) -> Error {
         .hint("does `syncline gateway` or a node run there, and is this its address?"),
         Lost::Untrusted(why) => Error::invalid(
             codes::ENDPOINT_TLS_REFUSED,
-            format!("{address} could not prove who it is: {why}"),
+            format!("the certificate of {address} could not be verified: {why}"),
         )
-        .hint("is it https there? ?ca=FILE behind the URL names the certificates to trust"),
+        .hint("check that the gateway uses https; for a private CA, append ?ca=FILE to the URL"),
         Lost::Broken(why) if why == NOT_HTTP => {
             lost_error(address, Lost::Unreachable(why)).hint(TRY_HTTPS)
         }
         Lost::Broken(why) => Error::unavailable(
             codes::GATEWAY_LOST,
-            format!("the line to {address} broke: {why}"),
+            format!("the connection to {address} broke: {why}"),
         )
         .hint("run the same command again: it compares first, and does what is still to be done"),
     }

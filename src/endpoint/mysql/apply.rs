@@ -234,7 +234,7 @@ fn verify(session: &mut MysqlSession, plan: &Plan, changes: &PendingWrites<'_>) 
 fn changed(plan: &Plan, row: &Row, found: Option<&StoredRow>) -> Result<Error> {
     let wanted = plan.values(row)?;
     let Some(found) = found else {
-        let what = "a row is not to be found by its key once it is written";
+        let what = "a row cannot be found by its key after it was written";
         return Ok(refused(format!("{}: {what}", plan.table)));
     };
     let there = plan.values(&found.row)?;

@@ -10,7 +10,7 @@ use mysql_async::{DriverError, Error as Driver, IoError, ServerError};
 use crate::codes;
 use crate::error::{Error, Kind};
 
-const LATER: &str = "run the same command again: what was done stays, and the rest follows";
+const LATER: &str = "run the same command again to resume; completed work is kept";
 
 pub(super) fn failed(error: Driver) -> Error {
     match error {
@@ -82,14 +82,14 @@ fn of_server(server: ServerError) -> Error {
         (1045 | 1698 | 3118 | 4151, _) => Error::new(Kind::Forbidden, codes::ENDPOINT_LOGIN, said)
             .hint("check user and password in the URL; signs such as @ and / are written %40 and %2F"),
         (1049, _) => Error::invalid(codes::ENDPOINT_NOT_FOUND, said)
-            .hint("name an existing database behind the host: mysql://USER@HOST/DATABASE"),
+            .hint("name an existing database after the host: mysql://USER@HOST/DATABASE"),
         (1044 | 1142 | 1143 | 1227 | 1370, _) => {
             Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, said).hint(grant(&server))
         }
         (1040 | 1203 | 1226, _) => Error::unavailable(codes::ENDPOINT_UNREACHABLE, said).hint(LATER),
         (1205 | 1213 | 1020 | 1412 | 1317 | 1615 | 1969 | 3024, _) | (_, "40") => {
             Error::retry(codes::ENDPOINT_BUSY, said)
-                .hint("another transaction was in the way: the same may succeed now")
+                .hint("the write conflicted with another transaction; try again")
         }
         (1021 | 1114, _) => Error::unavailable(codes::DISK_FULL, said)
             .hint("free space on the server's disk, and run the same command again"),
@@ -102,9 +102,9 @@ fn of_server(server: ServerError) -> Error {
         (1216 | 1452, _) => Error::new(Kind::Behind, codes::PARENT_MISSING, said)
             .hint("the row that it refers to must be there first"),
         (1217 | 1451, _) => Error::new(Kind::Behind, codes::CASCADE_REFUSED, said)
-            .hint("rows that refer to it must go first"),
+            .hint("delete or change the rows that refer to it first"),
         (DUPLICATE, _) => Error::new(Kind::Behind, codes::VALUE_TAKEN, said)
-            .hint("another row has this value, and must change or go first"),
+            .hint("another row has this value; change or delete that row first"),
         (number, class) if is_of_row(number, class) => Error::invalid(codes::ROW_REFUSED, said)
             .hint("the server does not take this row as it is"),
         _ => Error::invalid(codes::STATEMENT_REFUSED, said)

@@ -109,5 +109,5 @@ fn refused(plan: &Plan, referrer: &Referrer, what: &str) -> Error {
     let what =
         format!("a {what} in {table} would cascade to rows of {child} that still refer to it");
     Error::new(Kind::Behind, codes::CASCADE_REFUSED, what)
-        .hint("rows that refer to it must go first")
+        .hint("delete or change the rows that refer to it first")
 }

@@ -194,8 +194,8 @@ impl Endpoint for MysqlEndpoint {
         for (name, engine) in catalogue::without_transactions(&mut self.session)? {
             if tables.iter().any(|table| table.name == name) {
                 warnings.push(format!(
-                    "{name}: {engine} knows no transactions: no snapshot holds it, and a batch that fails may \
-                     leave a part behind"
+                    "{name}: {engine} does not support transactions: reads have no consistent snapshot, \
+                     and a failed batch may be partly applied"
                 ));
             }
         }

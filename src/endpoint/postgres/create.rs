@@ -132,9 +132,15 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
 /// Adds a hint to an error of these statements.
 pub(super) fn explained(error: Error) -> Error {
     match error.code() {
-        codes::ENDPOINT_STATEMENT => Error::invalid(codes::ENDPOINT_STATEMENT, error.message().to_owned())
-            .hint("nothing was made; does a table refer to one that is neither here nor selected? Make that one, too, or make them by hand")
-            .source(error),
+        codes::ENDPOINT_STATEMENT => Error::invalid(
+            codes::ENDPOINT_STATEMENT,
+            error.message().to_owned(),
+        )
+        .hint(
+            "nothing was created; if a table refers to one that is missing and not selected, \
+                select that one too, or create the tables yourself",
+        )
+        .source(error),
         _ => error,
     }
 }

@@ -28,7 +28,7 @@ pub(super) fn written(
         (_, Value::Null) => Ok(None),
         (Base::Bytea, value) => match bytes_of(value, planned.agreed) {
             Some(bytes) => Ok(Some(value_text(&Value::Blob(bytes)))),
-            None => cannot("holds bytes, and the value is none"),
+            None => cannot("holds bytes, and the value is not bytes"),
         },
         (_, Value::Blob(blob)) => match std::str::from_utf8(blob) {
             Ok(text) if planned.agreed == Type::Bytes => Ok(Some(text.to_owned())),
@@ -40,17 +40,17 @@ pub(super) fn written(
         (Base::Time | Base::Timestamp | Base::Timestamptz, Value::Text(text))
             if text.contains(":60") || text.contains(" 24:") =>
         {
-            cannot("would keep a later moment")
+            cannot("would store a later timestamp")
         }
         (Base::Numeric, value)
             if storage.scale.is_some_and(|scale| digits(value) > scale as usize) =>
         {
-            cannot("keeps fewer digits behind the point than the value has")
+            cannot("keeps fewer digits after the decimal point than the value has")
         }
         (Base::Date | Base::Time | Base::Timestamp | Base::Timestamptz, value)
             if !matches!(value, Value::Text(_)) =>
         {
-            cannot("holds moments, and the value is a number")
+            cannot("holds timestamps, and the value is a number")
         }
         (_, value) if !gives_back(column, value) => {
             cannot(&format!("would not give back {}", short(value)))

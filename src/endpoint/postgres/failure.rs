@@ -39,7 +39,7 @@ pub(super) fn altered(what: String) -> Error {
 /// A delete or update would cascade to rows outside the batch.
 pub(super) fn would_cascade(what: impl Into<String>) -> Error {
     Error::new(Kind::Behind, codes::CASCADE_REFUSED, what)
-        .hint("the rows that refer to it must go, or change, first")
+        .hint("delete or change the rows that refer to it first")
 }
 
 pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
@@ -57,24 +57,26 @@ pub(super) fn failed(cause: tokio_postgres::Error) -> Error {
         FailureCause::DiskFull => Error::unavailable(codes::DISK_FULL, text)
             .hint("free space on the server's disk, and run the same command again"),
         FailureCause::Locked => Error::retry(codes::ENDPOINT_BUSY, text)
-            .hint("another session holds what is needed: see pg_locks on the server"),
+            .hint("another session holds a conflicting lock: see pg_locks on the server"),
         FailureCause::Conflict => Error::retry(
             codes::ENDPOINT_CONFLICT,
-            format!("another transaction was in the way: {text}"),
+            format!("conflict with another transaction: {text}"),
         ),
-        FailureCause::Unable if is_cancelled(&cause) => {
-            Error::retry(codes::ENDPOINT_TIMEOUT, format!("the server gave up a statement: {text}"))
-        }
-        FailureCause::Unable => {
-            Error::unavailable(codes::ENDPOINT_UNABLE, format!("the server cannot now: {text}"))
-                .hint("see its log, and run the same command again")
-        }
+        FailureCause::Unable if is_cancelled(&cause) => Error::retry(
+            codes::ENDPOINT_TIMEOUT,
+            format!("the server cancelled a statement: {text}"),
+        ),
+        FailureCause::Unable => Error::unavailable(
+            codes::ENDPOINT_UNABLE,
+            format!("the server cannot run the statement now: {text}"),
+        )
+        .hint("see its log, and run the same command again"),
         FailureCause::Value => of_row(&cause, text),
         FailureCause::Statement => Error::invalid(
             codes::ENDPOINT_STATEMENT,
-            format!("the server does not know what was asked: {text}"),
+            format!("the server rejected the statement: {text}"),
         )
-        .hint("is the table still as it was described, and the filter SQL of PostgreSQL's?"),
+        .hint("check that the table is unchanged, and that the filter is valid SQL for PostgreSQL"),
         FailureCause::Other if is_refusal(&cause) => refused(text),
         FailureCause::Other => {
             Error::unavailable(codes::ENDPOINT_FAILED, format!("the server failed: {text}"))
@@ -101,7 +103,7 @@ fn of_row(cause: &tokio_postgres::Error, text: String) -> Error {
 
 pub(super) fn value_taken(what: impl Into<String>) -> Error {
     Error::new(Kind::Behind, codes::VALUE_TAKEN, what)
-        .hint("another row has this value, and must change or go first")
+        .hint("another row has this value; change or delete that row first")
 }
 
 const TAKEN: [SqlState; 2] = [SqlState::UNIQUE_VIOLATION, SqlState::EXCLUSION_VIOLATION];

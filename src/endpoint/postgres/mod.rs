@@ -163,7 +163,7 @@ impl PostgresEndpoint {
             Access::Write => Ok(()),
             Access::Read => Err(failure::forbidden(
                 format!("{} was opened to be read", self.address),
-                "name it as the side that is made equal",
+                "only B, the second database of `sync`, is written",
             )),
         }
     }

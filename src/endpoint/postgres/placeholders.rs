@@ -78,7 +78,11 @@ fn choose_placeholders(
         // Prefer NULL, which never conflicts.
         match values.min_by_key(|(_, value)| value != "NULL") {
             Some(value) if !relation.partitioned => parked.push(value),
-            _ => return Err(refused("unique values change places, and cannot be put aside")),
+            _ => {
+                return Err(refused(
+                    "rows swap unique values, and no temporary value is available",
+                ));
+            }
         }
     }
     Ok(parked)

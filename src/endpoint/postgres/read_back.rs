@@ -79,7 +79,7 @@ impl BatchWriter<'_> {
 
 fn not_kept(plan: &Plan, row: &[u8], kept: Option<&Row>) -> Result<Error> {
     let Some(kept) = kept else {
-        return Ok(altered("the row is not there as it was written, once it is written".into()));
+        return Ok(altered("the stored row differs from the row that was written".into()));
     };
     let (wanted, kept) = (plan.values(row)?, plan.values(kept)?);
     let at = wanted.iter().zip(&kept).position(|(wanted, kept)| wanted != kept).unwrap_or(0);

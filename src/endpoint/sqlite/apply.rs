@@ -182,7 +182,7 @@ fn altered(plan: &Plan, kept: &[u8], wanted: &[u8]) -> Result<Error> {
     let what =
         format!("{}: SQLite would keep another value in {}", plan.table, columns.join(" and "));
     Ok(Error::invalid(codes::ROW_REFUSED, what)
-        .hint("NaN has no place in SQLite, nor has text like 007 in a column of numbers"))
+        .hint("SQLite cannot store NaN, or keep text such as 007 in a numeric column"))
 }
 
 /// A deleted row, including the columns outside the plan.

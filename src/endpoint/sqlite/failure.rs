@@ -30,12 +30,13 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
                 .hint("try again when the other program has finished its transaction")
         }
         Some(ErrorCode::OperationInterrupted) => {
-            Error::retry(codes::SESSION_EXPIRED, "this was ended from outside while it ran")
+            Error::retry(codes::SESSION_EXPIRED, "the statement was interrupted")
                 .hint("run the same command again")
         }
         Some(ErrorCode::AuthorizationForStatementDenied) => {
-            Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, text.clone())
-                .hint("a node shows its clients' tables, and lets a condition only read")
+            Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, text.clone()).hint(
+                "on a node, a condition may only read, and only the tables that clients can see",
+            )
         }
         Some(ErrorCode::DiskFull) => Error::unavailable(codes::DISK_FULL, text.clone())
             .hint("free space on the disk, and run the same command again"),
@@ -43,7 +44,7 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
             Error::storage(codes::ENDPOINT_STORAGE, text.clone()).hint("check the disk")
         }
         Some(ErrorCode::NotADatabase) => {
-            Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("this is no SQLite file: {text}"))
+            Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("this is not a SQLite file: {text}"))
                 .hint("name a SQLite file, or a URL: postgres://, mysql://, http://")
         }
         Some(ErrorCode::DatabaseCorrupt) => Error::corrupt(codes::ENDPOINT_CORRUPT, text.clone())
@@ -53,11 +54,11 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
                 .hint("the user that runs this may not write the file or its directory")
         }
         _ if is_taken(&error) => Error::new(Kind::Behind, codes::VALUE_TAKEN, text.clone())
-            .hint("another row has this value, and must change or go first"),
+            .hint("another row has this value; change or delete that row first"),
         _ if matches!(error, rusqlite::Error::SqlInputError { .. }) => {
-            let what = format!("SQLite does not know what was asked: {text}");
+            let what = format!("SQLite rejected the statement: {text}");
             Error::invalid(codes::ENDPOINT_STATEMENT, what)
-                .hint("is the table still as it was described?")
+                .hint("check that the table has not been altered")
         }
         _ => Error::invalid(codes::ROW_REFUSED, text.clone()),
     };

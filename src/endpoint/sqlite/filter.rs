@@ -43,7 +43,7 @@ fn refused(plan: &Plan, why: &str) -> Error {
     let (table, filter) = (&plan.table, plan.filter.as_deref().unwrap_or_default());
     Error::invalid(
         codes::ENDPOINT_STATEMENT,
-        format!("the condition {filter:?} on {table} is none: {why}"),
+        format!("the condition {filter:?} on {table} is invalid: {why}"),
     )
     .hint("a condition is one expression in SQLite's SQL that names the table's columns")
 }

@@ -177,8 +177,8 @@ impl Endpoint for SqliteEndpoint {
             && snapshot_copy::blocks_writers(&self.connection).map_err(failed)?;
         Ok(is_locked.then(|| {
             format!(
-                "no other program can write to {address} until this has ended, since there is no room for a copy in {}; \
-                 after PRAGMA journal_mode = WAL in that file, both go on",
+                "no other program can write to {address} until this has ended, since there is no room \
+                 for a copy in {}; after PRAGMA journal_mode = WAL in that file, they can",
                 std::env::temp_dir().display()
             )
         }))

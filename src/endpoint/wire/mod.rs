@@ -96,8 +96,8 @@ pub struct Frame {
 
 /// The error for corrupted frames.
 pub(super) fn garbled(what: &str) -> Error {
-    Error::corrupt(codes::GATEWAY_GARBLED, format!("what came over the line is damaged: {what}"))
-        .hint("try again; if it stays so, something between the two ends changes what it passes on")
+    Error::corrupt(codes::GATEWAY_GARBLED, format!("the data received is corrupt: {what}"))
+        .hint("try again; if the error persists, check for a proxy that alters the data")
 }
 
 fn checksum(kind: u8, place: u64, payload: &[u8]) -> u64 {
@@ -116,7 +116,7 @@ impl FrameWriter {
         if payload.len() > MOST {
             let what = format!("{} bytes at once are too many for a gateway", payload.len());
             return Err(Error::invalid(codes::ROW_REFUSED, what)
-                .hint("a row may be large, but not larger than a frame"));
+                .hint("each row must fit into one frame of the gateway's protocol"));
         }
         let folded = folded(kind, payload);
         let (tag, sent) = match &folded {
@@ -155,7 +155,8 @@ fn folded(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn unfolded(sent: &[u8]) -> Result<Vec<u8>> {
-    let (length, folded) = sent.split_first_chunk().ok_or_else(|| garbled("a frame is cut"))?;
+    let (length, folded) =
+        sent.split_first_chunk().ok_or_else(|| garbled("a frame is truncated"))?;
     let length = u32::from_be_bytes(*length) as usize;
     if length > MOST {
         return Err(garbled("a frame is too large"));
@@ -165,7 +166,7 @@ fn unfolded(sent: &[u8]) -> Result<Vec<u8>> {
     let read = decoder.read_to_end(&mut payload);
     match read {
         Ok(read) if read == length => Ok(payload),
-        _ => Err(garbled("a frame does not unfold")),
+        _ => Err(garbled("a frame cannot be decompressed")),
     }
 }
 

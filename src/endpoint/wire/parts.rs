@@ -44,7 +44,7 @@ impl KeyReader {
             return Ok(None);
         }
         if shared - 1 > self.last.len() {
-            return Err(garbled("a key shares more than there is"));
+            return Err(garbled("a key's shared prefix is longer than the previous key"));
         }
         let rest = sized(bytes)?;
         self.last.truncate(shared - 1);
@@ -63,7 +63,7 @@ fn too_much() -> Error {
 }
 
 fn cut(_: Error) -> Error {
-    garbled("a part of a frame is cut")
+    garbled("a part of a frame is truncated")
 }
 
 fn length(bytes: &mut &[u8]) -> Result<usize> {
@@ -236,7 +236,7 @@ mod tests {
 
     /// Two bytes for each key that is the long one before it again.
     #[test]
-    #[ignore = "its size is the point: ./test --all"]
+    #[ignore = "its size is the point: ./test --ci"]
     fn keys_that_unfold_to_too_much_are_refused() {
         let mut bytes = Vec::new();
         let long = vec![7; 1 << 20];

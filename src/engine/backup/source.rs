@@ -128,7 +128,7 @@ impl Database {
             state @ (State::Loading | State::Restored | State::Fenced | State::Failed) => {
                 let message = format!("the database's state is `{}`", state.as_str());
                 Err(Error::unavailable(codes::NOT_READY, message).hint(
-                    "`syncline status` says what it waits for; the backup goes on afterwards",
+                    "`syncline status` says what it waits for; the backup resumes afterwards",
                 ))
             }
             _ => self.shared().ensure_source_is_loaded(),

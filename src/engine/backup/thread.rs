@@ -85,7 +85,7 @@ impl Worker {
         match (&known_problem, &report.problem) {
             _ if stop.is_set() => {}
             (None, Some(problem)) => tracing::warn!(database = %name, problem, "the backup fails"),
-            (Some(_), None) => tracing::info!(database = %name, "the backup goes on"),
+            (Some(_), None) => tracing::info!(database = %name, "the backup has resumed"),
             _ => {}
         }
 

@@ -310,14 +310,15 @@ fn withdraw(database: &Database, leader: OwnDiskLeader) -> Result<()> {
 
 fn refusal(obstacle: ElectionBlocker) -> Error {
     match obstacle {
-        ElectionBlocker::NotMember => Error::diverged(codes::LOSS_POSSIBLE, "this node is no member of the last complete epoch")
+        ElectionBlocker::NotMember => Error::diverged(codes::LOSS_POSSIBLE, "this node is not a member of the last complete epoch")
             .hint("wait until it has caught up, or promote a member"),
-        ElectionBlocker::LeaderAlive => Error::retry(codes::LEADER_ALIVE, "this node misses the leader, but other members still confirm it")
+        ElectionBlocker::LeaderAlive => Error::retry(codes::LEADER_ALIVE, "this node cannot reach the leader, but other members still confirm it")
             .hint("check the network between this node and the leader"),
         ElectionBlocker::Missing(names) => {
             let message = format!("acknowledged writes may be only on members that are down or have lost their disks: {}", names.join(", "));
             Error::diverged(codes::LOSS_POSSIBLE, message)
-                .hint("start one of them; if their disks are gone, `syncline promote --accept-loss` goes on without those writes")
+                .hint("start one of them; if their disks are gone, `syncline promote --accept-loss` \
+                    continues without those writes")
         }
         ElectionBlocker::TooFewFollowers { answer, needed } => {
             Error::unavailable(codes::TOO_FEW_MEMBERS, format!("a new epoch needs {needed} of its followers, and {answer} are ready"))

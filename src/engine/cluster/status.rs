@@ -281,8 +281,11 @@ impl Cluster {
                 if matches!(copy.activity, Activity::Unrecorded(_)) {
                     status.note(
                         Some(name_in(key)),
-                        &format!("{name} has a copy that the register does not know; it is neither served nor deleted"),
-                        "after forming the cluster anew, start all its nodes; if one is gone, or the copy is from another cluster, `syncline database undrop` at that node takes it over",
+                        &format!("{name} has a copy that the cluster has no record of; it is neither \
+                            served nor deleted"),
+                        "after forming the cluster again, start all its nodes; if one is gone, or the \
+                         copy is from another cluster, `syncline database undrop` at that node takes it \
+                         over",
                     );
                 }
             }
@@ -302,7 +305,7 @@ impl Cluster {
             return match manager.waiting_for.borrow().as_str() {
                 "" => status.note(
                     None,
-                    "this node is no voter",
+                    "this node is not a voter",
                     "a new node joins by itself; a removed one needs `syncline cluster add`",
                 ),
                 why => status.note(
@@ -326,7 +329,8 @@ impl Cluster {
             };
             status.note(
                 None,
-                "the manager is away: a leader goes on while it has enough followers, but none can be replaced or restarted",
+                "the manager is unavailable: a leader keeps running while it has enough followers, but \
+                 none can be replaced or restarted",
                 hint,
             );
         }
@@ -363,7 +367,11 @@ impl Cluster {
                     "check that it can connect to {}, that its auth.node_token is right, and that this node was not removed",
                     me.contact.url
                 );
-                status.note(None, &format!("{name} answers, but does not call this node"), &hint);
+                status.note(
+                    None,
+                    &format!("{name} answers, but does not connect to this node"),
+                    &hint,
+                );
             }
         }
         if nodes.iter().filter(|node| node.is_voter).count() < 3 {
@@ -511,7 +519,7 @@ pub(super) fn problem_of(
         database_problems(situation, database, &DetailsByNode::new(), &ClusterStatus::default());
     let down = database.members.iter().find(|member| member.state == "down");
     let first = problems.into_iter().next().map(|(what, _)| what);
-    first.or_else(|| down.map(|member| format!("the copy at {} is away", member.node)))
+    first.or_else(|| down.map(|member| format!("the copy at {} is unavailable", member.node)))
 }
 
 /// What is wrong, and what to do about it.
@@ -551,17 +559,18 @@ fn database_problems(
         (None, None) if !database.members.iter().any(is_member) => note(
             "no writes: every member is down or has lost its disk",
             &safe(
-                "start one; if their disks are gone, `syncline promote --accept-loss` goes on with the furthest copy, without the writes that it lacks",
+                "start one; if their disks are gone, `syncline promote --accept-loss` continues with the \
+                 most up-to-date copy, without the writes that it lacks",
             ),
         ),
         (None, None) => note(
             "no writes: no leader is confirmed",
-            "a failover takes a few leases; if this lasts, start the members that are down",
+            "a failover takes a few times cluster.lease; if this lasts, start the members that are down",
         ),
         // Candidates of a placed database often overtake each other while it opens or moves.
         (Some(_), Some((_, error))) if database.placed && error.kind() == Some(Kind::Retry) => {}
         (Some(leader), Some((node, error))) if advises_loss(&error.hint) => note(
-            &format!("{node} misses members that others reach"),
+            &format!("{node} cannot reach members that others reach"),
             &format!(
                 "{leader} leads and no write is lost; check the token and the links of {node}"
             ),
@@ -573,7 +582,7 @@ fn database_problems(
     }
     if lacks_copies(situation) {
         note(
-            "it has fewer copies than promised",
+            "it has fewer copies than configured",
             "the cluster adds them if it has a node to spare; else add one, or ask for fewer with `syncline database move --copies`",
         );
     }
@@ -593,8 +602,9 @@ fn database_problems(
                 note(&format!("the copy at {node} does not open"), "the log of that node says why")
             }
             "disputed" => note(
-                &format!("{node} has another history"),
-                "`syncline resolve --keep peer` there follows the cluster, and holds what only that node has",
+                &format!("{node} has a conflicting history"),
+                "`syncline resolve --keep peer` there follows the cluster, and keeps the writes that \
+                 only that node has as held entries",
             ),
             "full" | "stalled" => note(
                 &format!("the disk of {node} is {state}"),
@@ -602,7 +612,7 @@ fn database_problems(
             ),
             "behind" | "joining" if database.leader.is_some() => note(
                 &format!("{node} has not caught up"),
-                "`syncline status` there shows how far it is",
+                "`syncline status` there shows its progress",
             ),
             _ => {}
         }

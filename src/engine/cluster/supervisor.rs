@@ -378,14 +378,14 @@ fn missing(situation: ElectionInput<'_>) -> Vec<(String, &'static str)> {
     let why = |node: &Neighbour| match situation.copy_at(node) {
         _ if !node.answers => Some("is down, cut off, or refuses this node"),
         _ if !situation.nodes[0].reached_by.contains(&node.contact.name) => {
-            Some("answers, but does not call this node")
+            Some("answers, but does not connect to this node")
         }
         Some(copy) if copy.activity == Activity::Stalled => Some("has a stalled disk"),
         Some(copy) if copy.activity == Activity::Full || copy.is_disk_low => {
             Some("has a full disk")
         }
         Some(copy) if copy.activity == Activity::Failed => Some("cannot open its copy"),
-        Some(copy) if copy.activity == Activity::Disputed => Some("has another history"),
+        Some(copy) if copy.activity == Activity::Disputed => Some("has a conflicting history"),
         _ => None,
     };
     let is_relevant =

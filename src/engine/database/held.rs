@@ -180,7 +180,7 @@ pub(in crate::engine) fn step_in_words(step: &SchemaStep) -> String {
 
 pub(in crate::engine) fn unknown(id: i64) -> Error {
     Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held under the id {id}"))
-        .hint("`syncline held list` shows what is")
+        .hint("`syncline held list` shows the ids")
 }
 
 pub(in crate::engine) fn value_in_words(value: ValueRef<'_>) -> String {

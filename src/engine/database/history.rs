@@ -251,14 +251,16 @@ fn behind(here: Position, wanted: Position) -> Error {
     Error::new(
         Kind::Behind,
         codes::BEHIND,
-        format!("this copy has not reached {wanted} yet; it stands at {here}"),
+        format!("this copy has not reached {wanted} yet; it is at {here}"),
     )
     .hint("wait longer (Syncline-Timeout), or read from the writer")
 }
 
 fn undone(receipt: Position) -> Error {
-    Error::diverged(codes::UNDONE, format!("the write {receipt} was undone"))
-        .hint("the database was put back from a backup, or a follower without it was promoted; `syncline held list` shows what is kept")
+    Error::diverged(codes::UNDONE, format!("the write {receipt} was undone")).hint(
+        "the database was restored from a backup, or a follower without it was promoted; `syncline \
+            held list` shows what is kept",
+    )
 }
 
 fn diverged(end: Position, fork: Option<Position>) -> Error {

@@ -259,7 +259,7 @@ impl Database {
         }
         let message = format!("this copy may be {} ms old", self.stale().as_millis());
         Err(Error::new(Kind::Behind, codes::STALE, message)
-            .hint("ask for more staleness, another node, or Syncline-Read: writer"))
+            .hint("allow more staleness with max-stale, read from another node, or send Syncline-Read: writer"))
     }
 
     /// Where writes go, if not here.

@@ -116,7 +116,7 @@ impl Verdict {
                 Finding::HELD,
                 Grade::Degraded,
                 format!(
-                    "acknowledged writes have lost against other writers', and are held: {count}"
+                    "acknowledged writes have lost conflicts with other writers, and are held: {count}"
                 ),
                 "`syncline held list` shows them; replay or discard each",
             );
@@ -148,7 +148,7 @@ pub(in crate::engine) fn judge_disk(shared: &Shared, state: &MemberState, verdic
             Finding::DISK_STALLED,
             grade,
             "this node's disk has stopped syncing",
-            "check that disk; the node goes on by itself afterwards",
+            "check that disk; the node resumes automatically afterwards",
         );
     }
     if membership.disk.is_low() {

@@ -42,7 +42,7 @@ impl Database {
             }
             (Role::Reader, VerifyMode::Adopt) => {
                 Err(Error::invalid(codes::NOT_WRITER, "only the writer can adopt rows")
-                    .hint("run `syncline verify --repair` here: this reader's copy is made anew"))
+                    .hint("run `syncline verify --repair` here to rebuild this reader's copy"))
             }
             (Role::Reader, VerifyMode::Repair) => self.with_follower(|follower| {
                 follower.rebuild("asked for").map_err(HealError::into_error)

@@ -240,7 +240,7 @@ impl Follower {
     fn conclude_recount(&mut self, is_equal: bool, version: Version) -> Result<(), HealError> {
         if !is_equal {
             self.shared.count_mismatch();
-            return self.rebuild("a recount of its rows does not give its digest");
+            return self.rebuild("a recount of its rows does not match its digest");
         }
         self.damaged = None;
         let replica = self.replica.as_mut().expect("a copy is loaded");
@@ -307,7 +307,7 @@ impl Follower {
                 return Err(no_copy());
             };
             return Err(Error::corrupt(codes::SOURCE_DAMAGED, note).hint(
-                "rows were changed outside Syncline, or are corrupt: put them back, or a backup",
+                "rows were changed outside Syncline, or are corrupt: undo those changes, or restore a backup",
             ));
         };
         let (mine, theirs) = (replica.store.standing()?, source.standing()?);

@@ -266,18 +266,31 @@ impl Database {
         ensure_not_managed(shared)?;
         shared.membership.change(&shared.options, |state| {
             if !state.leadership.leads() {
-                return Err(Error::invalid(codes::NOT_WRITER, "only the leader changes the list of followers").hint("give the leader's admin address"));
+                return Err(Error::invalid(
+                    codes::NOT_WRITER,
+                    "only the leader changes the list of followers",
+                )
+                .hint("give the leader's admin address"));
             }
             let current = &state.file.record.roster;
             let mut contacts = current.followers.iter().map(|listed| &listed.contact);
             let found = contacts.find(|it| it.name == follower || it.id.to_string() == follower);
             let Some(id) = found.map(|contact| contact.id) else {
-                return Err(Error::invalid(codes::FOLLOWER_UNKNOWN, format!("no follower {follower:?} is listed")).hint("`syncline cluster status` shows the list"));
+                return Err(Error::invalid(
+                    codes::FOLLOWER_UNKNOWN,
+                    format!("no follower {follower:?} is listed"),
+                )
+                .hint("`syncline cluster status` shows the list"));
             };
-            let another_counts = current.followers.iter().any(|other| other.counts && other.contact.id != id);
+            let another_counts =
+                current.followers.iter().any(|other| other.counts && other.contact.id != id);
             if !accept_loss && !another_counts {
-                let message = format!("{follower} is the last follower that counts: if its directory were promoted later, newer writes would be lost without a warning");
-                return Err(Error::diverged(codes::LOSS_POSSIBLE, message).hint("if that directory is gone for good, repeat with --accept-loss"));
+                let message = format!(
+                    "{follower} is the last follower that confirms writes: if its \
+                    directory were promoted later, newer writes would be lost without a warning"
+                );
+                return Err(Error::diverged(codes::LOSS_POSSIBLE, message)
+                    .hint("if that directory is gone for good, repeat with --accept-loss"));
             }
             let revised = roster::without(current, id, shared.durable());
             install_roster(shared, state, revised);

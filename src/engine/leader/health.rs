@@ -83,8 +83,8 @@ pub(in crate::engine) fn judge_dispute(state: &MemberState, verdict: &mut Verdic
     verdict.add(
         Finding::DISPUTED,
         Grade::Degraded,
-        format!("{} has another history", peer.url),
-        "`syncline resolve` decides which one counts",
+        format!("{} has a conflicting history", peer.url),
+        "choose the history to keep with `syncline resolve`",
     );
 }
 

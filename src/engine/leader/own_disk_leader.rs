@@ -403,7 +403,7 @@ impl Leader for OwnDiskLeader {
     fn failed(&mut self, error: Error) -> Error {
         if error.code() == codes::DISK_FULL {
             self.shared()
-                .set_health(State::DiskFull, "no space is left for the database; reads go on");
+                .set_health(State::DiskFull, "no space is left for the database; reads continue");
         } else if matches!(error.kind(), Kind::Storage | Kind::Corrupt) {
             self.shared().storage_failed(&error);
         }

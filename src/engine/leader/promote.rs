@@ -89,7 +89,8 @@ pub(super) fn renew_leadership(database: &Database) -> Result<()> {
     let is_only_leader = asked[0].record.leads && asked[1..].iter().all(|node| !node.record.leads);
     if is_only_leader && !rivals(&asked).is_empty() {
         take_lead(database, LossPolicy::Refuse)?;
-        tracing::info!(database = %database.options().name, "another node's promotion broke off: this node leads on in a new term");
+        tracing::info!(database = %database.options().name, "another node's promotion was interrupted: \
+            this node remains the leader, in a new term");
     }
     Ok(())
 }
@@ -312,8 +313,10 @@ fn loss_possible(doubt: &LossRisk) -> Error {
         LossRisk::Cluster => "this copy belongs to a cluster, which may have gone on without it".into(),
         LossRisk::Split(node) => format!("{} has the history of a separate promotion, whose writes would be undone and held", node.name),
     };
-    Error::diverged(codes::LOSS_POSSIBLE, format!("acknowledged writes may be lost: {why}"))
-        .hint("start the missing nodes, check this node's token and its links to them, and repeat. If they are gone, --accept-loss goes on without the writes that only they have")
+    Error::diverged(codes::LOSS_POSSIBLE, format!("acknowledged writes may be lost: {why}")).hint(
+        "start the missing nodes, check this node's token and its links to them, and repeat. If \
+            they are gone, --accept-loss continues without the writes that only they have",
+    )
 }
 
 /// Decides between this node's history and one that it has refused. The losing side is held.
@@ -325,7 +328,7 @@ pub(crate) fn resolve(database: &Database, keep: Keep) -> Result<()> {
             codes::NOTHING_TO_RESOLVE,
             "this node has no such conflict with another node",
         )
-        .hint("`syncline status` shows how it is doing; the sides are node and peer, or source at a mirror"));
+        .hint("check `syncline status`; --keep takes node or peer, or source at a mirror"));
     };
     if keep == Keep::Node {
         ensure_not_managed(shared)?;

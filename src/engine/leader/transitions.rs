@@ -208,7 +208,9 @@ fn step_down_deposed(database: &Database, why: Deposed, witness: Option<&NodeVie
             "this node was the mirror, but its data was restored, copied or wiped, so nothing mirrors the application's file. Run `syncline promote` here, and `syncline resolve --keep source` if the file has changed meanwhile"
         }
         Deposed::LostCommits => {
-            "this node was the leader, but its data was restored, copied or wiped, so it does not lead. `syncline promote` here or at a follower goes on with the newest commits that any follower has"
+            "this node was the leader, but its data was restored, copied or wiped, so it does not lead. \
+             `syncline promote` here or at a follower continues with the newest commits that any \
+             follower has"
         }
     };
     tracing::warn!(database = %shared.options.name, "{note}");
@@ -347,7 +349,7 @@ pub(in crate::engine) fn seal(database: &Database, promise: &Promise) -> Result<
         state.file.record = record;
         Ok(())
     })?;
-    tracing::info!(database = %shared.options.name, candidate = promise.candidate.name, term = promise.promotion.term, "sealed for a promotion");
+    tracing::info!(database = %shared.options.name, candidate = promise.candidate.name, term = promise.promotion.term, "stopped confirming the old leader's writes, because of a promotion");
     // End the open fetch from the old leader, so that the follower turns to the candidate.
     shared.membership.interrupt.notify_one();
     database.wake();

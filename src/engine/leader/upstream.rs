@@ -113,7 +113,10 @@ impl PeerUpstream {
                 tracing::warn!(database = %self.shared.options.name, "{}; an operator must decide", error.message());
             }
             if self.shared.membership.is_managed() {
-                return Err(error.hint("`syncline resolve --keep peer` here follows the cluster, and holds what only this copy has"));
+                return Err(error.hint(
+                    "`syncline resolve --keep peer` here follows the cluster, and \
+                    keeps the writes that only this copy has as held entries",
+                ));
             }
             return Err(error);
         }
@@ -130,7 +133,7 @@ impl PeerUpstream {
         if verdict != Succession::Follow || (!has_route && view.position == me.position) {
             return Err(no_leader(match verdict {
                 Succession::Sealed => {
-                    "this node is sealed for a promotion that has not completed".into()
+                    "this node has stopped following the old leader because of a promotion that has not completed".into()
                 }
                 _ => format!("{url} has nothing newer than this copy"),
             }));
@@ -299,8 +302,10 @@ pub(super) fn dispute(verdict: Succession, url: &str) -> Option<Error> {
         Succession::Split => "has the history of a separate promotion",
         Succession::Unrelated => "has another database",
     };
-    Some(Error::diverged(codes::HISTORY_DISPUTED, format!("{url} {what}"))
-        .hint("`syncline resolve --keep node` here makes this copy lead; `--keep peer` follows the other, and holds what only this copy has"))
+    Some(Error::diverged(codes::HISTORY_DISPUTED, format!("{url} {what}")).hint(
+        "`syncline resolve --keep node` here makes this copy lead; `--keep peer` follows the \
+            other, and keeps the writes that only this copy has as held entries",
+    ))
 }
 
 impl Upstream for PeerUpstream {

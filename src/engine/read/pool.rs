@@ -387,7 +387,7 @@ impl ReadPool {
 }
 
 fn busy() -> Error {
-    Error::retry(codes::READERS_BUSY, "too many reads wait already")
+    Error::retry(codes::READERS_BUSY, "too many reads are waiting")
         .hint("send fewer at once, or ask another node")
 }
 

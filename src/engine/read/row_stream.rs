@@ -125,9 +125,10 @@ impl RowStream {
             if began.elapsed() >= patience {
                 return Err(Error::invalid(
                     codes::CLIENT_SLOW,
-                    "the rows were taken too slowly: the statement was stopped, and an open transaction rolled back",
+                    "the client read the rows too slowly: the statement was stopped, and an open \
+                     transaction rolled back",
                 )
-                .hint("take rows as they come, or ask for fewer at a time, with LIMIT"));
+                .hint("read rows as they arrive, or request fewer at a time with LIMIT"));
             }
         }
         Ok(())

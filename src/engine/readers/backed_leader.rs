@@ -207,7 +207,8 @@ impl BackedLeader {
         // From here on the backing database has it: this copy must not lose it.
         self.replica.store.finish_commit().map_err(|error| {
             let message = format!("the working copy could not follow: {}", error.message());
-            Error::storage(codes::WORKING_COPY_FAILED, message).hint("restart: it is loaded anew")
+            Error::storage(codes::WORKING_COPY_FAILED, message)
+                .hint("restart the node to reload its working copy")
         })
     }
 
@@ -264,7 +265,7 @@ impl BackedLeader {
             // Other programs may write to a server. A commit that conflicts with their rows is refused, and the writer
             // goes on.
             Err(error) if error.kind() == Kind::Diverged && self.file().is_none() => {
-                let message = format!("the backing database does not take this: {}", error.message());
+                let message = format!("the backing database refuses this write: {}", error.message());
                 Err(Error::diverged(codes::BACKING_DIFFERS, message).hint(
                     "either a rule of its own refuses the row (the message names it), or another program changed its rows: `syncline verify` says which",
                 ))
@@ -305,7 +306,7 @@ impl Leader for BackedLeader {
         let health = self.shared.health();
         match health.state {
             State::Restored => Err(Error::new(Kind::Diverged, codes::RESTORED, health.note).hint(
-                "decide with `syncline resolve --keep node` or `--keep backing`; reads go on",
+                "decide with `syncline resolve --keep node` or `--keep backing`; reads continue",
             )),
             State::Fenced => Err(Error::new(Kind::Diverged, codes::FENCED, health.note)
                 .hint("another node is the writer now: see `syncline status`")),
@@ -425,11 +426,11 @@ impl Leader for BackedLeader {
 
     fn failed(&mut self, error: Error) -> Error {
         if error.code() == codes::DISK_FULL {
-            let note = "no space is left for the database; reads go on";
+            let note = "no space is left for the database; reads continue";
             self.shared.set_health(State::DiskFull, note);
         } else if is_unavailable(&error) {
             self.shared.source.unreachable.store(true, Ordering::Relaxed);
-            let note = format!("writes are refused, reads go on: {}", error.message());
+            let note = format!("writes are refused, reads continue: {}", error.message());
             self.shared.set_health(State::Stale, note);
         } else if matches!(error.kind(), Kind::Storage | Kind::Corrupt) {
             // Only the replica has what was acknowledged from memory, or what a corrupt file has lost.

@@ -180,7 +180,7 @@ impl BackedLeader {
     fn reconnect_if_lost(&mut self) -> bool {
         let is_lost = matches!(&self.backing, Backing::Server(server) if server.is_cut_off());
         if is_lost && let Err(error) = self.renew() {
-            tracing::debug!(%error, "the backing database is away");
+            tracing::debug!(%error, "the backing database is unreachable");
         }
         is_lost
     }

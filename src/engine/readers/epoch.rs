@@ -45,7 +45,7 @@ pub(super) fn take_epoch(shared: &Shared, store: &mut dyn Store, take_over: bool
     assert!(epoch > floor, "epoch {epoch} was taken after epoch {floor}");
     let intact_since = mark::intact_since(&shared.options, epoch)?;
     shared.intact_since.fetch_max(intact_since.0, Ordering::Relaxed);
-    tracing::info!(database = %shared.options.name, epoch = epoch.0, version = version.0, "took the epoch");
+    tracing::info!(database = %shared.options.name, epoch = epoch.0, version = version.0, "became the writer in a new epoch");
     Ok(epoch)
 }
 
@@ -97,9 +97,9 @@ fn locked_by(holder: Option<&Holder>) -> Error {
     Error::new(
         Kind::Diverged,
         codes::HOLDER_STOPPED,
-        format!("{who} holds SQLite's write lock and does not let go"),
+        format!("{who} holds SQLite's write lock and does not release it"),
     )
-    .hint("it was stopped inside a group: let it continue, or kill it, then try again")
+    .hint("that process was suspended during a commit: resume it or kill it, then try again")
 }
 
 /// Who holds the epoch of a backing database, as far as it can be read.

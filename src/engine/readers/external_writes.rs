@@ -114,9 +114,11 @@ fn damage_note(damage: &Error) -> String {
 }
 
 fn repair_impossible() -> Error {
-    let message = "the old rows cannot be written back: this writer started when others had changed them, and has no copy of them";
+    let message = "the old rows cannot be written back: they were changed before this writer started, so \
+        it has no copy of them";
     Error::diverged(codes::REPAIR_IMPOSSIBLE, message).hint(
-        "put the rows back in the backing database, or promote a reader that has them and repair there, or make what is there the truth with `verify --adopt`",
+        "put the rows back in the backing database, or promote a reader that has them and repair there, \
+         or accept the current rows with `verify --adopt`",
     )
 }
 

@@ -81,7 +81,8 @@ impl BackedLeader {
                 codes::BACKING_LOG_GONE,
                 "the write-ahead log of the database file was removed or replaced while it was open",
             )
-            .hint("start again: if that finds a restore, `syncline resolve --keep node` brings back what the log had"),
+            .hint("restart the node; if it reports a restore, `syncline resolve --keep node` recovers \
+                the commits from the write-ahead log"),
         ))
     }
 
@@ -109,7 +110,7 @@ impl BackedLeader {
         }
         self.shared.set_health(State::Restored, note.clone());
         Error::new(Kind::Diverged, codes::RESTORED, note)
-            .hint("decide with `syncline resolve --keep node` or `--keep backing`; reads go on")
+            .hint("decide with `syncline resolve --keep node` or `--keep backing`; reads continue")
     }
 
     pub fn ensure_same_file(&mut self) -> Result<()> {
@@ -150,7 +151,7 @@ impl BackedLeader {
                 codes::BACKING_OVERWRITTEN,
                 "the database file was overwritten while it was open: it no longer fits its log",
             )
-            .hint("start again: what lies there is taken for a restore, then `syncline resolve`"),
+            .hint("restart the node, which treats the file as a restored backup; then run `syncline resolve`"),
         ))
     }
 

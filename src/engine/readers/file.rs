@@ -18,7 +18,7 @@ pub(crate) fn check_file_system(options: &DatabaseOptions) -> Result<()> {
         Some(name) => Err(Error::invalid(
             codes::NETWORK_FILE_SYSTEM,
             format!(
-                "{} lies on {name}; a SQLite backing file is for the processes of one machine",
+                "{} is on {name}; a SQLite backing file is for the processes of one machine",
                 path.display()
             ),
         )

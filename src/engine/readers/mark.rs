@@ -68,15 +68,17 @@ pub(super) fn read_own(options: &DatabaseOptions) -> Result<Option<Mark>> {
 }
 
 pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Mark>> {
-    let bytes = disk.read(path).map_err(|e| io("the mark cannot be read", e))?;
+    let bytes = disk
+        .read(path)
+        .map_err(|e| io("the mark file (this node's last position) cannot be read", e))?;
     bytes
         .map(|bytes| {
             serde_json::from_slice(&bytes).map_err(|error| {
                 Error::corrupt(
                     codes::MARK_CORRUPT,
-                    format!("the mark {} does not parse: {error}", path.display()),
+                    format!("the mark file {} does not parse: {error}", path.display()),
                 )
-                .hint("if this database was not restored, remove the mark and start again")
+                .hint("if this database was not restored, remove that file and start again")
             })
         })
         .transpose()
@@ -84,7 +86,8 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Mark>> {
 
 pub(super) fn write(disk: &dyn Disk, path: &Path, mark: &Mark) -> Result<()> {
     let bytes = serde_json::to_vec(mark).expect("a mark is plain data");
-    disk.write_atomic(path, &bytes).map_err(|e| io("the mark cannot be written", e))
+    disk.write_atomic(path, &bytes)
+        .map_err(|e| io("the mark file (this node's last position) cannot be written", e))
 }
 
 impl Mark {
@@ -119,7 +122,7 @@ pub(crate) fn forget_mark(options: &DatabaseOptions) -> Result<()> {
     let mut marks = std::iter::once(path(options)).chain(options.backing.file().map(path_beside));
     marks
         .try_for_each(|mark| options.disk.remove(&mark))
-        .map_err(io_failed("the mark cannot be removed"))
+        .map_err(io_failed("the mark file (this node's last position) cannot be removed"))
 }
 
 /// The last writer's mark: this node's own, or that of a successor.
@@ -220,7 +223,9 @@ fn files_mismatch(disk: &dyn Disk, file: &Path, mark: &Mark) -> Result<Option<St
         return Ok(None);
     }
     if lies_beside_another_file(disk, file, mark)? {
-        return Ok(Some("another file lies beside the old write-ahead log".into()));
+        return Ok(Some(
+            "the database file was replaced, but its old write-ahead log remains".into(),
+        ));
     }
     if identity(disk, file)? != Some(mark.file) {
         return Ok(None);

@@ -127,8 +127,8 @@ pub(crate) fn promote(follower: &mut Follower, accept_loss: bool) -> Result<Writ
 fn held_by_another(error: Error) -> Error {
     match error.code() {
         codes::HOLDER_ALIVE => error.hint(
-            "if that writer has ended, ask again once its lease is over; else stop it first, or take the epoch \
-             from it at once with --accept-loss",
+            "if that writer has stopped, try again when its lease has expired; otherwise stop it first, \
+             or take over at once with --accept-loss",
         ),
         _ => error,
     }

@@ -110,7 +110,7 @@ impl BackedLeader {
         self.confirm()?;
         let mine = self.replica.store.position();
         Err(self.restored(&format!(
-            "the reader {node:?} had already seen {reader}, this writer stands at {mine}"
+            "the reader {node:?} had already seen {reader}, this writer is at {mine}"
         )))
     }
 

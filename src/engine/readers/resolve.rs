@@ -58,7 +58,7 @@ pub(super) fn hold_left_behind(shared: &Shared, there: &mut dyn Store) {
     match held {
         Ok(_) => remove_database(options.disk.as_ref(), &path),
         Err(error) => {
-            tracing::error!(database = %options.name, %error, kept = %path.display(), "could not hold what a copy that was set aside has");
+            tracing::error!(database = %options.name, %error, kept = %path.display(), "could not save the commits of the replaced copy as held entries");
         }
     }
 }
@@ -79,7 +79,7 @@ impl BackedLeader {
                     codes::REQUEST_INVALID,
                     "the other side of this restore is the backing database",
                 )
-                .hint("keep node or backing"));
+                .hint("use --keep node or --keep backing"));
             }
             Keep::Backing => self.keep_backing()?,
             Keep::Node => self.keep_node()?,
@@ -164,7 +164,7 @@ impl BackedLeader {
         });
         let Err(error) = held else { return Ok(()) };
         let kept = beside(path, &format!(".unreadable-{}", shared.now().0));
-        tracing::warn!(%error, kept = %kept.display(), "set the file aside that lay at the backing file's place");
+        tracing::warn!(%error, kept = %kept.display(), "moved aside the file that was at the backing file's path");
         options.disk.rename(path, &kept).map_err(not_in_place)
     }
 

@@ -84,13 +84,15 @@ pub(crate) fn listen(shared: &Arc<Shared>, thread: &mut FollowerThread) {
     };
     match wake_stream(waker, move |_| wake(), move || reporting.report()) {
         Ok(stream) => thread.listeners.push(Box::new(stream)),
-        Err(error) => tracing::warn!(%error, "cannot listen to the writer; the poll goes on"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot get notifications from the writer; still polling")
+        }
     }
     if let BackingPlace::Server(place) = &shared.options.backing {
         match news_stream(place.clone(), thread.waker()) {
             Ok(stream) => thread.listeners.push(Box::new(stream)),
             Err(error) => {
-                tracing::warn!(%error, "cannot listen to the backing database; the poll goes on")
+                tracing::warn!(%error, "cannot get notifications from the backing database; still polling")
             }
         }
     }

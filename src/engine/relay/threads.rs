@@ -50,7 +50,7 @@ fn save_hints(shared: &Shared) {
     let hints: Hints = (view.bookmark, view.destinations.into_values().collect());
     let bytes = postcard::to_stdvec(&hints).expect("hints are plain data");
     if let Err(error) = options.disk.write_atomic(&options.data_file(FILE), &bytes) {
-        tracing::warn!(database = %options.name, %error, "could not save the place in the queue");
+        tracing::warn!(database = %options.name, %error, "could not save the position in the queue");
     }
 }
 

@@ -122,7 +122,8 @@ impl QueueUpstream {
             leader.url.clear();
         }
         if consumer.rereads() > rereads {
-            tracing::warn!(database = %shared.options.name, position = %me.position, "the queue does not go on where it was: reading it again from its oldest message");
+            tracing::warn!(database = %shared.options.name, position = %me.position, "the queue does not continue \
+                from the saved position: reading it again from its oldest message");
         }
         shared.membership.state().source = polled.is_ok().then(|| (self.name.clone(), Vec::new()));
         let mut view = lock(&shared.queue);

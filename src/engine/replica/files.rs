@@ -80,7 +80,7 @@ pub(crate) fn clear_next_copy(options: &DatabaseOptions) -> Result<u64> {
         set_aside(options, &path)?;
         let marked = disk.write_atomic(&marker, &text);
         marked.map_err(|error| {
-            disk_full("a copy cannot be begun", &error).unwrap_or_else(|| copy_failed(error))
+            disk_full("a new copy cannot be created", &error).unwrap_or_else(|| copy_failed(error))
         })?;
     }
     remove_database(disk, &path);

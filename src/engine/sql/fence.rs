@@ -35,7 +35,7 @@ impl FromStr for LockToken {
 
     fn from_str(text: &str) -> Result<LockToken> {
         text.trim().parse().map(LockToken).map_err(|_| {
-            Error::invalid(codes::LOCK_INVALID, format!("{text:?} is no token of a lock"))
+            Error::invalid(codes::LOCK_INVALID, format!("{text:?} is not a lock token"))
                 .hint("send the digits that acquiring the lock returned")
         })
     }

@@ -51,6 +51,6 @@ impl Rights {
             Rights::Schema => ("this changes the schema", "ddl"),
         };
         Error::new(Kind::Forbidden, codes::AUTH_SCOPE, format!("{what}, and needs the scope {scope}"))
-            .hint("show a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one")
+            .hint("use a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one")
     }
 }

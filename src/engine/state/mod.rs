@@ -306,7 +306,7 @@ impl Shared {
                 _ => "this follower has no copy of the mirror yet",
             };
             return Err(Error::unavailable(codes::NOT_READY, message)
-                .hint("try again; `syncline status` shows how far it is, or what it waits for"));
+                .hint("try again; `syncline status` shows its progress, or what it waits for"));
         }
         Ok(())
     }
@@ -335,7 +335,8 @@ impl Shared {
     pub fn log_trimmed_to(&self, oldest: Version) {
         for ReaderStatus { node, position, .. } in lock(&self.readers).log_trimmed_to(oldest) {
             tracing::warn!(database = %self.options.name, %node, stood_at = %position, log_begins = oldest.0,
-                "the log outgrew keep_size and no longer reaches back to this reader; it will copy everything");
+                "the log outgrew keep_size and no longer has the commits that this reader needs; it will \
+                 copy everything");
         }
     }
 

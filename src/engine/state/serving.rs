@@ -45,7 +45,7 @@ impl Serving {
     pub fn file(&self) -> Result<Arc<ServedFile>> {
         self.0.read().unwrap_or_else(|e| e.into_inner()).clone().ok_or_else(|| {
             Error::unavailable(codes::NOT_READY, "this node is still loading its first copy").hint(
-                "try again in a moment, or ask another node; `syncline status` shows how far it is",
+                "try again in a moment, or ask another node; `syncline status` shows its progress",
             )
         })
     }

@@ -51,7 +51,7 @@ pub(super) fn new_functions_obstacle(shared: &Shared) -> Option<&'static str> {
         // No older copy can follow that format.
         _ if shared.is_format_2.load(Ordering::Relaxed) => None,
         _ if shared.write_rules.has_older_writers() => {
-            Some("upgrade every writer, and let each be heard")
+            Some("upgrade every writer, and let each connect to the queue")
         }
         FormatUpgrade::Now => None,
         FormatUpgrade::Never => {

@@ -177,9 +177,9 @@ fn steps_for<'a>(request: &IdempotentRequest, kept: &'a [u8]) -> Result<&'a [u8]
 fn reused() -> Error {
     Error::invalid(
         codes::IDEMPOTENCY_KEY_REUSED,
-        "this Idempotency-Key came before, with another write or from another caller",
+        "this Idempotency-Key was already used for a different write, or by another caller",
     )
-    .hint("a key names one write: count on with each, under a name that no other client has")
+    .hint("use a new sequence number for each write, and a client name that no other client uses")
 }
 
 /// Reads kept answers back; steps after the one that committed count as skipped.

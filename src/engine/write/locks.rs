@@ -133,7 +133,7 @@ pub(crate) fn check(
 ) -> Result<LockRow> {
     let state = match find(store, name)?.filter(|row| row.remaining(shared.lock_time()).is_some()) {
         Some(row) if row.token == *token => return Ok(row),
-        Some(row) => format!("{} has it with another one", row.owner),
+        Some(row) => format!("{} holds it with a different token", row.owner),
         None => "it has expired or was released".into(),
     };
     Err(Error::new(
@@ -141,7 +141,7 @@ pub(crate) fn check(
         codes::LOCK_LOST,
         format!("the token {token} does not hold the lock {name:?}: {state}"),
     )
-    .hint("nothing was written; acquire the lock again, and read anew"))
+    .hint("nothing was written; acquire the lock again, and repeat your reads"))
 }
 
 pub(crate) fn release(replica: &mut Replica, fence: &Fence) -> Result<()> {

@@ -104,7 +104,7 @@ pub(crate) fn decide(store: &mut SqliteStore, id: &PreparedId, commit: bool) -> 
         // Only an abort can have finished the part before its own decision came.
         Some([_, _, Integer(version), ..]) if *version > id.version && commit => return Ok(false),
         Some([_, _, Integer(version), ..]) if *version > id.version => {
-            return Err(Error::diverged(codes::DECISION_FORGOTTEN, format!("{} had finished the transaction {}, and has gone back since", id.database, id.version))
+            return Err(Error::diverged(codes::DECISION_FORGOTTEN, format!("{} had finished the transaction {}, but has since returned to an earlier state", id.database, id.version))
                 .hint("look at the other databases, then `syncline end transaction` with --commit or --abort"));
         }
         _ => (commit, 0),

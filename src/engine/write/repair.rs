@@ -107,7 +107,7 @@ impl dyn Leader {
 /// A malformed body is the sender's error, and must not count as damage to this copy.
 pub(crate) fn check_sent(body: &[u8]) -> Result<()> {
     let wrong = |what: &str| {
-        Error::invalid(codes::REPLAY_INVALID, format!("the body is no held commit's: {what}"))
+        Error::invalid(codes::REPLAY_INVALID, format!("the body is not a held commit: {what}"))
             .hint("use `syncline held replay`, which sends what is held")
     };
     let (mut reader, mut decoder) = (BodyReader::default(), Decoder(body));
@@ -130,7 +130,7 @@ pub(crate) fn replay_conflict(error: Error) -> Error {
         Kind::Diverged | Kind::Invalid => Error::new(
             Kind::Conflict,
             codes::REPLAY_CONFLICT,
-            format!("the held commit no longer fits: {}", error.message()),
+            format!("the held commit conflicts with the current data: {}", error.message()),
         )
         .hint("`syncline held show` lists its changes: apply by hand what is still wanted, then discard it"),
         _ => error,

@@ -64,7 +64,7 @@ impl WriteQueue {
         let others = self.waiting.programs.fetch_add(1, Ordering::Relaxed);
         if others >= self.limit {
             self.waiting.program_answered();
-            return Err(Error::retry(codes::WRITER_BUSY, "too many writes wait already")
+            return Err(Error::retry(codes::WRITER_BUSY, "too many writes are waiting")
                 .hint("send fewer at once, or raise limits.queue"));
         }
         if job.is_interactive

@@ -140,7 +140,7 @@ impl Database {
         };
         Err(Error::diverged(
             codes::WRITE_HELD,
-            format!("{what} lost against another writer's, and {fate}"),
+            format!("{what} lost a conflict with another writer, and {fate}"),
         )
         .hint("read again and decide; `syncline held` shows, replays or discards it"))
     }
@@ -186,7 +186,11 @@ impl Database {
             (Err(error), Some(merge_state)) if error.code() == codes::WRITE_HELD => {
                 wait_for_pause(merge_state).await;
                 let seconds = (PAUSE - PAUSE_TIMEOUT).as_secs();
-                Err(error.hint(format!("repeat it within {seconds} s, with a new Idempotency-Key if it had one, while the other writers leave its tables alone; then `syncline held discard` this try")))
+                Err(error.hint(format!(
+                    "repeat it within {seconds} s, with a new Idempotency-Key if it \
+                    had one, while the other writers leave its tables alone; then `syncline held \
+                    discard` this attempt"
+                )))
             }
             (confirmed, _) => confirmed,
         }

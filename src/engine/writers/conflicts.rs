@@ -113,5 +113,5 @@ impl Database {
 
 fn unknown(what: std::fmt::Arguments<'_>) -> Error {
     Error::invalid(codes::CONFLICT_UNKNOWN, format!("there is no conflict with {what}"))
-        .hint("`syncline conflicts list` shows those that there are")
+        .hint("`syncline conflicts list` shows the open conflicts")
 }

@@ -142,7 +142,7 @@ impl WriteOrder for ManyWriters {
             "{receipt} is another writer's receipt, or from before a restore or failover of this one"
         );
         Err(Error::invalid(codes::RECEIPT_FOREIGN, message)
-            .hint("show it to the writer that gave it, or look for the rows"))
+            .hint("send the receipt to the writer that issued it, or check for the rows"))
     }
 
     /// A copy comes without the log, so all clients' commits must be in the outbox first.

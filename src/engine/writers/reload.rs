@@ -73,7 +73,10 @@ fn fetch(shared: &Shared, url: &str, name: &str) -> Result<(Scratch, usize)> {
     copy.begin()?;
     copy.begin_unit(false)?;
     if !is_whole {
-        return Err(refused(url, "it does not lead a writer, or its rows do not give its digest"));
+        return Err(refused(
+            url,
+            "that node is not an active writer, or its rows do not match its digest",
+        ));
     }
     Ok((scratch, rung))
 }
@@ -125,7 +128,7 @@ pub(super) fn reload(database: &Database, url: &str, cause: ReloadCause) -> Resu
         codes::WRITERS_DIFFER,
         format!("the rows of {url} were not taken, because {why}"),
     )
-    .hint("if that lasts, run `syncline resolve --keep peer` at the writer that is to give way"))
+    .hint("if that lasts, run `syncline resolve --keep peer` at the writer whose rows you want to replace"))
 }
 
 /// Copies this writer's rows to a file of their own, from which an operator can recover what a `resolve` gives up.

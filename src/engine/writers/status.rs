@@ -117,10 +117,12 @@ impl Database {
             .find(|(.., other)| other.as_ref().is_some_and(OtherWriter::differs_for_long));
         let difference = differing.map(|(name, _, other)| {
             if other.as_ref().is_some_and(|it| it.is_outdated) {
-                return format!("the writer {name} has judged writes by the rules of version 0.2.0. Upgrade it: it then takes the other writers' rows");
+                return format!("the writer {name} has merged writes by the rules of version 0.2.0. \
+                    Upgrade it: it then takes the other writers' rows");
             }
             let why = lock(&merge_state.obstacle).as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-            format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve --keep peer` at the one that is to give way")
+            format!("the writer {name} differs from this one{why}. If that lasts, run `syncline resolve \
+                --keep peer` at the one whose rows you want to replace")
         });
         let namesake = me.namesake.as_ref().map(|url| {
             format!("the writer at {url} is also called {}, so both generate the same keys. Give one of them another node.name or merge.name, and restart it", me.name)
@@ -130,7 +132,8 @@ impl Database {
         });
         let now = self.shared().now().max(merge_state.queue_time().unwrap_or_default());
         let far_ahead = (Timestamp(me.newest).since(now) > FAR_AHEAD).then(|| {
-            format!("a clock that was ahead has moved all stamps to {}. Until then, of two conflicting writes the earlier may win. Check the clocks of the writers and the queue", Timestamp(me.newest))
+            format!("a clock that was ahead has moved all timestamps to {}. Until then, of two \
+                conflicting writes the earlier may win. Check the clocks of the writers and the queue", Timestamp(me.newest))
         });
         let refusal =
             merge_state.ensure_may_write(self.shared().now()).err().map(|error| error.to_string());

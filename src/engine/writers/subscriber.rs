@@ -237,7 +237,8 @@ impl Subscriber {
         let is_restart = std::mem::take(&mut self.reader.restarts) > 0;
         if is_restart {
             lock(&shared.queue).rereads += 1;
-            tracing::warn!(database = %shared.options.name, "the stream does not go on where it was: reading it again from its oldest message");
+            tracing::warn!(database = %shared.options.name, "the stream does not continue from the saved \
+                position: reading it again from its oldest message");
         }
         let must_save = self.saved_at.elapsed() >= SAVE_EVERY;
         if must_save {

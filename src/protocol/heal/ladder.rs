@@ -54,7 +54,7 @@ pub fn next_step(mine: &mut Side<'_>, theirs: &mut Side<'_>) -> Result<Rung> {
     let highest = lineage.fork(me.version, other, them.version);
     let lowest = mine.floor().max(theirs.floor());
     if highest < lowest {
-        return Ok(Rung::Full("the log no longer reaches the place where the copies parted"));
+        return Ok(Rung::Full("the log no longer reaches back to where the copies diverged"));
     }
     match last_common(mine, theirs, lowest, highest)? {
         Some(fork) if fork < me.version => Ok(Rung::Rewind(fork)),

@@ -26,7 +26,7 @@ impl VerifyReport {
     /// What was found, in one sentence; none if all agreed.
     pub(crate) fn difference(&self) -> Option<String> {
         let said = match self.findings.is_empty() {
-            true => "the rows do not give the digest".to_owned(),
+            true => "the rows do not match the digest".to_owned(),
             false => self.findings.join("; "),
         };
         (!self.equal).then_some(said)
@@ -39,14 +39,14 @@ fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
         match found.get(name) {
             Some(there) if there == table => {}
             Some(there) => lines.push(format!(
-                "table {name}: {} rows with digest {}, its history gives {} rows with digest {}",
+                "table {name}: {} rows with digest {}, but the log expects {} rows with digest {}",
                 there.rows, there.digest, table.rows, table.digest
             )),
             None => lines.push(format!("table {name}: it is gone")),
         }
     }
     for (name, _) in found.tables().filter(|(name, _)| claimed.get(name).is_none()) {
-        lines.push(format!("table {name}: the history knows no such table"));
+        lines.push(format!("table {name}: no commit has created it"));
     }
     lines
 }

@@ -24,8 +24,8 @@ pub(crate) fn restore_evidence(
 ) -> Option<String> {
     let has_epochs = lineage.0.iter().all(|entry| stored.lineage.0.contains(entry));
     if stored.position.version < seen.version || !has_epochs {
-        return Some(format!("it stands at {}, this node had seen {seen}", stored.position));
+        return Some(format!("it is at {}, but this node had seen {seen}", stored.position));
     }
     let differs = chain.is_some_and(|chain| chain != seen.chain);
-    differs.then(|| format!("version {} has another content", seen.version))
+    differs.then(|| format!("version {} has different content", seen.version))
 }

@@ -136,7 +136,9 @@ fn discard(open: &mut OpenTransaction<'_>, id: i64) -> Result<()> {
     let is_replay = !open.journal.entries.is_empty();
     let rejected: Option<Rejected> = open.overlay.get(open.tables, &key)?;
     if rejected.is_none() && is_replay {
-        return Err(refusal("it replays what was replayed or discarded meanwhile"));
+        return Err(refusal(
+            "it replays a held transaction that was replayed or discarded meanwhile",
+        ));
     }
     if rejected.is_some_and(|it| it.has_lost()) {
         open.overlay.set(StateKey::Discarded(id), &true);

@@ -27,7 +27,7 @@ impl CellWrite<'_> {
             Rule::Sum if self.current == self.seen => Ok(self.written.clone()),
             Rule::Sum => self
                 .sum()
-                .ok_or_else(|| refusal("a sum overflows, or has a term that is no number")),
+                .ok_or_else(|| refusal("a sum overflows, or has a term that is not a number")),
             Rule::Expression(expression) if self.clashes() => {
                 tables.evaluate(expression, older, newer)
             }

@@ -116,7 +116,7 @@ impl<'a> Judge<'a> {
         )?;
         SchemaConflicts.hold_if(
             view.missed_drop(&marks.table),
-            format_args!("the table {table} was dropped meanwhile, and this is another"),
+            format_args!("the table {table} was dropped meanwhile, and a new table has its name"),
         )
     }
 
@@ -255,7 +255,8 @@ impl<'a> Judge<'a> {
         let is_unsure = self.is_unsure(open, table) || open.is_behind_stamps();
         if is_unsure && !is_as_seen {
             return Err(refusal(format_args!(
-                "it is from behind the horizon or a rename, and a row of {table} has changed since"
+                "the transaction is too old to merge, or its table was renamed, and a row of {table} has \
+                 changed since"
             )));
         }
         WholeOrHeld.hold_if(
@@ -343,7 +344,7 @@ impl<'a> Judge<'a> {
             OnlyTheRowSeen.hold_if(
                 view.is_late && view.seen_birth(&marks).is_none(),
                 format_args!(
-                    "it is from behind the horizon, and refers to a row that may be another by now"
+                    "the transaction is too old to merge, and refers to a row that may have been replaced since"
                 ),
             )?;
         }

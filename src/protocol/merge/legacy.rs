@@ -42,7 +42,7 @@ pub(super) fn write_row(
     let wins = open.is_behind_stamps();
     if wins && current != old {
         return Err(refusal(format_args!(
-            "it is from behind the horizon, and a row of {} has changed since",
+            "the transaction is too old to merge, and a row of {} has changed since",
             layout.name
         )));
     }

@@ -69,7 +69,7 @@ pub(super) fn decode_with_annex<T: DeserializeOwned, A: DeserializeOwned + Defau
 pub(crate) fn broken(why: impl std::fmt::Display) -> Error {
     Error::unavailable(
         codes::MERGE_STATE_BROKEN,
-        format!("this writer's tables are not as merging left them: {why}"),
+        format!("this writer's tables do not match its merge state: {why}"),
     )
     .hint("run `syncline verify` here; `syncline resolve --keep peer` takes another writer's rows")
 }

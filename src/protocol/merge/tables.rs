@@ -84,7 +84,7 @@ pub(super) fn is_refusal(error: &Error) -> bool {
 
 pub(crate) fn refusal(why: impl std::fmt::Display) -> Error {
     Error::invalid(codes::MERGE_REFUSED, why.to_string())
-        .hint("nothing was changed; put right what is in its way, and repeat it")
+        .hint("nothing was changed; resolve the conflict that the message names, and try again")
 }
 
 /// Visits all rows of a table. `each` may delete the row that it is given.

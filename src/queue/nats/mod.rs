@@ -184,7 +184,7 @@ impl Queue for NatsQueue {
             let info = self.stream.get_info().await.map_err(unavailable)?;
             let is_same = info.created == self.stream.cached_info().created;
             let offsets = info.state.first_sequence.max(1)..info.state.last_sequence + 1;
-            is_same.then_some(offsets).ok_or_else(|| unavailable("the stream was created anew"))
+            is_same.then_some(offsets).ok_or_else(|| unavailable("the stream was recreated"))
         }))
     }
 

@@ -77,8 +77,8 @@ pub(crate) fn refuse_to_remake(session: &mut StoreSession) -> Result<()> {
     let adopted = session.query(ADOPTED, &[])?;
     let Some(table) = adopted.first().map(|row| row.get::<_, String>(0)) else { return Ok(()) };
     let message = format!(
-        "the table {table:?} was adopted: to write everything over it would make it anew, without its \
-         defaults, CHECKs, foreign keys and triggers"
+        "the table {table:?} was adopted: overwriting it would recreate it, without its defaults, \
+         CHECKs, foreign keys and triggers"
     );
     Err(Error::invalid(codes::TABLE_ADOPTED, message).hint(
         "change the rows back in PostgreSQL, or take them as they are (`verify --adopt`); after a restore, \
@@ -98,7 +98,8 @@ fn count_all(session: &mut StoreSession, all: &[StoredTable]) -> Result<Database
         };
         let digest = counted.map_err(|why| {
             let message = format!("the table {name:?} was changed meanwhile: {why}");
-            Error::retry(codes::ADOPT_CHANGED, message).hint("look at the plan again")
+            Error::retry(codes::ADOPT_CHANGED, message)
+                .hint("run `syncline adopt` again, and review the new plan")
         })?;
         sums.push((name.clone(), digest));
     }

@@ -19,7 +19,7 @@ pub(super) const ERRORS: SessionErrors = SessionErrors {
 
 pub(crate) fn unavailable(what: impl std::fmt::Display) -> Error {
     Error::unavailable(codes::BACKING_UNAVAILABLE, format!("PostgreSQL is not available: {what}"))
-        .hint("a node that runs asks again by itself; see the server's log if this lasts")
+        .hint("a running node retries automatically; see the server's log if the error persists")
 }
 
 pub(crate) fn timed_out(limit: Duration) -> Error {
@@ -29,7 +29,8 @@ pub(crate) fn timed_out(limit: Duration) -> Error {
 pub(crate) fn outcome_unknown(cause: &Error) -> Error {
     let message = format!("the answer to a COMMIT was lost: {}", cause.message());
     Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(
-        "the next epoch decides: ask with the receipt, or repeat with the same Idempotency-Key",
+        "the outcome is known once the writer reconnects: ask with the receipt, or repeat with the same \
+         Idempotency-Key",
     )
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn error(cause: tokio_postgres::Error) -> Error {
             .hint("free space on the server's disk; writing resumes by itself"),
         FailureCause::Locked => Error::retry(
             codes::BACKING_LOCKED,
-            format!("another session holds what is needed: {message}"),
+            format!("another session holds a conflicting lock: {message}"),
         )
         .hint("`SELECT * FROM pg_locks` on the server names it"),
         FailureCause::Conflict => Error::retry(codes::BACKING_CONFLICT, message),

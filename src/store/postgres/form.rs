@@ -147,14 +147,20 @@ impl TextForm {
     /// What to say of a text that it does not hold.
     pub fn holds_only(self) -> &'static str {
         match self {
-            Self::Uuid => "holds a uuid as PostgreSQL writes it only",
-            Self::Date => "holds a date as PostgreSQL writes it only, of the years 1 to 9999",
-            Self::Time(_) => "holds a time as PostgreSQL writes it only, no finer than declared",
-            Self::Timestamp(_) | Self::Timestamptz(_) => {
-                "holds a moment as PostgreSQL writes it only, no finer than declared, \
-                 of the years 1 to 9999"
+            Self::Uuid => "accepts only a uuid in PostgreSQL's output format",
+            Self::Date => {
+                "accepts only a date in PostgreSQL's output format, in the years 1 to 9999"
             }
-            Self::Jsonb => "holds JSON as PostgreSQL writes jsonb only, of at most 500 levels",
+            Self::Time(_) => {
+                "accepts only a time in PostgreSQL's output format, within the declared precision"
+            }
+            Self::Timestamp(_) | Self::Timestamptz(_) => {
+                "accepts only a timestamp in PostgreSQL's output format, within the declared precision, \
+                 in the years 1 to 9999"
+            }
+            Self::Jsonb => {
+                "accepts only JSON in the output format of PostgreSQL's jsonb, of at most 500 levels"
+            }
             Self::Char(_) => {
                 "holds as many characters as it is declared with, no more and no fewer"
             }

@@ -61,7 +61,7 @@ impl PostgresStore {
         let rows = self.session()?.query(sql, &[int(id as u64)])?;
         rows.first().map(read).unwrap_or_else(|| {
             Err(Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held under the id {id}"))
-                .hint("`syncline held list` shows what is"))
+                .hint("`syncline held list` shows the ids"))
         })
     }
 

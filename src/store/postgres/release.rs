@@ -70,8 +70,8 @@ fn keys(session: &mut StoreSession) -> Result<Vec<(String, String)>> {
 }
 
 fn not_adopted(place: &PostgresPlace) -> Error {
-    Error::invalid(codes::NOT_ADOPTED, format!("{place} has nothing of Syncline's"))
-        .hint("it is looked for in the first schema of the user's search_path")
+    Error::invalid(codes::NOT_ADOPTED, format!("{place} has none of Syncline's tables"))
+        .hint("check the user's search_path: Syncline looks only in its first schema")
 }
 
 /// Removes every trace, in one transaction.
@@ -128,7 +128,7 @@ fn alive(holder: &Holder) -> Error {
     let message =
         format!("node {:?} (process {}) still writes to this database", holder.node, holder.pid);
     Error::new(Kind::Diverged, codes::HOLDER_ALIVE, message)
-        .hint("stop that node first; of one that crashed the lease ends by itself")
+        .hint("stop that node first; if it has crashed, wait for its lease to expire")
 }
 
 #[cfg(test)]

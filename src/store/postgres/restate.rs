@@ -62,9 +62,9 @@ impl PostgresStore {
             true => Ok(()),
             false => Err(Error::retry(
                 codes::BACKING_CHANGING,
-                "others changed rows in the backing database while they were being adopted",
+                "other programs changed rows in the backing database while they were being adopted",
             )
-            .hint("nothing was done: try again, or when they pause")),
+            .hint("nothing was changed; try again, if possible while those programs do not write")),
         }
     }
 

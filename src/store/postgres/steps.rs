@@ -116,8 +116,9 @@ impl PostgresStore {
         let Some(was) = self.tables.remove(&old.name) else { return Ok(()) };
         let new = self.shape(name)?;
         if new.keyed_by_rowid() && !old.keyed_by_rowid() {
-            let what =
-                format_args!("the key of {name:?} tells no rows apart, and none says its number");
+            let what = format_args!(
+                "the key of {name:?} does not identify rows uniquely, and they have no rowid"
+            );
             return Err(diverged(work.version, what));
         }
         let table = self.retable(name)?;
@@ -286,7 +287,7 @@ pub(crate) fn refuse_virtual(step: &SchemaStep) -> Result<()> {
     match step {
         SchemaStep::Create(object) if is_virtual_sql(object) => {
             let message = format!(
-                "{:?} is a virtual table: PostgreSQL cannot hold what is behind it",
+                "{:?} is a virtual table: PostgreSQL cannot store its content",
                 object.name
             );
             Err(Error::invalid(codes::VIRTUAL_TABLE_UNSUPPORTED, message)

@@ -146,7 +146,7 @@ fn table(
         return Ok(Err(reason));
     }
     if twin {
-        return Ok(Err("SQLite takes it for another one, whose name differs in case only".into()));
+        return Ok(Err("its name differs from another only in case, which SQLite ignores".into()));
     }
     let columns = match columns(session, oid)? {
         Ok(columns) => columns,

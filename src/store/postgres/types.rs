@@ -287,8 +287,8 @@ impl ColumnType {
             ) => {
                 let whole = digits - scale;
                 format!(
-                    "it holds {whole} digits before the point and {scale} behind it: \
-                     round(…, {scale}) rounds a number, or declare more digits"
+                    "it holds {whole} digits before the point and {scale} after it: round(…, {scale}) \
+                     rounds a number, or declare more digits"
                 )
                 .into()
             }

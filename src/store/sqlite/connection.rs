@@ -188,7 +188,7 @@ pub(crate) fn use_wal(db: Db, path: &Path) -> Result<()> {
         codes::WAL_REFUSED,
         format!("{} cannot use a write-ahead log", path.display()),
     )
-    .hint("a SQLite backing file must lie on a local disk, not on a network file system"))
+    .hint("a SQLite backing file must be on a local disk, not on a network file system"))
 }
 
 /// Takes effect only if no other connection has the file open.

@@ -37,7 +37,7 @@ impl Evaluator {
                 || sql.to_ascii_lowercase().contains("'now'")
             {
                 return Err(failed(
-                    "it must be one expression that depends on neither chance nor time",
+                    "it must be one deterministic expression, without random numbers or the current time",
                 ));
             }
             let statement =

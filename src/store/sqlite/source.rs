@@ -69,7 +69,7 @@ impl SqliteSource {
                 ),
             )
             .hint(
-                "decide at the writer with `syncline resolve`; this reader goes on by itself then",
+                "decide at the writer with `syncline resolve`; this reader resumes automatically",
             ));
         }
         let connection = connection::open_readonly(disk.as_ref(), path)?;

@@ -45,7 +45,7 @@ impl SqliteStore {
         if space.is_none_or(|space| space.free >= needed) {
             return Ok(());
         }
-        let message = format!("VACUUM needs {} MiB of free space for a moment", needed >> 20);
+        let message = format!("VACUUM temporarily needs {} MiB of free space", needed >> 20);
         Err(Error::unavailable(codes::DISK_FULL, message).hint(
             "make room on that disk; new rows reuse the file's free pages even without VACUUM",
         ))
@@ -70,7 +70,7 @@ impl SqliteStore {
         if recount::database(db)?.total() != self.position.digest {
             return Err(Error::diverged(
                 codes::SOURCE_DAMAGED,
-                "the rows do not give their digest",
+                "the rows do not match their digest",
             )
             .hint("nothing was changed; `syncline verify` says more"));
         }

@@ -85,7 +85,7 @@ pub(crate) fn check(lineage: &Lineage, node: &str, report: &Report) -> Result<()
         true => Ok(()),
         false => Err(Error::invalid(
             codes::READER_UNPROVED,
-            "nothing in this report shows that it comes from a copy of this database",
+            "the report does not prove that it comes from a copy of this database",
         )
         .hint("only nodes report; a reader of another database must be pointed at its own writer")),
     }

@@ -111,7 +111,7 @@ fn a_leader_and_one_follower_of_five_go_on_without_the_manager() {
     let leader = voters.healthy();
     let follower = (leader + 1) % 5;
     (2..5).for_each(|i| voters.kill((leader + i) % 5));
-    let epoch = voters.wait_problem(leader, "the manager is away").databases[0].epoch;
+    let epoch = voters.wait_problem(leader, "the manager is unavailable").databases[0].epoch;
     voters.assert_refused(follower, "promote URL", "MANAGER_UNAVAILABLE");
     voters.kill(follower);
     voters.start(follower);
@@ -127,7 +127,7 @@ fn a_leader_and_one_follower_of_five_go_on_without_the_manager() {
         };
         assert_eq!(retry("a read", read).numbers(), [n]);
     }
-    assert_eq!(voters.wait_problem(leader, "the manager is away").databases[0].epoch, epoch);
+    assert_eq!(voters.wait_problem(leader, "the manager is unavailable").databases[0].epoch, epoch);
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn a_writer_that_was_removed_and_whose_place_has_expired_comes_back() {
     );
     let held = writers[C].held_list().unwrap();
     assert!(
-        held.len() == 2 && held[0].reason.contains("behind the horizon") && writers.reloads() == 1,
+        held.len() == 2 && held[0].reason.contains("too old to merge") && writers.reloads() == 1,
         "{held:?}"
     );
     finish(writers[C].held_replay(held[0].id)).unwrap();

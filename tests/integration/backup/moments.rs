@@ -79,5 +79,5 @@ fn random_moments_come_back_as_files_and_in_the_running_database() {
         assert_eq!(exported(&nodes[1 - leader]), truth[&version], "seed {seed}, version {version}");
     }
     wait_backed_up(&nodes[leader]);
-    assert!(succeed(&format!("backup verify {place}")).starts_with("whole"));
+    assert!(succeed(&format!("backup verify {place}")).starts_with("intact"));
 }

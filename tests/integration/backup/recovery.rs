@@ -50,7 +50,7 @@ fn a_node_starts_empty_only_if_the_place_is_and_else_goes_on_with_its_backup() {
         assert_eq!(written_by(&format!("restore {}", place.display())), exported(&node));
         lose_disk(&mut node);
     }
-    assert!(succeed(&format!("backup verify {}", place.display())).starts_with("whole"));
+    assert!(succeed(&format!("backup verify {}", place.display())).starts_with("intact"));
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_cluster_starts_from_the_backup_only_when_all_members_answer_and_are_empty()
     voters.insert(1, 2);
     voters.all().for_each(|i| voters.wait_rows(i, &[1, 2]));
     wait_stored(&voters);
-    assert!(succeed(&format!("backup verify {}", place.display())).starts_with("whole"));
+    assert!(succeed(&format!("backup verify {}", place.display())).starts_with("intact"));
 
     voters.kill(leader);
     let home = voters.group.nodes[leader].folder().to_owned();
@@ -150,7 +150,7 @@ fn a_cluster_starts_from_the_backup_only_when_all_members_answer_and_are_empty()
     voters.kill(leader);
     voters.operate(leader, &format!("cluster reset -c {}/syncline.toml", home.display()));
     voters.start(leader);
-    voters.wait_problem(leader, "has another history");
+    voters.wait_problem(leader, "has a conflicting history");
     voters.operate(leader, "resolve URL --keep peer");
     voters.healthy();
     voters.operate(leader, "held replay URL 1");

@@ -71,7 +71,7 @@ fn a_restore_is_one_commit_that_fires_nothing_lowers_no_counter_and_can_be_undon
     assert_eq!(number(&node, "SELECT seq FROM sqlite_sequence"), 3);
     assert_eq!(number(&node, "SELECT count(*) FROM notes('note')"), 1);
     assert_eq!(node.status()["locks"][0]["name"], "job");
-    assert!(succeed(&format!("{restore} --yes")).contains("equals that moment already"));
+    assert!(succeed(&format!("{restore} --yes")).contains("already matches that point in time"));
     node.sql("INSERT INTO orders VALUES (3, 1)");
     assert_eq!(number(&node, "SELECT count(*) FROM audit"), 3, "triggers fire again");
 
@@ -186,7 +186,7 @@ fn restores_through_any_node(preset: &'static str) {
     let place = tempfile::tempdir().unwrap();
     let section = format!("[backup]\nto = {:?}\nevery = '50ms'", place.path());
     let trio =
-        Trio::start(preset, &section).with(&["CREATE TABLE t (x)", "INSERT INTO t VALUES (7)"]);
+        Trio::steady(preset, &section).with(&["CREATE TABLE t (x)", "INSERT INTO t VALUES (7)"]);
     let leader = trio.leader("north");
     let backup = || status(&trio.nodes[leader], "north")["backup"].take();
     wait_until("the backup has all", || backup()["behind"] == 0);

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use crate::support::ports::Ports;
 use crate::support::program::{PROGRAM, syncline};
 
 fn code(output: &Output) -> i32 {
@@ -79,8 +80,8 @@ fn commands_of_later_versions_are_unknown() {
 
 #[test]
 fn a_node_that_is_not_there_is_unreachable() {
-    // Bound and dropped: nothing listens there.
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let unused = Ports::reserve(1);
+    let port = unused.port(0);
     let url = format!("http://127.0.0.1:{port}");
     for arguments in [&["health"][..], &["status"], &["shell", "-c", "SELECT 1"], &["held", "list"]]
     {
@@ -160,7 +161,9 @@ fn explain_speaks_of_every_failure() {
     let output = syncline(&["explain", "-c", file.name()]);
     let text = out(&output);
     assert_eq!(code(&output), 0);
-    for failure in ["writer's process", "the disk", "a reader", "power", "old backup", "is away"] {
+    for failure in
+        ["writer's process", "the disk", "a reader", "power", "old backup", "is unreachable"]
+    {
         assert!(text.matches(failure).count() >= 2, "{failure} is missing: {text}");
     }
     let output = syncline(&["explain", "-c", file.name(), "b", "--json"]);

@@ -120,7 +120,7 @@ fn create_of(node: &Node, table: &str) -> String {
 
 /// All flights of 2013, gzipped: types found, NA as NULL, every value as plain SQLite stores it.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn all_flights_are_what_plain_sqlite_makes_of_them() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path());
@@ -470,7 +470,7 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
         (&words, "IMPORT_VIRTUAL_TABLE"),
         (&ours, "IMPORT_NAME_TAKEN"),
         (&shadowed, "ROWID_SHADOWED"),
-        (&folder, "it is no file (IMPORT_UNREADABLE)"),
+        (&folder, "it is not a file (IMPORT_UNREADABLE)"),
         (&none, "IMPORT_UNREADABLE"),
         (&text, "IMPORT_UNREADABLE"),
     ] {
@@ -489,7 +489,7 @@ fn what_cannot_come_from_a_sqlite_file_is_refused_before_anything_is_written() {
     );
     let output = import(&node, &["--sqlite", &found, "--exclude", "found"]);
     assert!(
-        output.status.success() && said(&output).contains("tables that are: needs"),
+        output.status.success() && said(&output).contains("excluded tables: needs"),
         "{}",
         said(&output)
     );
@@ -634,7 +634,7 @@ fn csv_files_are_read_as_people_mean_them() {
     execute(node.listen, "CREATE TABLE late (n INTEGER)", &[]).unwrap();
     let said = imported(&node, &["--csv", &path, "--table", "late"]);
     assert!(
-        said.contains("n: 1 values are no numbers and stay text, the first on line 22"),
+        said.contains("n: 1 values are not numbers and stay text, the first on line 22"),
         "{said}"
     );
     assert_eq!(count(&node, "late"), 21);
@@ -642,7 +642,7 @@ fn csv_files_are_read_as_people_mean_them() {
     let path = file(dir.path(), "x.csv", prices);
     let said = imported(&node, &["--csv", &path, "--table", "texts"]);
     assert!(
-        said.contains("price: its numbers are written for people") && said.contains("--decimal , "),
+        said.contains("price: its numbers contain separators") && said.contains("--decimal , "),
         "{said}"
     );
     let path = file(dir.path(), "x.csv", "a,b\n1,2\n,\n,\n");
@@ -650,7 +650,7 @@ fn csv_files_are_read_as_people_mean_them() {
     assert!(said.contains("2 rows have no value at all, the first on line 3"), "{said}");
     let path = file(dir.path(), "x.csv", "price\n 1.5\nn/a\n2\n");
     let said = imported(&node, &["--csv", &path, "--table", "mixed"]);
-    assert!(said.contains("since \"n/a\" on line 3 is none"), "{said}");
+    assert!(said.contains("since \"n/a\" on line 3 is not a number"), "{said}");
 }
 
 /// Codes with an E between digits became numbers (the article 12E4 was 120000), numbers as numpy writes them stayed
@@ -666,7 +666,7 @@ fn csv_files_are_read_as_programs_write_them() {
             "12E4|10 31E7|8",
             "\"12E4\" on line 2 may be a code",
         ),
-        ("points", "x y\n1.000000000000000056e-01 -2.5e+00\n", "0.1|-2.5", "1 rows are in"),
+        ("points", "x y\n1.000000000000000056e-01 -2.5e+00\n", "0.1|-2.5", "1 rows imported"),
         (
             "air",
             "\"month\", \"year\", \"place\"\n\"JAN\", 1958, \"Oslo, Norway\"\n",
@@ -697,7 +697,7 @@ fn csv_files_are_read_as_programs_write_them() {
     // Files from Warsaw were to be read as Western European ones.
     let path = file(dir.path(), "x.csv", b"id,city\n1,\xa3\xf3d\x9f\n");
     let said = said(&import(&node, &["--csv", &path, "--table", "cities"]));
-    assert!(said.contains("line 2 is no UTF-8") && said.contains("-f WINDOWS-1250"), "{said}");
+    assert!(said.contains("line 2 is not UTF-8") && said.contains("-f WINDOWS-1250"), "{said}");
 }
 
 /// An application without write-ahead logging could not write as long as its file was imported.
@@ -751,7 +751,7 @@ fn standard_input_is_read_and_an_import_of_it_goes_on() {
     assert!(said(&other).contains("IMPORT_SOURCE_CHANGED"), "{}", said(&other));
     let output = pipe(format!("n,t\n{good}501,x\n").as_bytes());
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-    assert!(said(&output).contains("rows are in already"), "{}", said(&output));
+    assert!(said(&output).contains("rows are already imported"), "{}", said(&output));
     assert_eq!(count(&node, "t"), 501);
     assert_tidy(&node);
     // The row of another import that is under way stays.
@@ -779,7 +779,7 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
         (b"Report 2024\nid,name\n1,a\n", "t1", &[], 2, &["from 2 on have 2 fields", "--skip 1 "]),
         (b"Report, 2024\nid,name,b\n1,a,b\n", "t1", &[], 1, &["line 2 has 3 fields", "--skip"]),
         (b"Report 2024\na,b\n1\n", "t1", &["--skip", "1"], 1, &["line 3 has 1 fields"]),
-        (b"a,b\n1,\xff\n", "t2", &[], 1, &["line 2 is no UTF-8", "iconv -f WINDOWS-1252"]),
+        (b"a,b\n1,\xff\n", "t2", &[], 1, &["line 2 is not UTF-8", "iconv -f WINDOWS-1252"]),
         (b"a,b\n\"1,2\n", "t3", &[], 1, &["line 2 begins a record with a quote that does not end"]),
         (b"", "t4", &[], 2, &["there is nothing in it"]),
         (b"a,A\n1,2\n", "t5", &[], 2, &["two columns are named A", "--columns"]),
@@ -799,13 +799,13 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
             "there",
             &[],
             1,
-            &["refused, line 3:", "SQLITE_CONSTRAINT_PRIMARYKEY", "0 rows are in"],
+            &["refused, line 3:", "SQLITE_CONSTRAINT_PRIMARYKEY", "0 rows are imported"],
         ),
         (b"\xff\xfea\x00", "t9", &[], 2, &["UTF-16"]),
         (b"a\x00,\x00b\x00\n\x00", "t9", &[], 2, &["UTF-16", "-f UTF-16LE"]),
         (b"PK\x03\x04\x14\x00", "t9", &[], 2, &["a workbook", "save it as CSV"]),
         (b"SQLite format 3\x00\x10", "t9", &[], 2, &["a SQLite file", "--sqlite"]),
-        (b"a,b\r1,2\r", "t10", &[], 1, &["line 1 has a CR without a LF", "tr '"]),
+        (b"a,b\r1,2\r", "t10", &[], 1, &["line 1 has a CR that is not followed by LF", "tr '"]),
         (
             b"id,zip\n1,1\n,2\n",
             "there",

@@ -159,7 +159,7 @@ fn a_reader_is_promoted_when_the_writer_is_dead() {
     let early = syncline(&["promote", &admin(&reader)]);
     let why = texts(&early).1;
     assert_eq!(early.status.code(), Some(4), "{why}");
-    assert!(why.contains("(HOLDER_ALIVE)") && why.contains("once its lease is over"), "{why}");
+    assert!(why.contains("(HOLDER_ALIVE)") && why.contains("when its lease has expired"), "{why}");
     assert!(why.contains("--accept-loss") && !why.contains("--take-over"), "{why}");
     old.kill();
     let other = syncline(&["promote", &admin(&reader), "--to", "somebody"]);
@@ -307,7 +307,7 @@ fn the_demo_ends_with_equal_copies_and_leaves_nothing_behind() {
         "curl -s http://127.0.0.1:",
         "createClient",
         "reader-2 is killed",
-        "reader-2 is in step again",
+        "reader-2 has caught up",
         "all copies are equal",
     ] {
         assert!(out.contains(part), "{part:?} is missing:\n{out}{err}");
@@ -321,7 +321,7 @@ fn the_demo_ends_with_equal_copies_and_leaves_nothing_behind() {
 }
 
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn the_leader_demo_replaces_its_leader_and_ends_with_equal_copies() {
     let ports = Ports::reserve(DEMO_PORTS);
     let out = ok(&["demo", "leader", "--port", &ports.port(0).to_string(), "--for", "1s"]);
@@ -346,7 +346,7 @@ fn the_quorum_demo_survives_two_kills_and_prints_the_longest_pause() {
 }
 
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn the_relay_and_writers_demos_end_equal() {
     for preset in ["relay", "writers"] {
         let ports = Ports::reserve(DEMO_PORTS);

@@ -134,7 +134,7 @@ fn a_supervisor_that_does_not_listen_is_only_logged() {
     node.wait_ready();
     node.signal(libc::SIGTERM);
     assert_eq!(node.wait_ended(), 0);
-    for message in ["does not hear READY=1", "does not hear STOPPING=1"] {
+    for message in ["did not receive READY=1", "did not receive STOPPING=1"] {
         assert!(node.logged().contains(message), "{}", node.logged());
     }
 }

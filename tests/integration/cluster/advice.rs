@@ -69,7 +69,7 @@ fn a_wrong_token_brings_no_advice_that_loses_writes() {
         let status =
             command(&["status", &admins[0]]).env("SYNCLINE_TOKEN", &operator).output().unwrap();
         let said = String::from_utf8(status.stdout).unwrap();
-        let is_told = said.contains("n2 answers, but does not call this node");
+        let is_told = said.contains("n2 answers, but does not connect to this node");
         if is_told && status.status.code() == Some(1) { Ok(()) } else { Err(said) }
     });
     wait_said(2, "no writes");
@@ -150,7 +150,7 @@ fn an_unknown_file_under_the_name_of_the_next_copy_is_kept() {
 fn a_node_without_the_backup_of_the_others_is_a_problem() {
     let backups = tempfile::tempdir().unwrap();
     let backed_up = format!("{QUORUM}\n[backup]\nto = {:?}\n", backups.path());
-    let mut voters = Voters::configured(&[&backed_up, &backed_up, QUORUM]);
+    let mut voters = Voters::steady(&[&backed_up, &backed_up, QUORUM]);
     voters.all().for_each(|i| voters.start(i));
     voters.create(0, "shop", &[2]);
     voters.wait(0, "both databases are named", |status| {

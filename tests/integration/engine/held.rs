@@ -135,13 +135,13 @@ fn what_is_in_the_way_of_a_replay_is_said() {
     world.run("PRAGMA user_version = 3");
     world.run("CREATE TABLE words (other)");
     let ways = world.replay_each();
-    let fits = "the held commit no longer fits: ";
+    let fits = "the held commit conflicts with the current data: ";
     let said: Vec<_> =
         ways.iter().map(|way| way.as_ref().err().map(|s| &s[fits.len()..])).collect();
     let expected = [
         Some("table same already exists"),
-        Some("the table \"t\" is not as it was before it"),
-        Some("a row that it changes is not as it was before it"),
+        Some("the table \"t\" has been modified since"),
+        Some("a row that it changes has been modified since"),
         Some("in \"t\", UNIQUE constraint failed: t.id"),
         Some("user_version is 3, it was 0"),
         Some("there is a \"words\" already"),

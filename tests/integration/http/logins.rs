@@ -156,7 +156,7 @@ fn a_watch_ends_with_its_token() {
     let output = watch.wait_with_output().unwrap();
     let err = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{rest}{err}");
-    assert!(err.contains("AUTH_REQUIRED") && !rest.contains("away"), "{rest}{err}");
+    assert!(err.contains("AUTH_REQUIRED") && !rest.contains("unreachable"), "{rest}{err}");
 }
 
 #[test]

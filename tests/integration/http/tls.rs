@@ -139,19 +139,19 @@ fn a_certificate_is_exchanged_while_the_node_serves() {
     // A file that is being written is no reason to stop serving.
     std::fs::write(place.file("cert.pem"), "half of a certif").unwrap();
     node.signal(libc::SIGHUP);
-    wait_until("it says so", || node.logged().contains("the one before stays"));
+    wait_until("it says so", || node.logged().contains("the previous one remains in use"));
     place.run(&health, &place.authority.file).unwrap();
 
     // Nor is one that never ends.
     std::fs::remove_file(place.file("cert.pem")).unwrap();
     let made = Command::new("mkfifo").arg(place.file("cert.pem")).status().unwrap();
     assert!(made.success());
-    wait_until("it says so", || node.logged().contains("it is no regular file"));
+    wait_until("it says so", || node.logged().contains("it is not a regular file"));
     place.run(&health, &place.authority.file).unwrap();
     std::fs::remove_file(place.file("cert.pem")).unwrap();
 
     let next = Authority::new(place.dir.path(), "next");
-    let refused = || node.logged().matches("the one before stays").count();
+    let refused = || node.logged().matches("the previous one remains in use").count();
     let before = refused();
     next.certify(&place.file("cert.pem"), &place.file("another-key.pem"));
     wait_until("it says that they do not fit", || refused() > before);
@@ -196,7 +196,9 @@ fn the_metric_tells_when_the_certificates_in_use_expire() {
 
     let logged = node.logged().len();
     place.authority.certify_until(2200, &place.file("cert.pem"), &place.file("another-key.pem"));
-    wait_until("it refuses the pair", || node.logged()[logged..].contains("the one before stays"));
+    wait_until("it refuses the pair", || {
+        node.logged()[logged..].contains("the previous one remains in use")
+    });
     assert!(tells("cert", 2100));
 }
 

@@ -101,7 +101,7 @@ fn two_forced_promotions_name_their_risk_and_need_a_decision() {
     b.start();
     wait_for_series(&c, "syncline_history_disputed", "1", 1);
     expect(&["status", &admin(&c)], 4, &["--keep peer"]);
-    expect(&["resolve", &admin(&c), "--keep", "peer"], 0, &["following goes on"]);
+    expect(&["resolve", &admin(&c), "--keep", "peer"], 0, &["following continues"]);
     wait_for_series(&b, "syncline_followers", "1", 1);
 }
 

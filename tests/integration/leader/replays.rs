@@ -138,7 +138,9 @@ fn broken_hand_over() -> Group {
 
     is_lossy.store(true, Ordering::SeqCst);
     let _unanswered = ask(group.nodes[2].admin, "POST", PROMOTE, "{}").unwrap();
-    wait_until("n0 is sealed", || group.nodes[0].logged().contains("sealed for a promotion"));
+    wait_until("n0 is sealed", || {
+        group.nodes[0].logged().contains("old leader's writes, because of a promotion")
+    });
     group.nodes[2].kill();
     is_lossy.store(false, Ordering::SeqCst);
 

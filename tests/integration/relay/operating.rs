@@ -50,7 +50,10 @@ fn a_broker_that_is_away_costs_the_leader_nothing_and_shows_as_lag() {
     assert_eq!(equal(&[&east, &west]), [1, 2, 3, 4]);
     let explained =
         exit_and_text(&["explain", "-c", west.folder().join("syncline.toml").to_str().unwrap()]).1;
-    assert!(explained.contains("relay") && explained.contains("the queue is away"), "{explained}");
+    assert!(
+        explained.contains("relay") && explained.contains("the queue is unreachable"),
+        "{explained}"
+    );
 }
 
 #[test]

@@ -289,7 +289,7 @@ fn what_is_wrong_is_said_in_a_sentence() {
     .unwrap();
     for (arguments, word) in [
         (&["sync", "no.db", "b.db"][..], "no.db"),
-        (&["sync", "a.db", "text.db"], "no SQLite file"),
+        (&["sync", "a.db", "text.db"], "not a SQLite file"),
         (&["sync", "a.db", "a.db"], "SAME_ENDPOINT"),
         (&["sync", "ftp://x/y", "b.db"], "ftp"),
         (&["sync", "a.db", "b.db"], "--create"),

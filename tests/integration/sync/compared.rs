@@ -106,7 +106,12 @@ fn a_version_that_does_not_grow_is_noticed() {
     place.versioned(&[]).exits(0);
     place.sql("a.db", "INSERT INTO t VALUES (7000000000, 1, 'a large id makes no large table')");
     let said = place.versioned(&[]).exits(0);
-    assert!(said.err().contains("does not grow with every insert and update"), "{}", said.err());
+    assert!(
+        said.err()
+            .contains("does not increase across the whole table with every insert and update"),
+        "{}",
+        said.err()
+    );
     assert!(verdict(&said.out()).starts_with("B equals A"), "{}", said.out());
     place.assert_equal("SELECT * FROM t");
     // From now on all is compared: an update that versions do not tell of arrives, too.

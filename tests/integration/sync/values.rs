@@ -275,9 +275,9 @@ fn rows_that_the_server_rewrites_are_held() {
             );
             held.extend(table.held.iter().map(|held| (table.table.as_str(), held.reason.as_str())));
         }
-        let late = "late.t (timestamp without time zone) would keep a later moment";
+        let late = "late.t (timestamp without time zone) would store a later timestamp";
         let late = format!("late: {late}");
-        let gone = "the row is not there as it was written, once it is written";
+        let gone = "the stored row differs from the row that was written";
         let (bag, moved) = (format!("bag: {gone}"), format!("moved: {gone}"));
         let mut wanted = [
             ("bag", bag.as_str()),

@@ -48,7 +48,7 @@ fn what_lacks_a_claim_or_is_not_of_now_does_not_come_in() {
         (r#"{"sub":"web","scopes":"main:read","exp":1699999999.9}"#, "expired"),
         (
             r#"{"sub":"web","scopes":"main:read","exp":1700000060,"nbf":1700000060.1}"#,
-            "not good yet",
+            "not valid yet",
         ),
         (r#"{"sub":"web","scopes":"main:read","exp":1e300}"#, "more than a year"),
         (r#"{"sub":"web","scopes":"main:read","exp":-1}"#, "lacks"),
@@ -57,7 +57,10 @@ fn what_lacks_a_claim_or_is_not_of_now_does_not_come_in() {
         (r#"{"sub":"web","exp":1700000060}"#, "lacks"),
         (r#"{"sub":"web","scopes":"main:read","exp":1700000000}"#, "expired"),
         (r#"{"sub":"web","scopes":"main:read","exp":0}"#, "expired"),
-        (r#"{"sub":"web","scopes":"main:read","exp":1700000999,"nbf":1700000061}"#, "not good yet"),
+        (
+            r#"{"sub":"web","scopes":"main:read","exp":1700000999,"nbf":1700000061}"#,
+            "not valid yet",
+        ),
         (r#"{"sub":"web","scopes":"everything","exp":1700000060}"#, "DATABASE:SCOPE"),
         (r#"{"sub":"","scopes":"main:read","exp":1700000060}"#, "`sub` is empty"),
         (r#"{"sub":" ","scopes":"main:read","exp":1700000060}"#, "`sub` is empty"),

@@ -232,7 +232,7 @@ impl EventLoop {
         }
         let timeout = self.node.limits.head_timeout.min(HELLO_TIMEOUT);
         if self.caller.is_none() && now.duration_since(self.state.identified) >= timeout {
-            let why = "AUTH_REQUIRED: no good hello came in time";
+            let why = "AUTH_REQUIRED: no valid hello came in time";
             return Err(Some(CloseReason::new(CloseCode::Policy, why)));
         }
         Ok(())
@@ -420,7 +420,7 @@ impl EventLoop {
 }
 
 fn hello_required() -> Error {
-    Error::new(Kind::Forbidden, codes::AUTH_REQUIRED, "a good `hello` comes first")
+    Error::new(Kind::Forbidden, codes::AUTH_REQUIRED, "the first message must be a valid `hello`")
         .hint("send {\"type\": \"hello\", \"jwt\": TOKEN}")
 }
 

@@ -59,7 +59,7 @@ impl HranaVersion {
         let (own, since) = (self.name(), since.name());
         Error::invalid(
             codes::VERSION_TOO_OLD,
-            format!("{own}, which was agreed on, has not {what}"),
+            format!("the negotiated protocol {own} does not support {what}"),
         )
         .hint(format!("offer {since} in Sec-WebSocket-Protocol"))
     }

@@ -75,7 +75,10 @@ impl<S> MessageMeter<S> {
 }
 
 fn too_large() -> Error {
-    Error::invalid(codes::BODY_TOO_LARGE, "the message is too large for one before a good `hello`")
+    Error::invalid(
+        codes::BODY_TOO_LARGE,
+        "the message is too large to be sent before a valid `hello`",
+    )
 }
 
 fn late() -> Error {

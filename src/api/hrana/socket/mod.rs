@@ -131,7 +131,7 @@ fn negotiate(headers: &HeaderMap) -> Result<Option<HranaVersion>> {
     }
     HranaVersion::ALL.into_iter().find(offers).map(Some).ok_or_else(|| {
         reply::not_implemented(
-            "none of the WebSocket subprotocols that were offered is spoken here",
+            "none of the WebSocket subprotocols that were offered is supported",
             "offer hrana3, hrana2 or hrana1: the JSON forms of the protocol",
         )
     })
@@ -145,8 +145,11 @@ pub(in crate::api) fn switch_to_socket(head: &mut Parts) -> Result<(Response, On
 /// The response after which the connection is a WebSocket.
 fn switch(head: &mut Parts, agreed: Option<HranaVersion>) -> Result<(Response, OnUpgrade)> {
     let invalid = |what: &str| {
-        Error::invalid(codes::WEBSOCKET_INVALID, format!("this is no WebSocket handshake: {what}"))
-            .hint("connect with a WebSocket client (version 13, over HTTP/1.1)")
+        Error::invalid(
+            codes::WEBSOCKET_INVALID,
+            format!("this is not a WebSocket handshake: {what}"),
+        )
+        .hint("connect with a WebSocket client (version 13, over HTTP/1.1)")
     };
     if head.headers.get(SEC_WEBSOCKET_VERSION).is_none_or(|version| version != "13") {
         return Err(invalid("Sec-WebSocket-Version is not 13"));

@@ -98,7 +98,7 @@ async fn locate_after_hello(client: &mut EventLoop) -> Next<(Location, Text)> {
     let no_hello = || {
         Some(CloseReason::new(
             CloseCode::Policy,
-            "AUTH_REQUIRED: no good hello came first, and in time",
+            "AUTH_REQUIRED: the connection did not begin with a valid hello in time",
         ))
     };
     let first = async {

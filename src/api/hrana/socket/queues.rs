@@ -82,7 +82,7 @@ impl StreamQueues {
     pub fn stream(&self, id: i32) -> Result<u64> {
         self.ids.get(&id).copied().ok_or_else(|| {
             Error::invalid(codes::STREAM_UNKNOWN, format!("no stream {id} is open"))
-                .hint("open it first; one that could not be opened is none")
+                .hint("open the stream first, and check that opening it succeeded")
         })
     }
 
@@ -217,5 +217,5 @@ impl StreamQueues {
 
 fn cursor_unknown(id: i32) -> Error {
     Error::invalid(codes::CURSOR_UNKNOWN, format!("no cursor {id} is open"))
-        .hint("open it first; one that could not be opened is none")
+        .hint("open the stream first, and check that opening it succeeded")
 }

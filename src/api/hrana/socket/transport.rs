@@ -122,7 +122,7 @@ impl Transport {
             }
             Some(Ok(Message::Binary(_))) => Received::End(Some(CloseReason::new(
                 CloseCode::Unsupported,
-                "this protocol is of JSON texts; binary messages are another one",
+                "this protocol uses JSON text messages; binary messages are not supported",
             ))),
             Some(Ok(_)) | None => Received::End(None),
             Some(Err(error)) => Received::End(close_reason(&error)),
@@ -186,7 +186,7 @@ fn close_reason(error: &WireError) -> Option<CloseReason> {
         WireError::Capacity(error) => {
             Some(CloseReason::new(CloseCode::Size, format!("BODY_TOO_LARGE: {error}")))
         }
-        WireError::Utf8(_) => Some(CloseReason::new(CloseCode::Invalid, "the text is no UTF-8")),
+        WireError::Utf8(_) => Some(CloseReason::new(CloseCode::Invalid, "the text is not UTF-8")),
         WireError::Protocol(error) => {
             Some(CloseReason::new(CloseCode::Protocol, error.to_string()))
         }

@@ -126,8 +126,8 @@ impl Attempt<'_> {
             Some(Value::Text(hash)) if *hash == self.script.hash => Ok(State::AppliedBefore),
             Some(_) => Err(refused(
                 codes::SCRIPT_CHANGED,
-                format!("another text has run under the name {:?}", self.script.name),
-                "restore the text, or give the new one another --name",
+                format!("a different script has already run under the name {:?}", self.script.name),
+                "restore the original script, or give the new one a different --name",
             )),
         }
     }

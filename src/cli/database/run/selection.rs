@@ -21,9 +21,8 @@ impl Selection {
                 Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint))
             }
             (Some(name), false) => {
-                let message =
-                    format!("the URL names {name:?}, but the options name other databases");
-                let hint = "end the URL after the port";
+                let message = format!("the command names {name:?}, but also has --match or --all");
+                let hint = "to select several databases, end the URL after the port and leave --database out";
                 Err(Failure::new(Exit::Usage, codes::ARGUMENT_INVALID, &message, hint))
             }
         }

@@ -77,7 +77,7 @@ impl Placed {
         let nodes = self.manager.nodes();
         let ids = nodes.iter().filter(|node| names.contains(&node.name)).map(|node| node.id.0);
         match self.manager.set_voters(ids.collect()).await {
-            Ok(()) => tracing::info!(voters = ?names, "gave a learner a vote"),
+            Ok(()) => tracing::info!(voters = ?names, "promoted a learner to voter"),
             Err(error) => tracing::warn!(%error, "could not change the voters"),
         }
         // The nodes' roles are read from the heartbeats' list, which follows a moment later.

@@ -167,7 +167,7 @@ impl Placed {
             if site.availability != Availability::Up && !present.contains(name) {
                 let message = format!("{name} is down or stopping, or its disk is full or stalled");
                 return Err(Error::unavailable(codes::TOO_FEW_MEMBERS, message)
-                    .hint("choose another node, or try again when it is well"));
+                    .hint("choose another node, or try again when it is healthy"));
             }
         }
         Ok(())
@@ -514,7 +514,8 @@ fn ensure_no_node_leaves(placement: &Placement, next: &[String]) -> Result<()> {
     };
     let message = format!("{} has had no epoch yet, and {node} may have its data", placement.name);
     Err(Error::diverged(codes::LOSS_POSSIBLE, message).hint(
-        "start its nodes, and move it when it has a leader; if one is gone, `syncline promote --accept-loss` goes on without it",
+        "start its nodes, and move it when it has a leader; if one is gone, `syncline promote \
+         --accept-loss` continues without it",
     ))
 }
 

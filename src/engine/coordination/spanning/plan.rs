@@ -109,7 +109,7 @@ fn order_parts(parts: &[TransactionPart], dependencies: &[BTreeSet<usize>]) -> R
         let ready =
             waiting.filter(|part| dependencies[*part].iter().all(|other| order.contains(other)));
         let Some(next) = ready.min_by_key(|part| &parts[*part].database) else {
-            return Err(invalid("the conditions of two databases ask about each other").hint(
+            return Err(invalid("the conditions of two databases depend on each other").hint(
                 "a database runs all its statements at once: let only one depend on the other",
             ));
         };

@@ -215,7 +215,7 @@ fn check_request(program: &ClassifiedProgram, options: &RequestOptions) -> Resul
             codes::IDEMPOTENCY_NEEDS_TRANSACTION,
             "a batch with an Idempotency-Key must be one transaction",
         )
-        .hint("put BEGIN in front of its statements and COMMIT behind them"));
+        .hint("put BEGIN before its statements and COMMIT after them"));
     }
     Ok(())
 }

@@ -199,7 +199,7 @@ pub(in crate::engine) fn stamp_unit(shared: &Shared, store: &mut SqliteStore) ->
 pub(in crate::engine) fn stream_needed(why: &str) -> Error {
     Error::retry(
         codes::STREAM_NEEDED,
-        format!("a rename or rebuild needs the stream, which is away: {why}"),
+        format!("a rename or rebuild needs the stream, which is unreachable: {why}"),
     )
     .hint("nothing was renamed; repeat it when `syncline status` shows the queue as connected")
 }

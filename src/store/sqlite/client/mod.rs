@@ -459,7 +459,9 @@ fn to_owned(row: &Row<'_>, takes_infinities: bool) -> Result<Vec<Value>> {
 fn infinite(column: &str) -> Error {
     Error::invalid(
         codes::REAL_INFINITE,
-        format!("the column {column} holds an infinite number, which answers have no form for"),
+        format!(
+            "the column {column} holds an infinite number, which the protocol cannot represent"
+        ),
     )
     .hint("ask for it as text, Inf or -Inf: CAST(… AS TEXT)")
 }

@@ -94,7 +94,7 @@ pub(super) fn in_memory(value: &Value) -> usize {
 }
 
 fn too_much() -> Error {
-    Error::invalid(codes::RESPONSE_TOO_LARGE, "the answer would hold too much at once")
+    Error::invalid(codes::RESPONSE_TOO_LARGE, "the result is too large for one response")
         .hint("add a LIMIT and page by key, or raise limits.response; `syncline shell --format csv` prints any number of rows")
 }
 

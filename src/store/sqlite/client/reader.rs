@@ -25,7 +25,7 @@ use crate::store::sqlite::{recount, schema, source};
 /// Replaces the message of a failed open: clients must not learn the file's path.
 fn hide_path(error: Error) -> Error {
     Error::new(error.kind(), error.code(), "the database cannot be opened for another read now")
-        .hint("try again; if it stays so, look whether this node may open more files (ulimit -n)")
+        .hint("try again; if the error persists, raise the node's limit on open files (ulimit -n)")
         .source(error)
 }
 

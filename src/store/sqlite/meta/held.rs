@@ -91,7 +91,7 @@ impl SqliteStore {
         let found = self.held()?.into_iter().find(|held| held.id == id);
         found.ok_or_else(|| {
             Error::invalid(codes::HELD_UNKNOWN, format!("nothing is held under the id {id}"))
-                .hint("`syncline held list` shows what is")
+                .hint("`syncline held list` shows the ids")
         })
     }
 

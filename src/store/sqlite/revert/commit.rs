@@ -67,7 +67,7 @@ impl SqliteStore {
         if self.selection_digest(&plan.selection) == plan.after {
             return Ok(());
         }
-        Err(refused("the tables would not have the digests of that moment"))
+        Err(refused("the restored tables would not match the backup's digests"))
     }
 
     fn revert_part(
@@ -135,8 +135,9 @@ impl SqliteStore {
 }
 
 fn refused(why: &str) -> Error {
-    Error::new(Kind::Conflict, codes::RESTORE_REFUSED, why)
-        .hint("nothing was restored; `syncline restore --to FILE` gives that moment as a file")
+    Error::new(Kind::Conflict, codes::RESTORE_REFUSED, why).hint(
+        "nothing was restored; `syncline restore --to FILE` writes that point in time to a file",
+    )
 }
 
 /// A difference that does not fit is its sender's error, and must not count as damage to this copy.

@@ -41,9 +41,11 @@ impl TableSelection {
         for name in names {
             // Selecting a table that came later would drop it, which a mistaken moment must not do.
             if !known.iter().any(|object| object.name.eq_ignore_ascii_case(name)) {
-                let message = format!("there was no table {name:?} at that moment");
-                return Err(Error::invalid(codes::RESTORE_REFUSED, message)
-                    .hint("choose an earlier moment: `syncline backup list --schema` shows when tables came and went"));
+                let message = format!("there was no table {name:?} at that point in time");
+                return Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(
+                    "choose an earlier time: `syncline backup list --schema` shows when tables \
+                        were created and dropped",
+                ));
             }
         }
         // A full-text index over a table would no longer fit its rows.

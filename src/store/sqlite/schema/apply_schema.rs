@@ -115,7 +115,7 @@ fn create(db: Db, authorizer: &Authorizer, object: &Object) -> Result<()> {
             _ => Err(refused(object, "has a text that is not one statement")),
         });
     made.map_err(|error| match error.kind() {
-        Kind::Forbidden => refused(object, "does more than make it").source(error),
+        Kind::Forbidden => refused(object, "does more than create it").source(error),
         _ => error,
     })
 }

@@ -52,7 +52,7 @@ impl SqliteStore {
             self.check_hook()?;
         }
         if !same_changes(body, &self.captured_since(&point)?)? {
-            return Err(conflict("a row that it changes is not as it was before it"));
+            return Err(conflict("a row that it changes has been modified since"));
         }
         for (id, response) in requests {
             self.keep_response(&id, response, at)?;
@@ -128,7 +128,7 @@ impl SqliteStore {
         };
         let gone = |object: &Object| {
             let (kind, name) = (object.kind.as_str(), &object.name);
-            Err(conflict(format!("the {kind} {name:?} is not as it was before it")))
+            Err(conflict(format!("the {kind} {name:?} has been modified since")))
         };
         match step {
             // For other objects SQLite itself refuses a duplicate name.

@@ -161,7 +161,5 @@ fn repair_impossible(why: &str) -> Error {
         codes::REPAIR_IMPOSSIBLE,
         format!("the old rows cannot be written back: {why}"),
     )
-    .hint(
-        "promote a reader that is verified, or make what is there the truth with `verify --adopt`",
-    )
+    .hint("promote a reader that is verified, or accept the current rows with `verify --adopt`")
 }

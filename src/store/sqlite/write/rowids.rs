@@ -43,7 +43,7 @@ impl SqliteStore {
         // Restating a table must not spread damage under a new digest.
         for table in &tables {
             if self.ledger.get(&table.name) != Some(&recount::table(self.db, table)?) {
-                let message = format!("the rows of {:?} do not give its digest", table.name);
+                let message = format!("the rows of {:?} do not match its digest", table.name);
                 return Err(Error::diverged(codes::SOURCE_DAMAGED, message)
                     .hint("`syncline verify` says more"));
             }

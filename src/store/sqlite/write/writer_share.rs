@@ -88,7 +88,10 @@ impl WriterShare {
                 SchemaStep::Alter { objects, .. } => {
                     for (was, is) in objects {
                         if self.is_legacy && is_renamed(was, before, after) {
-                            return Err(too_early(format!("a rename of or in {}", was.name)));
+                            return Err(too_early(format!(
+                                "a rename of {} or of one of its columns",
+                                was.name
+                            )));
                         }
                         changed.insert(&is.name);
                     }
@@ -260,6 +263,6 @@ fn circle_refusal(keys: &[ForeignKey<'_>]) -> Option<SchemaRefusal> {
     if tables.is_empty() {
         return None;
     }
-    let what = format!("the circle of foreign keys at {}", tables.join(", "));
+    let what = format!("the cycle of foreign keys at {}", tables.join(", "));
     Some(SchemaRefusal { tables, error: too_early(what) })
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod lifecycle;
+mod naming;
 mod run;
 mod run_faults;
 mod tokens;
@@ -32,7 +33,7 @@ impl Single {
 }
 
 fn cluster_of(nodes: usize) -> Voters {
-    Voters::configured(&vec![QUORUM; nodes]).started()
+    Voters::steady(&vec![QUORUM; nodes]).started()
 }
 
 /// The program with the words of `line`, and then `more`. `ADMIN` and `CLIENTS` stand for the node's addresses.

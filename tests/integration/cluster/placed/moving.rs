@@ -29,7 +29,7 @@ fn assert_rows(voters: &Voters, i: usize, names: &[String]) {
 
 #[test]
 fn six_nodes_have_five_voters_and_spread_each_database_over_the_zones() {
-    let mut voters = Voters::configured(&[BRIEF; 6]);
+    let mut voters = Voters::steady(&[BRIEF; 6]);
     for i in voters.all().rev() {
         voters.environment = vec![("SYNCLINE__NODE__ZONE", format!("z{}", i / 2))];
         voters.start(i);
@@ -142,7 +142,7 @@ fn a_copy_that_no_node_can_replace_is_reported() {
     voters.create(0, "shop", &[0, 1, 2, 3]);
     voters.kill(3);
     voters.operate(0, "cluster remove URL n3");
-    let status = voters.wait_problem(0, "fewer copies than promised");
+    let status = voters.wait_problem(0, "fewer copies than configured");
     assert_eq!(status.placed.lacking_copies, 1);
     voters.operate(0, "database move URL shop --copies 3 --anywhere");
     assert_eq!(voters.settled(0).placed.lacking_copies, 0);

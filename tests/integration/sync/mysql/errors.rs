@@ -261,7 +261,7 @@ fn triggers_and_engines_without_transactions_are_told() {
     let warnings = b.warnings(&tables).unwrap();
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings[0].starts_with("loud: triggers") && warnings[0].ends_with("echo"));
-    assert!(warnings[1].starts_with("old: MyISAM knows no transactions"));
+    assert!(warnings[1].starts_with("old: MyISAM does not support transactions"));
     // What the trigger makes of a row is not what was asked for.
     let plan = plan(&mut b, "loud");
     refused(put(&mut b, &plan, &[row(&plan, &[Value::Integer(1), Value::Integer(5)])]));
