@@ -85,6 +85,7 @@ class Node:
 
     def __init__(self, program, folder, databases, environment=None):
         self.program = program
+        self.launcher = []  # A command that runs the program, for example as another user.
         self.folder = folder
         self.databases = databases
         self.limits = {}
@@ -105,7 +106,7 @@ class Node:
         }
         config = self.folder / "node.toml"
         config.write_text("".join(toml_lines({"node": node, "limits": self.limits, "databases": self.databases})))
-        command = [self.program, "serve", "-c", config, *arguments]
+        command = [*self.launcher, self.program, "serve", "-c", config, *arguments]
         with (self.folder / "log").open("a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, env=self.environment, **options)
 

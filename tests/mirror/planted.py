@@ -19,6 +19,7 @@ PLANTS = [
     Plant("mirror-checkpoints", "neighbour::the_mirror_writes_nothing", "the mirror changed"),
     Plant("mirror-drops-locks", "neighbour::the_mirror_keeps_its_locks", "removed the WAL"),
     Plant("mirror-trusts-locks", "neighbour::an_application_that_has_lost_its_locks_keeps_its_wal", "removed the WAL"),
+    Plant("mirror-default-signal", "openers::an_opener_that_meets_the_lease_does_not_kill_the_mirror", "killed"),
     Plant("mirror-keeps-snapshot", "neighbour::checkpoints_finish_between_rounds", "checkpoint finishes"),
     Plant("mirror-any-owner", "neighbour::another_user_is_refused", "the start is refused"),
     Plant("mirror-no-guard", "files::a_file_replaced_while_the_mirror_is_down", "the state is restored"),

@@ -12,11 +12,17 @@ from node import PATIENCE, Node, wait_until
 from remote import Remote
 from state import assert_same, state_of_file
 
+NOBODY = 65534
 NOTES = "CREATE TABLE notes (id INTEGER PRIMARY KEY, body)"
 
 
 class Skipped(Exception):
     pass
+
+
+def require_root():
+    if os.getuid() != 0:
+        raise Skipped("only root can act for two users")
 
 
 def on_versions(*versions):

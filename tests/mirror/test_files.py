@@ -2,6 +2,7 @@
 
 from random import Random
 
+from confined import mirror_without_lease
 from library import OLD
 from node import Refused
 from scene import NOTES, assert_raises, notes, on_every_version, on_versions, overwrite
@@ -317,6 +318,17 @@ def test_a_damaged_file(scene):
         scene.wait_for_state(mirrored.mirror, "ok")
         scene.wait_for_close(mirrored.mirror)
     mirrored.assert_goes_on()
+
+
+def test_without_a_lease_a_failed_first_read_leaves_an_empty_wal(scene):
+    app = scene.create_notes()
+    mirror = mirror_without_lease(scene)
+    mirror.stop()
+    assert app.checkpoint("TRUNCATE")
+    app.read_files(scene.source, scene.shm)
+    overwrite(scene.source, scene.source.read_bytes().index(b"CREATE TABLE"), b"CREATE FABLE")
+    scene.wait_for_state(mirror.start(), "source-damaged")
+    assert scene.wal.exists(), "the mirror removed the WAL"
 
 
 @on_versions(OLD)

@@ -6,10 +6,8 @@ import shutil
 from functools import partial
 
 from library import OLD
-from scene import Skipped, assert_intact, assert_raises, notes, on_every_version, on_versions
+from scene import NOBODY, assert_intact, assert_raises, notes, on_every_version, on_versions, require_root
 from state import assert_same
-
-NOBODY = 65534
 
 
 @on_every_version
@@ -41,13 +39,9 @@ def test_the_mirror_does_not_linger_on_a_wal_that_recovery_would_lose(scene):
 
 
 def commit_after_rollback_to(scene):
-    """Old versions write frames without checksums here. A checkpoint keeps the commit, and a recovery loses it."""
     app = scene.create_notes(0)
     mirror = scene.mirror(linger="1h")
-    app.script("PRAGMA cache_size = 5; BEGIN; SAVEPOINT attempt")
-    app.insert("notes", [(None, bytes(2000))] * 100)
-    app.script("UPDATE notes SET body = randomblob(2000) WHERE id > 50; ROLLBACK TO attempt")
-    app.script("INSERT INTO notes VALUES (1, 'kept'); COMMIT")
+    app.commit_after_rollback_to()
     scene.assert_mirrored(app, mirror)
     app.close()
     return mirror
@@ -161,11 +155,6 @@ def test_an_application_without_a_busy_timeout_is_never_locked_out(scene):
     for _ in range(2000):
         app.script("BEGIN; SELECT max(id) FROM notes; INSERT INTO notes VALUES (NULL, 'more'); COMMIT")
     scene.assert_mirrored(app, mirror)
-
-
-def require_root():
-    if os.getuid() != 0:
-        raise Skipped("only root can act for two users")
 
 
 def test_another_user_is_refused(scene):

@@ -9,8 +9,8 @@ use crate::engine::Role;
 const PROMISES: [&str; 5] = [
     "Syncline writes no row, table or trigger in the application's file, and clients cannot write.",
     "Every commit equals a state that the application committed, in the application's order.",
-    "Replication is asynchronous: the application's last commits may be on its machine alone.",
-    "A commit may join several transactions. A row that is inserted and deleted between two rounds never appears.",
+    "Replication is asynchronous: the application's last commits may exist only on its own machine.",
+    "A commit may combine several transactions. A row that is inserted and deleted between two reads of the file never appears.",
     "`syncline status` at the mirror names what is not mirrored exactly.",
 ];
 
@@ -37,7 +37,7 @@ fn answers(db: &Database) -> Vec<PolicyAnswer> {
                 "a write is done when the application's COMMIT returns; the mirror syncs it afterwards"
             }
             "HEAL" => {
-                "the mirror recounts the application's file at most this often, and a follower its own rows"
+                "the mirror verifies every row of the application's file at most this often, and each follower verifies its own copy"
             }
             _ => continue,
         };
@@ -55,7 +55,7 @@ fn promises(db: &Database) -> Vec<String> {
     let source = mirror.source.display();
     promises.push(match db.role {
         Role::Writer => format!("This node mirrors {source} while it leads."),
-        Role::Reader => format!("This node leaves {source} alone until it is promoted."),
+        Role::Reader => format!("This node does not open {source} until it is promoted."),
     });
     if !mirror.exclude.is_empty() {
         promises
@@ -69,33 +69,33 @@ fn failures(db: &Database) -> Vec<FailureCost> {
     vec![
         cost(
             "loss of the mirror's process",
-            "no row; the transactions of that time become one commit",
-            "the application goes on; followers serve what they have",
+            "nothing; the transactions during the outage become one commit",
+            "the application keeps running; followers serve what they have",
             "restart it: it compares the whole file, and ships the difference",
         ),
         cost(
             "loss of the application's machine",
             "commits that no follower or backup has yet",
-            "followers serve reads; nothing fences the old application",
+            "followers serve reads; nothing stops the old application from writing",
             "`syncline export` at a follower, start the application on that file, and `syncline promote --accept-loss` the follower with mirror.source set",
         ),
         cost(
             "loss of a follower",
             "nothing",
-            "the application and the mirror go on",
-            "restart it: it reads the log, or else the ranges that differ",
+            "the application and the mirror keep running",
+            "restart it: it catches up from the log, or copies the ranges that differ",
         ),
         cost(
             "loss of power",
             "what the application's own `synchronous` setting allows",
             "followers may show commits that the file has lost",
-            "start both in any order: the next commit follows the file back",
+            "start both in any order: the copies are updated to match the file",
         ),
         cost(
             "the file is replaced or emptied",
             &format!("nothing if that deletes more than {limit}; a smaller change is mirrored"),
             "the mirror stops with `restored`, and the copies keep the earlier state",
-            "`syncline resolve --keep source` goes on; `syncline export` gives the earlier state back",
+            "`syncline resolve --keep source` accepts the file; `syncline export` recovers the earlier state",
         ),
     ]
 }

@@ -45,8 +45,12 @@ impl Suspicion {
 
     fn describe(self) -> &'static str {
         match self {
-            Self::LackedRows => "lacked more rows than mirror.max_delete at an earlier round",
-            Self::TooOld => "was not exported from it: it existed before the copy's last commit",
+            Self::LackedRows => {
+                "lacked more rows than mirror.max_delete allows when it was read earlier"
+            }
+            Self::TooOld => {
+                "was not exported from the copy: the file is older than the copy's last commit"
+            }
         }
     }
 }
@@ -81,8 +85,8 @@ impl Guard<'_> {
             return Ok(());
         };
         Err(Error::diverged(codes::RESTORED, format!("the mirror has stopped: its source {why}")).hint(
-            "if the copy is right, move the file away and `syncline export` to its path. If the file is right, \
-             `syncline resolve --keep source` makes every copy equal to it",
+            "if the copy is right, move the file and its -wal and -shm away, and run `syncline export` to its path. \
+             If the file is right, run `syncline resolve --keep source` to make every copy match the file",
         ))
     }
 
@@ -126,7 +130,7 @@ pub(super) fn clear_suspect(shared: &Shared) -> Result<()> {
         return Ok(());
     }
     let removed = shared.options.disk.remove(&shared.options.data_file(SUSPECT));
-    removed.map_err(io_failed("the mirror cannot record that it goes on"))
+    removed.map_err(io_failed("the mirror cannot record that it has resumed"))
 }
 
 fn mark_suspect(shared: &Shared, suspicion: Suspicion) -> Result<()> {

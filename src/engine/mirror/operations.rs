@@ -20,7 +20,8 @@ pub(crate) fn check_options(options: &DatabaseOptions, is_in_cluster: bool) -> R
     let replication = &options.replication;
     let Some(mirror) = &replication.mirror else { return Ok(()) };
     if is_in_cluster || !replication.own_disk || replication.writers.is_some() {
-        let message = "a mirror is the one leader of its database, with a disk of its own";
+        let message =
+            "a mirror must be the only leader of its database, and keep its copy on its own disk";
         return Err(Error::invalid(codes::CONFIG_CONFLICT, message)
             .hint("use the preset `mirror`, outside a cluster"));
     }
@@ -57,9 +58,9 @@ pub(crate) fn keep_source(database: &Database) -> Result<()> {
     let Some(state) = MirrorState::if_leading(database.shared()).filter(has_stopped) else {
         return Err(Error::invalid(
             codes::NOTHING_TO_RESOLVE,
-            "no mirror at this node waits for a decision",
+            "no mirror at this node is waiting for a decision",
         )
-        .hint("`syncline status` shows how it is doing"));
+        .hint("`syncline status` shows the state of each database"));
     };
     run_blocking(state.ask(Command::KeepSource)).map(drop)
 }
@@ -76,9 +77,10 @@ fn verify_and_mend(
     mode: VerifyMode,
 ) -> Result<VerifyReport> {
     if mode == VerifyMode::Adopt {
-        let message = "a mirror adopts no rows, because only its source counts";
+        let message =
+            "a mirror cannot adopt the rows of its copy, because the copy must match the source";
         return Err(Error::invalid(codes::MIRROR_READ_ONLY, message)
-            .hint("`syncline verify --repair` builds the copy anew from the source"));
+            .hint("`syncline verify --repair` rebuilds the copy from the source"));
     }
     let mut report = recount_both(database, state)?;
     if !report.equal && mode == VerifyMode::Repair {

@@ -37,7 +37,7 @@ impl WriteOrder for BySource {
     ) -> Option<BoxFuture<'a, Result<()>>> {
         let behind = || {
             Error::new(Kind::Behind, codes::STALE, "the mirror is still reading its source")
-                .hint("try again; `syncline status` shows how far it is")
+                .hint("try again; `syncline status` shows the mirror's progress")
         };
         Some(Box::pin(async move {
             tokio::select! {

@@ -37,6 +37,7 @@ pub(super) struct Request {
 #[derive(Default)]
 pub(super) struct MirrorView {
     pub is_open: bool,
+    pub lease_error: Option<String>,
     pub rounds: u64,
     pub fills: u64,
     pub scans: BTreeMap<&'static str, u64>,
@@ -105,7 +106,7 @@ impl WriteRules for MirrorState {
     fn ensure_writable(&self) -> Result<()> {
         Err(Error::invalid(
             codes::MIRROR_READ_ONLY,
-            "this database is the mirror of an application's file, and takes no writes",
+            "this database is the mirror of an application's file, so it is read-only",
         )
         .hint("write through the application"))
     }

@@ -28,11 +28,14 @@ pub struct MirrorStatus {
     pub source: String,
     /// Whether this node has it open. It closes the file soon after the application does.
     pub is_open: bool,
+    /// Why this node cannot take a file lease, and so cannot tell when the application has closed the file. While this
+    /// is set, the node keeps the file open, and it leaves `-wal` and `-shm` behind when it stops.
+    pub lease_error: Option<String>,
     /// The time since the copy was last known to equal the source; none before the first round.
     pub lag_ms: Option<u64>,
     /// The snapshots of the source that were read. One without a difference makes no commit.
     pub rounds: u64,
-    /// The rounds that built the copy anew.
+    /// The rounds that rebuilt the copy from scratch.
     pub fills: u64,
     /// The rounds that read every page, by cause: `start`, `reopen`, `wal-lost`, `recount`, `retry`.
     pub scans: BTreeMap<String, u64>,
@@ -72,6 +75,7 @@ impl Database {
         Some(MirrorStatus {
             source: options.source.display().to_string(),
             is_open: view.is_open,
+            lease_error: view.lease_error.clone(),
             lag_ms: (view.rounds > 0).then_some(lag.as_millis() as u64),
             rounds: view.rounds,
             fills: view.fills,
@@ -113,22 +117,26 @@ pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
     } else if lag > every.saturating_add(LAG_TOLERANCE) {
         let what = format!("the copy is {} s behind its source", lag.as_secs());
         let hint =
-            "a migration or a VACUUM of a large file takes a while; else check this node's disk";
+            "this is normal after a large migration or a VACUUM; otherwise check this node's disk";
         verdict.add(State::Stale.as_str(), Grade::Degraded, what, hint);
     }
 
     if !view.differences.is_empty() {
         let what = format!(
-            "a recount of the source has found a difference: {}",
+            "a full comparison found that the source differs from the copy: {}",
             view.differences.join("; ")
         );
-        let hint = "the copies follow the source; run PRAGMA integrity_check on it, since no commit explains this";
+        let hint = "the source changed without a commit, so run PRAGMA integrity_check on it. The copies are \
+                    updated to match the source";
         verdict.add("source-differs", Grade::Degraded, what, hint);
     }
     if view.wal_backlog >= LARGE_WAL {
-        let what =
-            format!("{} MiB of the source's WAL wait for a checkpoint", view.wal_backlog >> 20);
-        let hint = "the mirror runs none: remove wal_autocheckpoint = 0 from the application, and end its long reads";
+        let what = format!(
+            "{} MiB of the source's WAL have not been checkpointed",
+            view.wal_backlog >> 20
+        );
+        let hint = "the application must run the checkpoints: remove wal_autocheckpoint = 0 from its settings, \
+                    and end its long read transactions";
         verdict.add("wal-grows", Grade::Degraded, what, hint);
     }
 }

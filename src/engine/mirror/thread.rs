@@ -187,7 +187,7 @@ impl<'a> Mirror<'a> {
         } else if !has_news {
             self.state.freshness.observe(now.elapsed(), self.shared.now());
             if is_leaving {
-                lock(&self.watch).close();
+                lock(&self.watch).close_unless_in_use();
             }
         }
         Ok(())
@@ -245,7 +245,7 @@ impl<'a> Mirror<'a> {
         self.state.freshness.observe(round.began.elapsed(), self.shared.now());
         self.backoff.reset();
         if self.failure.take().is_some() {
-            tracing::info!(%database, "the mirror goes on");
+            tracing::info!(%database, "the mirror has resumed");
             // After a full disk, no commit may come that would say so.
             self.shared.set_health(State::Ok, "");
         }
@@ -325,6 +325,7 @@ impl<'a> Mirror<'a> {
         let (wal_bytes, wal_backlog) = watch.wal_sizes();
         let mut view = lock(&self.state.view);
         view.is_open = watch.is_open();
+        view.lease_error = watch.lease_error();
         view.wal_bytes = wal_bytes;
         view.wal_backlog = wal_backlog;
         view.problem = self.failure.as_ref().map(|failure| failure.error.duplicate());

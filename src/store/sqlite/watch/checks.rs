@@ -1,22 +1,26 @@
-//! What can be known of the source without SQLite: whether it has changed, who has it open, and whether it may be opened.
+//! What can be known of the source without SQLite: whether it has changed, and whether it may be opened.
 
 use std::fs::{self, File, Metadata};
 use std::io::{ErrorKind, Read};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use super::failure::unreadable;
+use super::openers::{
+    FILE_USERS_BYTE, INDEX_USERS_BYTE, Openers, is_locked_by_another, is_sole_opener,
+    process_that_maps, sqlite_descriptor,
+};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::sqlite_format::FileHeader;
 use crate::store::disk::{beside, network_file_system};
 
-/// Every connection holds a shared lock on this byte of `-shm`.
-pub(super) const INDEX_USERS_BYTE: i32 = 128;
-/// In WAL mode, every connection holds a shared lock on this byte of the database file.
-const FILE_USERS_BYTE: i32 = 0x4000_0002;
+/// A healthy process has `-shm` open without a lock for an instant while it connects. It gets this long to take the
+/// lock.
+const LOCK_GRACE: Duration = Duration::from_millis(250);
+const LOCK_POLL: Duration = Duration::from_millis(25);
 
 type Inode = (u64, u64);
 
@@ -71,40 +75,6 @@ pub(super) fn is_at(file: &File, path: &Path) -> bool {
     FileStamp::at(path).is_some_and(|named| Some(named.inode) == open)
 }
 
-/// Whether another process has a lock on this byte. In doubt it has.
-pub(super) fn is_locked_by_another(file: &File, byte: i32) -> bool {
-    // SAFETY: all zeros are a valid `flock`.
-    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
-    lock.l_type = libc::F_WRLCK as libc::c_short;
-    lock.l_whence = libc::SEEK_SET as libc::c_short;
-    lock.l_start = byte.into();
-    lock.l_len = 1;
-    // SAFETY: the descriptor is open, and F_GETLK only writes to `lock`.
-    let code = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_GETLK, &raw mut lock) };
-    code != 0 || lock.l_type != libc::F_UNLCK as libc::c_short
-}
-
-/// Another process that has this `-shm` in its memory, as far as `/proc` shows.
-///
-/// An application loses its locks when it reads its own files, for a backup say. Alone it never notices. But to a second
-/// process the WAL then looks abandoned, and SQLite would reset or remove it under the application.
-pub(super) fn process_that_maps(index: &File) -> Option<u32> {
-    #[cfg(feature = "planted")]
-    if crate::planted("mirror-trusts-locks") {
-        return None;
-    }
-    let inode = index.metadata().ok()?.ino().to_string();
-    let is_index = |mapping: &str| {
-        mapping.ends_with("-shm") && mapping.split_whitespace().nth(4) == Some(inode.as_str())
-    };
-    let processes = fs::read_dir("/proc").ok()?.flatten();
-    let ids = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
-    ids.filter(|id| *id != std::process::id()).find(|id| {
-        let maps = fs::read(format!("/proc/{id}/maps")).unwrap_or_default();
-        String::from_utf8_lossy(&maps).lines().any(is_index)
-    })
-}
-
 static CLAIMED: Mutex<Vec<Inode>> = Mutex::new(Vec::new());
 
 /// The right to open a source in this process. A second user would drop the first one's locks with its descriptors.
@@ -135,9 +105,10 @@ impl Claim {
         check_owner(path, metadata.uid())?;
         if let Some(name) = network_file_system(path) {
             let message =
-                format!("{} lies on {name}, where processes cannot share a WAL", path.display());
-            return Err(Error::invalid(codes::NETWORK_FILE_SYSTEM, message)
-                .hint("put it on a local disk, and run the mirror on the application's machine"));
+                format!("{} is on {name}, where processes cannot share a WAL", path.display());
+            return Err(Error::invalid(codes::NETWORK_FILE_SYSTEM, message).hint(
+                "put the file on a local disk, and run the mirror on the application's machine",
+            ));
         }
 
         let claim = Claim::register(path, FileStamp::of(&metadata).inode)?;
@@ -147,7 +118,7 @@ impl Claim {
         if let Some(former_wal) = former_wal {
             claim.check_wal(&file, former_wal)?;
         }
-        claim.check_locks()?;
+        claim.check_locks(&file, former_wal)?;
         Ok(claim)
     }
 
@@ -164,22 +135,43 @@ impl Claim {
         Ok(Claim { path, inode })
     }
 
-    fn check_locks(&self) -> Result<()> {
-        let Ok(index) = File::open(beside(&self.path, "-shm")) else { return Ok(()) };
-        let is_unlocked = || !is_locked_by_another(&index, INDEX_USERS_BYTE);
-        // The second look is for a process that has opened the file meanwhile.
-        if is_unlocked()
-            && let Some(process) = process_that_maps(&index)
-            && is_unlocked()
-        {
-            let message = format!(
-                "process {process} uses {} but has lost its locks, so a second process could harm it",
-                self.path.display()
-            );
-            return Err(Error::unavailable(codes::SOURCE_UNLOCKED, message)
-                .hint("restart the application; it loses them when it reads its database files outside SQLite"));
+    /// SQLite resets `-shm` if it finds no lock on it, which would harm an application that has lost its locks.
+    fn check_locks(&self, file: &File, former_wal: Option<&File>) -> Result<()> {
+        let index = beside(&self.path, "-shm");
+        if sqlite_descriptor(&index).is_some() {
+            // The application is this process. SQLite shares its `-shm` with a new connection, and resets nothing.
+            return Ok(());
+        }
+        let deadline = Instant::now() + LOCK_GRACE;
+        while self.is_open_without_locks(file, former_wal) {
+            if Instant::now() >= deadline {
+                let process = File::open(&index).ok().as_ref().and_then(process_that_maps);
+                return Err(unlocked(&self.path, process));
+            }
+            std::thread::sleep(LOCK_POLL);
         }
         Ok(())
+    }
+
+    fn is_open_without_locks(&self, file: &File, former_wal: Option<&File>) -> bool {
+        if let Ok(index) = File::open(beside(&self.path, "-shm")) {
+            if is_locked_by_another(&index, INDEX_USERS_BYTE) {
+                return false;
+            }
+            if Openers::of_index(&index) == Openers::Others {
+                return true;
+            }
+        }
+        if is_locked_by_another(file, FILE_USERS_BYTE) {
+            return false;
+        }
+        // With `locking_mode = EXCLUSIVE`, an application has the WAL open, but no `-shm`.
+        let path = beside(&self.path, "-wal");
+        let is_alone = match former_wal {
+            Some(wal) if is_at(wal, &path) => is_sole_opener(wal),
+            _ => File::open(&path).and_then(|wal| is_sole_opener(&wal)),
+        };
+        matches!(is_alone, Ok(false))
     }
 
     /// SQLite would read a new file through the old file's WAL, and write that mixture back when it closes.
@@ -195,12 +187,12 @@ impl Claim {
             return Ok(());
         }
         let message = format!(
-            "{} was replaced or changed outside SQLite, and its former WAL still lies beside it",
+            "{} was replaced or changed outside SQLite, and the previous -wal file is still there",
             self.path.display()
         );
         Err(Error::unavailable(codes::SOURCE_REPLACED, message).hint(
-            "if it is the same database, the mirror goes on when the application opens it. If you put another \
-             there, stop the application and move the -wal and -shm files away, or SQLite will mix the two",
+            "if this is the same database, the mirror resumes when the application opens it. If you replaced the \
+             database, stop the application and move the -wal and -shm files away, or SQLite will mix the two",
         ))
     }
 }
@@ -233,7 +225,19 @@ fn check_header(path: &Path, file: &File) -> Result<()> {
         return Ok(());
     }
     Err(Error::invalid(codes::SOURCE_NOT_WAL, format!("{} is not in WAL mode", path.display()))
-        .hint("run `PRAGMA journal_mode = WAL` on it once; the file keeps that setting"))
+        .hint("run `PRAGMA journal_mode = WAL` on the database once; the setting is stored in the file"))
+}
+
+fn unlocked(path: &Path, process: Option<u32>) -> Error {
+    let who = process.map_or("another process".to_owned(), |id| format!("process {id}"));
+    let message = format!(
+        "{who} has {} open without holding SQLite's locks, so the mirror cannot open the file safely",
+        path.display()
+    );
+    Error::unavailable(codes::SOURCE_UNLOCKED, message).hint(
+        "restart the application. An application loses its locks when it reads its own database files outside \
+         SQLite, for example to archive them",
+    )
 }
 
 fn not_sqlite(path: &Path) -> Error {

@@ -61,7 +61,7 @@ pub(super) fn explain(path: &Path, error: Error) -> Error {
     match error.code() {
         codes::SQLITE_BUSY => {
             Error::unavailable(codes::SOURCE_LOCKED, format!("another process has locked {}", path.display()))
-                .hint("the mirror tries again; it cannot read beside an application with locking_mode = EXCLUSIVE")
+                .hint("the mirror keeps trying; if the application sets locking_mode = EXCLUSIVE, remove that setting")
         }
         _ if error.kind() == Kind::Corrupt => damaged_source(path, error.message()),
         code if code.starts_with("SQLITE_") || code == codes::TEXT_NOT_UTF8 => unreadable(path, error.message()),
@@ -71,10 +71,11 @@ pub(super) fn explain(path: &Path, error: Error) -> Error {
 
 pub(super) fn damaged_source(path: &Path, why: &str) -> Error {
     Error::unavailable(codes::SOURCE_DAMAGED, format!("{} is damaged: {why}", path.display()))
-        .hint("the copies keep the last good state, which `syncline export` writes to a file; PRAGMA integrity_check of a recent SQLite says more")
+        .hint("run PRAGMA integrity_check on the file with a recent SQLite. The copies keep the last good state, \
+               which `syncline export` writes to a new file")
 }
 
 pub(super) fn unreadable(path: &Path, why: impl std::fmt::Display) -> Error {
     Error::unavailable(codes::SOURCE_UNREADABLE, format!("{} cannot be read: {why}", path.display()))
-        .hint("the mirror tries again; it must be allowed to write the file and its directory, as every SQLite in WAL mode")
+        .hint("the mirror keeps trying; give the node write access to the file and its directory, which WAL mode needs")
 }

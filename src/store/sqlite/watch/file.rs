@@ -5,6 +5,7 @@
 //!
 //! # Invariants
 //!
+//! - The WAL is removed only if a lease, taken under the exclusive lock, proves that no other process has it open.
 //! - No descriptor of the file or its `-shm` is closed while a connection is open. That would drop the connection's locks.
 //! - A checkpoint runs only under the exclusive lock. Before 3.51.3, SQLite loses writes beside another's checkpoint.
 //! - No checkpoint writes a WAL into a file that it does not belong to.
@@ -16,13 +17,14 @@ use std::time::{Duration, Instant};
 
 use rusqlite::ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE;
 
-use super::checks::{
-    Claim, FileStamp, INDEX_USERS_BYTE, SourceStamp, is_at, is_locked_by_another, process_that_maps,
-};
+use super::checks::{Claim, FileStamp, SourceStamp, is_at};
 use super::failure::unreadable;
+use super::openers::{
+    INDEX_USERS_BYTE, Openers, is_locked_by_another, is_sole_opener, sqlite_descriptor,
+};
 use super::page_set::PageSet;
 use super::recount::Recount;
-use super::snapshot::{Progress, SourceConnection};
+use super::snapshot::{Progress, SourceConnection, lock_unless_in_use};
 use super::wal::{IndexHeader, WalTail};
 use crate::error::Result;
 use crate::sqlite_format::FileHeader;
@@ -30,9 +32,6 @@ use crate::store::disk::beside;
 
 /// Two writes within this time may leave a file with the same timestamp.
 const TIMESTAMP_TICK: Duration = Duration::from_millis(10);
-
-/// The least time between two searches through all processes, while they find one.
-const SEARCH_PAUSE: Duration = Duration::from_millis(500);
 
 /// What has happened to an open file outside SQLite.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,8 +64,8 @@ pub(super) struct SourceFile {
     last_seen: Option<(Option<IndexHeader>, FileStamp)>,
     /// When another process was last known to use the file.
     pub used_at: Option<Instant>,
-    /// When a process without locks was last found to use it.
-    mapped_at: Option<Instant>,
+    /// Why the last attempt to take a lease proved nothing.
+    pub lease_error: Option<String>,
     /// A round has accepted the file with this WAL, or another process has had both open.
     pub is_wal_trusted: bool,
 }
@@ -83,7 +82,10 @@ impl SourceFile {
             File::open(beside(&claim.path, suffix)).map_err(|error| unreadable(path, error))
         };
         let wal = open("-wal")?;
-        let tail = Arc::new(Mutex::new(WalTail::new(open("-shm")?, wal)));
+        let index = sqlite_descriptor(&beside(&claim.path, "-shm"))
+            .ok_or_else(|| unreadable(path, "its -shm file was removed or replaced"))?;
+        let index = index.try_clone().map_err(|error| unreadable(path, error))?;
+        let tail = Arc::new(Mutex::new(WalTail::new(index, wal)));
         #[cfg(feature = "planted")]
         if crate::planted("mirror-drops-locks") {
             drop([open(""), open("-shm")]);
@@ -97,10 +99,12 @@ impl SourceFile {
             condition: Condition::Intact,
             last_seen: None,
             used_at: None,
-            mapped_at: None,
+            lease_error: None,
             is_wal_trusted: false,
         };
         file.inspect();
+        // The status reports a missing lease from the start, and not only once the application has left.
+        file.probe_lease();
         Ok(file)
     }
 
@@ -125,16 +129,27 @@ impl SourceFile {
         is_locked_by_another(&self.tail().index, INDEX_USERS_BYTE)
     }
 
-    /// Whether no other process has the file open, with locks or without.
+    /// Whether there is proof that no other process has the file open, with locks or without.
     pub fn is_alone(&mut self) -> bool {
-        if self.is_locked_by_another()
-            || self.mapped_at.is_some_and(|at| at.elapsed() < SEARCH_PAUSE)
-        {
-            return false;
-        }
-        let user = process_that_maps(&self.tail().index);
-        self.mapped_at = user.map(|_| Instant::now());
-        user.is_none()
+        !self.is_locked_by_another() && self.probe_lease()
+    }
+
+    /// Returns whether a lease was granted, and updates `lease_error`.
+    fn probe_lease(&mut self) -> bool {
+        let is_granted = is_sole_opener(&self.tail().index);
+        self.lease_error = is_granted.as_ref().err().map(ToString::to_string);
+        is_granted.unwrap_or(false)
+    }
+
+    fn openers(&self) -> Openers {
+        Openers::of_index(&self.tail().index)
+    }
+
+    /// Ends a recount. Unless the result is [`Openers::Others`], the application is locked out until the file is
+    /// closed.
+    pub fn lock_for_close(&mut self) -> Openers {
+        self.recount = None;
+        lock_unless_in_use(self.connection.db, || self.openers())
     }
 
     /// Looks who else uses the file, and what has happened to it. Any other condition than intact is final.
@@ -169,10 +184,10 @@ impl SourceFile {
 
     /// SQLite writes to the file only in a checkpoint, which changes the header. One header is from before the older stamp
     /// and one from after the newer, so no checkpoint falls between them unseen.
-    fn was_overwritten(&mut self, stamp: FileStamp) -> bool {
+    fn was_overwritten(&self, stamp: FileStamp) -> bool {
         let Some((header, before)) = self.last_seen else { return false };
         let was_written = stamp.modified != before.modified || stamp.bytes != before.bytes;
-        was_written && self.is_alone() && header == self.tail().header()
+        was_written && self.openers() != Openers::Others && header == self.tail().header()
     }
 
     pub fn close(mut self) -> Closed {
@@ -192,15 +207,38 @@ impl SourceFile {
     }
 
     /// Does what the application's close would have done alone. Returns the stamp, if no commit is unread.
-    ///
-    /// SQLite's own close does the same under the same lock. But a stamp from after it could hide the next commit.
     fn checkpoint_if_last(&mut self) -> Result<Option<SourceStamp>> {
         self.connection.end()?;
         self.tail().poll();
         let is_trusted = self.is_wal_trusted || self.tail().backlog_bytes() == 0;
-        if !is_trusted || !self.is_alone() || !self.connection.try_lock_exclusively() {
+        if !is_trusted {
             return Ok(None);
         }
+        match self.lock_for_close() {
+            Openers::OnlyUs => self.checkpoint_and_remove_wal(),
+            Openers::Others => Ok(None),
+            Openers::Unknown => self.empty_wal_if_harmful().map(|()| None),
+        }
+    }
+
+    /// Without proof, `-wal` and `-shm` stay. Even a checkpoint would harm an application that has lost its locks
+    /// inside a transaction, so one runs only if the WAL would harm the next process that opens the path.
+    fn empty_wal_if_harmful(&self) -> Result<()> {
+        // The WAL of a moved file would be applied to the file that has replaced it.
+        let is_harmful = self.condition == Condition::Moved
+            || self
+                .tail()
+                .would_recovery_lose_commits()
+                .map_err(|error| unreadable(&self.path, error))?;
+        if is_harmful {
+            // After a PASSIVE checkpoint, recovery would put the older, valid frames over the newer pages.
+            self.connection.db.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")?;
+        }
+        Ok(())
+    }
+
+    /// SQLite's own close does the same under the same lock. But a stamp from after it could hide the next commit.
+    fn checkpoint_and_remove_wal(&self) -> Result<Option<SourceStamp>> {
         let has_news = self.tail().poll();
         #[cfg(feature = "planted")]
         if crate::planted("mirror-read-only") {

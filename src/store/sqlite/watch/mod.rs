@@ -15,6 +15,7 @@
 //! | --- | --- |
 //! | [`source_watch`] | what lasts from one round to the next |
 //! | [`file`](mod@file), [`checks`] | opens and closes the file without harming its owner |
+//! | [`openers`] | finds out whether another process has the file open |
 //! | [`wal`], [`page_set`] | reads the WAL's frame headers, without a lock |
 //! | [`snapshot`], [`decoder`] | reads pages; makes rows of records |
 //! | [`page_map`], [`walk`] | remembers pages and cells; finds the rows that differ |
@@ -28,6 +29,7 @@ mod checks;
 mod decoder;
 mod failure;
 mod file;
+mod openers;
 mod page_map;
 mod page_set;
 mod recount;

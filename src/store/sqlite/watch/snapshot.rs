@@ -12,10 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::checks::SourceStamp;
 use super::failure::unreadable;
+use super::openers::{Openers, sqlite_descriptor};
 use crate::change::ValueRef;
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::sqlite_format::{FileHeader, damaged};
+use crate::store::disk::beside;
 use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::raw::{Db, RawStatement};
 use crate::store::sqlite::schema::sequences::Sequences;
@@ -67,9 +69,8 @@ impl SourceConnection {
         unsafe { ffi::sqlite3_collation_needed(db.0, ptr::null_mut(), Some(declare_collation)) };
         // Each commit of the application empties the cache.
         let first_read = db.execute_batch("PRAGMA query_only = ON; PRAGMA cache_size = 64");
-        if first_read.is_err() && SourceStamp::at(path).wal.is_none() {
-            // SQLite has created an empty WAL beside a damaged file. This lets the close remove it.
-            db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;
+        if first_read.is_err() {
+            remove_empty_wal_on_close(db, path)?;
         }
         first_read?;
         Ok(SourceConnection {
@@ -124,24 +125,54 @@ impl SourceConnection {
     pub fn sequences(&mut self) -> Result<Sequences> {
         Sequences::read_by(&mut self.select_sequences, self.db)
     }
+}
 
-    /// Takes the lock that SQLite takes when it closes a file. It succeeds only if no other connection has the file.
-    pub fn try_lock_exclusively(&self) -> bool {
-        let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
-        // SAFETY: this file control stores the connection's open file, whose methods live as long as it does.
-        unsafe {
-            let out = (&raw mut file).cast();
-            let code = ffi::sqlite3_file_control(
-                self.db.0,
-                ptr::null(),
-                ffi::SQLITE_FCNTL_FILE_POINTER,
-                out,
-            );
-            code == ffi::SQLITE_OK
-                && (*(*file).pMethods)
-                    .xLock
-                    .is_some_and(|lock| lock(file, ffi::SQLITE_LOCK_EXCLUSIVE) == ffi::SQLITE_OK)
-        }
+/// SQLite creates an empty WAL even beside a file that turns out to be damaged.
+fn remove_empty_wal_on_close(db: Db, path: &Path) -> Result<()> {
+    let Some(index) = sqlite_descriptor(&beside(path, "-shm")) else { return Ok(()) };
+    let openers = lock_unless_in_use(db, || Openers::of_index(&index));
+    if openers == Openers::OnlyUs && SourceStamp::at(path).wal.is_none() {
+        db.configure(ffi::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)?;
+    }
+    Ok(())
+}
+
+/// Takes the exclusive lock that SQLite takes when it closes a file, unless the result is [`Openers::Others`]. The lock
+/// keeps new connections out, so the result holds until `db` is closed.
+pub(super) fn lock_unless_in_use(db: Db, mut probe: impl FnMut() -> Openers) -> Openers {
+    // Even a brief lock could give a running application SQLITE_BUSY.
+    if probe() == Openers::Others {
+        return Openers::Others;
+    }
+    // A connection whose first read has failed may lack the shared lock, which must come first.
+    let is_locked = change_lock(db, |methods| methods.xLock, ffi::SQLITE_LOCK_SHARED)
+        && change_lock(db, |methods| methods.xLock, ffi::SQLITE_LOCK_EXCLUSIVE);
+    // A process may have connected and lost its locks since the first probe.
+    let openers = if is_locked { probe() } else { Openers::Others };
+    if openers == Openers::Others {
+        release_exclusive_lock(db);
+    }
+    openers
+}
+
+fn release_exclusive_lock(db: Db) {
+    if !change_lock(db, |methods| methods.xUnlock, ffi::SQLITE_LOCK_SHARED) {
+        tracing::warn!("could not release the exclusive lock on the mirror's source");
+    }
+}
+
+type LockMethod = Option<unsafe extern "C" fn(*mut ffi::sqlite3_file, c_int) -> c_int>;
+
+/// Calls `xLock` or `xUnlock` on the connection's file, and returns whether that succeeded.
+fn change_lock(db: Db, method: fn(&ffi::sqlite3_io_methods) -> LockMethod, level: c_int) -> bool {
+    let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
+    // SAFETY: this file control stores the connection's open file, whose methods live as long as it does.
+    unsafe {
+        let out = (&raw mut file).cast();
+        let code =
+            ffi::sqlite3_file_control(db.0, ptr::null(), ffi::SQLITE_FCNTL_FILE_POINTER, out);
+        code == ffi::SQLITE_OK
+            && method(&*(*file).pMethods).is_some_and(|call| call(file, level) == ffi::SQLITE_OK)
     }
 }
 

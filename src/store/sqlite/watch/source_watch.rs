@@ -1,9 +1,10 @@
 //! One source, from round to round: whether its file is open, and what is known of it.
 //!
 //! ```text
-//! has_news ─► open ─► round ─► (the copy commits) ─► confirm ─► has_lingered ─► close
+//! has_news ─► open ─► round ─► (the copy commits) ─► confirm ─► has_lingered ─► close_unless_in_use
 //! ```
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use super::checks::SourceStamp;
 use super::failure::{RoundError, damaged_source, explain};
 use super::file::{Closed, Condition, SourceFile};
+use super::openers::Openers;
 use super::recount::{self, Mismatch};
 use super::round::{Baseline, RoundOptions, RowLoss, encoding_of};
 use super::snapshot::{Progress, interrupted};
@@ -174,6 +176,21 @@ impl SourceWatch {
         }
     }
 
+    /// Keeps the file open if a process has just opened it. Once that process lost its locks, the mirror could not
+    /// return.
+    pub fn close_unless_in_use(&mut self) {
+        let Some(file) = &mut self.file else { return };
+        match file.lock_for_close() {
+            Openers::Others => file.used_at = Some(Instant::now()),
+            Openers::OnlyUs | Openers::Unknown => self.close(),
+        }
+    }
+
+    /// Why the mirror cannot find out whether another process has the open file in use.
+    pub fn lease_error(&self) -> Option<String> {
+        self.file.as_ref()?.lease_error.clone()
+    }
+
     /// Whether the file is open, and should be closed: as a rule, because no other process has used it for so long.
     pub fn has_lingered(&mut self, linger: Duration) -> bool {
         #[cfg(feature = "planted")]
@@ -194,11 +211,13 @@ impl SourceWatch {
         options: RoundOptions,
     ) -> Result<RoundReport, RoundError> {
         let mut file = self.file.take().expect("the file is open");
-        let round = self.round_in(&mut file, copy, options);
+        // After a panic, too, the file must be closed by `close`, which saves the commits that a recovery would lose.
+        let round = catch_unwind(AssertUnwindSafe(|| self.round_in(&mut file, copy, options)));
         let ended = file.connection.end();
         #[cfg(feature = "planted")]
         plant_after_round(&mut file);
         self.file = Some(file);
+        let round = round.unwrap_or_else(|panic| resume_unwind(panic));
         match ended.map_err(RoundError::Source).and(round) {
             Err(RoundError::Source(error)) => Err(explain(&self.path, error).into()),
             round => round,
@@ -353,7 +372,7 @@ impl SourceWatch {
             omitted.map(|it| (it.object.name.clone(), it.reason.clone())).collect();
         for tree in baseline.trees.values().filter(|tree| tree.inexact_rows > 0) {
             let reason = format!(
-                "rows in which text that is not UTF-8 became a blob, or a whole real an integer: {}",
+                "rows in which text that is not UTF-8 became a blob, or a real without a fraction became an integer: {}",
                 tree.inexact_rows
             );
             inexact.push((tree.definition.name.clone(), reason));

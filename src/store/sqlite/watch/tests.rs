@@ -8,6 +8,8 @@ use std::sync::Arc;
 use rusqlite::Connection;
 use tempfile::TempDir;
 
+use super::openers::Openers;
+use super::snapshot::{SourceConnection, lock_unless_in_use};
 use super::{RoundError, RoundOptions, RowLoss, ScanCause, SourceWatch};
 use crate::change::{
     BodyReader, Change, Decoder, Epoch, Lineage, SchemaStep, Tag, Timestamp, quoted,
@@ -305,6 +307,23 @@ fn a_table_that_refuses_a_row_of_the_source_becomes_a_plain_one() {
     );
 }
 
+/// An application connects and loses its locks between the first probe and the exclusive lock.
+#[test]
+fn the_probe_under_the_lock_decides_and_a_late_opener_is_not_locked_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("app.db");
+    let can_run = |sql| {
+        let application = Connection::open(&path).unwrap();
+        application.busy_timeout(std::time::Duration::ZERO).unwrap();
+        application.execute_batch(sql).is_ok()
+    };
+    assert!(can_run("PRAGMA journal_mode = WAL; CREATE TABLE t (v)"));
+    let mirror = SourceConnection::open(&path, Arc::default()).unwrap();
+    let probe = || if can_run("DELETE FROM t") { Openers::OnlyUs } else { Openers::Others };
+    assert_eq!(lock_unless_in_use(mirror.db, probe), Openers::Others);
+    assert!(can_run("DELETE FROM t"));
+}
+
 /// Damage gives a refusal or other rows, never a panic, an endless loop or a failure of the copy. And the copy follows the
 /// file back.
 #[test]
@@ -313,6 +332,8 @@ fn fuzzed_pages_are_refused_or_read() {
         rows_into("a", 1, 25, 1200) + &rows_into("b", 1, 25, 60) + &rows_into("c", 1, 25, 700);
     let Mirrored { mut copies, application, path, directory: _directory } =
         Mirrored::new(&(THREE_KINDS.to_owned() + &rows));
+    // On a system without leases, the close runs no checkpoint.
+    application.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)").unwrap();
     drop(application);
     copies.watch.close();
     let good = std::fs::read(&path).unwrap();

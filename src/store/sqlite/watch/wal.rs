@@ -11,6 +11,7 @@
 //! <https://www.sqlite.org/walformat.html>.
 
 use std::fs::File;
+use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
@@ -46,8 +47,37 @@ impl IndexHeader {
     }
 }
 
+/// The WAL's running checksum.
+struct Checksum {
+    sums: [u32; 2],
+    read_word: fn([u8; 4]) -> u32,
+}
+
+impl Checksum {
+    /// The last bit of the magic number gives the byte order.
+    fn for_wal(header: &[u8]) -> Checksum {
+        let read_word = if header[3] & 1 == 1 { u32::from_be_bytes } else { u32::from_le_bytes };
+        Checksum { sums: [0, 0], read_word }
+    }
+
+    fn add(&mut self, bytes: &[u8]) {
+        let [first, second] = &mut self.sums;
+        let (words, _) = bytes.as_chunks::<4>();
+        let (pairs, _) = words.as_chunks::<2>();
+        for [even, odd] in pairs {
+            *first = first.wrapping_add((self.read_word)(*even)).wrapping_add(*second);
+            *second = second.wrapping_add((self.read_word)(*odd)).wrapping_add(*first);
+        }
+    }
+
+    fn matches(&self, stored: &[u8]) -> bool {
+        self.sums.map(u32::to_be_bytes).as_flattened() == stored
+    }
+}
+
 pub(crate) struct WalTail {
-    /// Closing it drops this process's locks on the file, so it must outlive every connection.
+    /// A duplicate of SQLite's own descriptor, because a second `open` would defeat the lease. Closing it drops this
+    /// process's locks on the file, so it must outlive every connection.
     pub(super) index: File,
     pub(super) wal: File,
     /// How far the frames are read.
@@ -91,6 +121,27 @@ impl WalTail {
     pub(super) fn backlog_bytes(&self) -> u64 {
         let Some(header) = self.read_to else { return 0 };
         u64::from(header.frames.saturating_sub(header.backfilled)) * header.frame_bytes()
+    }
+
+    /// Whether a committed frame lacks the salt or the checksum that SQLite's recovery requires. Reads the whole WAL.
+    pub(super) fn would_recovery_lose_commits(&self) -> io::Result<bool> {
+        let Some(index) = self.header().filter(|index| index.frames > 0) else { return Ok(false) };
+        let mut header = [0; WAL_HEADER_BYTES as usize];
+        self.wal.read_exact_at(&mut header, 0)?;
+        let mut checksum = Checksum::for_wal(&header);
+        checksum.add(&header[..24]);
+
+        let mut frame = vec![0; index.frame_bytes() as usize];
+        for number in 0..index.frames {
+            self.wal.read_exact_at(&mut frame, index.offset_of(number))?;
+            checksum.add(&frame[..8]);
+            checksum.add(&frame[FRAME_HEADER_BYTES..]);
+            if frame[8..16] != index.salt || !checksum.matches(&frame[16..FRAME_HEADER_BYTES]) {
+                // If the WAL has restarted meanwhile, these frames were checkpointed and then overwritten.
+                return Ok(self.header().is_some_and(|now| now.salt == index.salt));
+            }
+        }
+        Ok(false)
     }
 
     /// Reads the new frames, and returns whether anything was committed since the last snapshot began.
