@@ -1,4 +1,4 @@
-//! Types the commands of `docs/mirror.md`.
+//! Types the commands of `docs/mirror.md`. `tests/manual` also compares all their output, but needs namespaces.
 
 use std::fs;
 
@@ -32,17 +32,23 @@ impl Walkthrough {
         Some(Walkthrough { operator, page, ports })
     }
 
-    /// Repeats each command until it succeeds, and prints what its comment says. A person types more slowly.
+    /// Repeats each command until it succeeds, and a query until it prints the page's rows. A person types more slowly.
     fn follow(&mut self, heading: &str) {
         let (_, section) = self.page.split_once(&format!("# {heading}\n")).expect(heading);
         let lines = commands_in(section.split("\n##").next().unwrap());
         assert!(!lines.is_empty(), "{heading}");
         for line in lines {
-            if line.starts_with("syncline serve") {
-                self.operator.serve(&line);
+            if line.starts_with("syncline serve") || line.starts_with("export ") {
+                self.operator.follow(&line);
+            } else if line == "kill -9 %1" {
+                let follower = self.ports.address(2);
+                self.operator.waits_for(&format!("syncline diff app.db http://{follower}"), "");
+                self.operator.kill_first();
+            } else if line.contains("SELECT") {
+                let (_, below) = section.split_once(&line).unwrap();
+                self.operator.waits_for(&line, below.split(['$', '`']).next().unwrap().trim());
             } else {
-                let expected = line.split_once("# prints ").map_or("", |(_, text)| text);
-                self.operator.waits_for(&line, expected);
+                self.operator.waits_for(&line, "");
             }
         }
     }
@@ -51,16 +57,12 @@ impl Walkthrough {
 #[test]
 fn the_recipes_lead_from_a_file_to_a_failover() {
     let Some(mut walk) = Walkthrough::new() else { return };
-    for heading in ["Start", "A read replica", "Replacing Litestream", "A change feed"] {
+    for heading in ["Start", "A read replica", "A change feed", "Replacing Litestream"] {
         walk.follow(heading);
     }
-    walk.operator.kill_first();
     walk.follow("Failing over by hand");
 
     let Walkthrough { operator, ports, .. } = &walk;
-    operator.waits_for("sqlite3 standby.db \"INSERT INTO notes (text) VALUES ('third')\"", "");
-    operator
-        .waits_for("sqlite3 -readonly replica.db 'SELECT text FROM notes'", "first\nsecond\nthird");
-    // The export equals the copy, so the new mirror has built nothing anew.
+    // The export equals the copy, so the new mirror has not rebuilt it.
     operator.waits_for(&format!("syncline status http://{}", ports.address(3)), "0 fills");
 }
