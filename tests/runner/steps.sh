@@ -1,0 +1,240 @@
+# Part of ./test: one function for each step.
+
+# The program as users build it. target/debug/syncline is that of the test build, which has the planted bugs.
+PROGRAM=target/tested/syncline
+
+# These tests run clusters, whose leaders change when a busy machine misses a lease.
+CLUSTER_TESTS='^(cluster|cli::database::cluster|init::running|coordination::(served|bank))::|quorum|a_failover$'
+CLUSTER_TESTS+='|^(backup|http|mirror|releases|sql|writers)::.*a_cluster'
+
+# Priorities for steps that run beside the clusters: those with generous deadlines, and those without any.
+YIELDING=(nice -n 4)
+COMPUTING=(nice -n 10)
+
+# The long rounds compute for hours without optimization, which is more than building them again takes.
+OPTIMIZED=()
+[ $tier != long ] || OPTIMIZED=(--config profile.dev.package.syncline.opt-level=2)
+
+build_program() {
+    [ ! -e "$results/program" ] || return 0
+    run "the program" cargo build --locked --quiet || return
+    mkdir -p target/tested
+    cp -f target/debug/syncline $PROGRAM && touch "$results/program"
+}
+
+# build_tests [ARGUMENTS OF CARGO…]: links the test programs as $results/syncline, integration and faults. Steps call
+# them directly, because cargo would wait for its lock while the linter runs.
+build_tests() {
+    local path name
+    run "test programs" cargo test --locked --no-run --color never "$@" 2>&1 | tee "$results/build.log" || return
+    while read -r path; do
+        name=${path##*/}
+        ln -sf "$(realpath "$path")" "$results/${name%-*}"
+    done < <(sed -n '/ src\/main.rs /d; s/^ *Executable .* (\(.*\))$/\1/p' "$results/build.log")
+}
+
+step_build() {
+    run "preload shim" tests/shim/build
+    # In this order, so that the test build's program stays in target/debug.
+    [ $tier = quick ] || build_program || return
+    build_tests --lib --test integration --test faults
+}
+
+names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
+
+# run_tests PROGRAM TARGET [FILTER…]. The slowest tests are marked as ignored, and run in the larger tiers or by name.
+run_tests() {
+    local program=$1 target=$2 name=${1/syncline/unit} left_out=()
+    shift 2
+    [ -e "$results/$program" ] || build_tests "$target" || return
+    if [ $# = 0 ] && [ $tier = quick ]; then
+        skip "the $(names_in "$program" --ignored | grep -c .) slowest tests of $name: ./test --ci"
+    else
+        set -- --include-ignored "$@"
+    fi
+    if will_run clusters && [ "$name" != unit ]; then
+        mapfile -t left_out < <(echo --exact && names_in "$program" | grep -E "$CLUSTER_TESTS" | sed 's/^/--skip=/')
+    fi
+    run_rust "$name" "${YIELDING[@]}" "$results/$program" "${left_out[@]}" "$@"
+}
+
+step_unit() { run_tests syncline --lib "$@"; }
+step_integration() { run_tests integration --test=integration "$@"; }
+
+step_faults() {
+    [ $tier != long ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
+    TMPDIR=$disk run_tests faults --test=faults "$@"
+}
+
+# The cluster tests of `integration` and `faults`. Only one runs for each core, and the other steps yield to them.
+step_clusters() {
+    local program names ignored=()
+    [ $# = 0 ] || { echo "To choose cluster tests by name, use the step integration or faults." && exit 2; }
+    [ $tier = quick ] || ignored=(--include-ignored)
+    [ -e "$results/faults" ] || build_tests --test integration --test faults || return
+    for program in faults integration; do
+        mapfile -t names < <(names_in $program | grep -E "$CLUSTER_TESTS")
+        run_rust "clusters of $program" "$results/$program" --test-threads "$cores" "${ignored[@]}" --exact "${names[@]}"
+    done
+}
+
+step_planted() {
+    if [ ! -e "$results/faults" ]; then
+        build_program && build_tests --lib --test integration --test faults || return
+    fi
+    run_lines planted tests/planted $PROGRAM "$results" "$@"
+}
+
+step_format() {
+    if ! cargo fmt --version >/dev/null 2>&1; then
+        skip "format: rustfmt is not installed"
+        return
+    fi
+    run "format" cargo fmt --check --all
+    run "format of the hiqlite baseline" cargo fmt --check --manifest-path bench/hiqlite/Cargo.toml
+}
+
+step_lint() {
+    will_run format || step_format
+    if cargo clippy --version >/dev/null 2>&1; then
+        run "clippy" "${COMPUTING[@]}" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
+        run "clippy without the planted bugs" "${COMPUTING[@]}" cargo clippy --locked --quiet -- -D warnings
+    else
+        skip "clippy: it is not installed"
+    fi
+    RUSTDOCFLAGS="-D warnings" run "documentation" "${COMPUTING[@]}" cargo doc --locked --quiet --no-deps &&
+        run "the list of public items" tests/releases/public-items
+    if has cargo-deny; then
+        run "licences and sources" cargo deny check bans licenses sources
+    else
+        skip "licences and sources: cargo-deny is not installed"
+    fi
+}
+
+step_doc() { run_rust doc cargo test --locked --doc -- "$@"; }
+step_bench() { run_rust bench "${YIELDING[@]}" cargo test --locked --workspace --example bench -- "$@"; }
+step_model() { run_lines model "${YIELDING[@]}" python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
+step_merge() { run_lines merge "${YIELDING[@]}" tests/merge/run; }
+
+step_recount() {
+    if "$SYNCLINE_PYTHON" -c 'import xxhash' 2>/dev/null; then
+        run "golden vectors, recounted" "$SYNCLINE_PYTHON" tests/recount.py --check \
+            tests/vectors/format-1.json
+    else
+        skip "recounts in Python: $SYNCLINE_PYTHON has no module xxhash: ./test --install"
+    fi
+}
+
+# The mirror's planted bugs need the program of the test build. After the long `faults`, that one is optimized.
+step_mirror() {
+    if [ ! -e target/clients/mirror/installed ] || ! has python3; then
+        skip "the mirror: Python or the applications' SQLite libraries are not installed: ./test --install"
+        return
+    fi
+    [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
+    TMPDIR=$disk run_lines mirror "${YIELDING[@]}" tests/mirror/run target/debug/syncline "$@"
+}
+
+step_manual() {
+    if has python3; then
+        build_program && run_lines "the manual" tests/manual/run $PROGRAM "$@"
+    else
+        skip "the manual's examples: Python is not installed: ./test --install"
+    fi
+}
+
+step_clients() {
+    local clients=(javascript python rust) client place
+    [ $# = 0 ] || clients=("$@")
+    build_program || return
+    for client in "${clients[@]}"; do
+        case $client in
+        javascript) place=target/clients/node/installed ;;
+        python) place=target/clients/python/installed-requirements.txt ;;
+        rust) place=target/clients/rust/debug/examples/syncline-stock-client ;;
+        *) place=target/clients ;;
+        esac
+        if [ ! -e $place ]; then
+            skip "stock $client clients: not installed: ./test --install"
+        elif [ $client = python ] && ! [ -e target/clients/driver/installed -a -e target/clients/django-5.2/installed ]; then
+            skip "stock $client clients: what their pages need is not installed: ./test --install"
+        elif [ $client = javascript ] && ! node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)'; then
+            skip "stock $client clients: they need Node.js 20"
+        elif ! has openssl; then
+            skip "stock $client clients: openssl, which certifies their nodes, is not installed"
+        else
+            [ $client != rust ] || tests/clients/install rust
+            run_lines "stock $client clients" tests/clients/run $PROGRAM $client
+        fi
+    done
+}
+
+# Our own Python package, and its dialect under SQLAlchemy's suite.
+step_python() {
+    if [ ! -e target/clients/driver/installed ] || ! has openssl; then
+        skip "the Python package: its tools or openssl are not installed: ./test --install"
+    else
+        build_program && run_lines "the Python package" clients/python/tests/run $PROGRAM "$@"
+    fi
+}
+
+step_django() {
+    if [ ! -e target/clients/django-5.2/installed ]; then
+        skip "the Django backend: Django is not installed: ./test --install"
+    else
+        build_program && run_lines "the Django backend" clients/python/tests/django/run $PROGRAM "$@"
+    fi
+}
+
+step_console() {
+    if ! has node || ! has_chromium; then
+        skip "the console in a browser: Node or Chromium is not installed: ./test --install"
+    else
+        has certutil || skip "the certificates of init in a browser: certutil is not installed: ./test --install"
+        build_program && run_lines "the console in a browser" tests/console/run $PROGRAM
+    fi
+}
+
+# Builds the library and the tests again, with the feature.
+step_otlp() { run_rust otlp cargo test --locked --features otlp --lib --test integration -- otlp a_collector; }
+
+# Nodes of each release beside new ones. 0.1.0 had only the preset `readers`, and its fixtures cover that.
+step_upgrade() {
+    local version previous
+    for version in $(awk '/^[0-9]/ && $1 != "0.1.0" { print $1 }' tests/releases/list); do
+        if previous=$(tests/releases/build "$version"); then
+            # That build has replaced target/debug/syncline, and cargo puts ours back.
+            SYNCLINE_PREVIOUS=$previous run_rust "upgrade from $version" \
+                cargo test --locked --test integration -- --include-ignored rolling_upgrade
+        else
+            count 0 1 1 "building $version"
+        fi
+    done
+}
+
+# The program without shared libraries.
+step_static() {
+    local target=x86_64-unknown-linux-musl
+    if ! has musl-gcc || ! rustup target list --installed 2>/dev/null | grep -qx $target; then
+        skip "static program: musl-tools, or Rust's target $target, is not installed"
+    else
+        run "static program" cargo build --release --locked --quiet --target $target &&
+            run "demo of the static program" target/$target/release/syncline demo --port 18480 --for 10s
+    fi
+}
+
+# As people install the program and depend on the library.
+step_installing() { run_lines installing tests/install/run; }
+
+# Whether the library still has all that each release had.
+step_interface() {
+    local version commit
+    if ! has cargo-semver-checks; then
+        skip "the library's interface: cargo-semver-checks is not installed: ./test --long --install"
+        return
+    fi
+    while read -r version commit; do
+        run "the library's interface since $version" \
+            cargo semver-checks --package syncline --baseline-rev "$commit" --release-type minor </dev/null
+    done < <(grep -v '^#' tests/releases/list)
+}
