@@ -17,7 +17,7 @@ use crate::store::disk::{Disk, NativeDisk};
 use crate::store::sqlite::{ReadConnection, SqliteStore, Sync};
 use crate::store::{Source, Store, frames};
 use crate::support::random::Random;
-use crate::support::tier::sized;
+use crate::support::tier::{scenario_size, sized};
 
 const SECOND: u64 = 1_000_000;
 const FOREVER: Duration = Duration::from_secs(1 << 30);
@@ -302,7 +302,7 @@ fn a_flipped_byte_is_named_and_never_restored() {
     let objects = place.state().objects.clone();
     let mut noticed = 0;
     for (name, bytes) in &objects {
-        for at in (0..bytes.len()).step_by(bytes.len() / sized(4, 20, 100)) {
+        for at in (0..bytes.len()).step_by(bytes.len() / scenario_size(4, 20, 100)) {
             place.state().objects.get_mut(name).unwrap()[at] ^= 0x10;
             match restored(&job, Moment::Newest) {
                 Ok(position) => assert_eq!(position, newest),

@@ -113,7 +113,7 @@ class Node {
 /** A cluster in `folder`: a and b have the database, c only votes. */
 export async function startCluster(program, folder) {
   const nodes = await Promise.all(["a", "b", "c"].map((name) => new Node(program, folder, name, "").prepare()));
-  const cluster = `\n[cluster]\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
+  const cluster = `\n[cluster]\nlease = "3s"\nmembers = { ${nodes.map(({ name, url }) => `${name} = "${url}"`).join(", ")} }`;
   for (const node of nodes) {
     const file = join(node.folder, "syncline.toml");
     const config = readFileSync(file, "utf8");

@@ -48,7 +48,7 @@ pub mod writers;
 pub use isolation::ran_in_own_process;
 pub use random::Random;
 pub use shim::SHIM;
-pub use tier::{is_long, seed_asked_for, sized};
+pub use tier::{is_long, scenario_size, seed_asked_for, sized};
 pub use waiting::{PATIENCE, back_off, expect_soon, retry, wait_until};
 
 /// The path of a file of the repository.

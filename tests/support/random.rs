@@ -4,7 +4,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use super::tier::seed_asked_for;
+use super::tier::{is_search, seed_asked_for};
+
+const FIXED_SEED: u64 = 1;
 
 pub struct Random(u64);
 
@@ -13,10 +15,11 @@ impl Random {
         Random(seed)
     }
 
-    /// Seeded by `SYNCLINE_SEED`, or else by the clock. Prints the seed, which a failed test then shows.
+    /// Seeded by `SYNCLINE_SEED`. Without that variable, `--all` and `--long` draw a fresh seed, and the other tiers use a
+    /// fixed one. Prints the seed, which a failed test then shows.
     pub fn fresh() -> Random {
         let now = UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64;
-        let seed = seed_asked_for().unwrap_or(now);
+        let seed = seed_asked_for().unwrap_or(if is_search() { now } else { FIXED_SEED });
         eprintln!("SYNCLINE_SEED={seed}");
         Random(seed)
     }

@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use super::peers::{Peer, Site};
 use super::process::answer;
 use super::program::PROGRAM;
+use super::voters::STEADY_LEASE;
 use super::{PATIENCE, retry, wait_until};
 
 pub const DATABASES: [&str; 4] = ["main", "north", "south", "west"];
@@ -80,6 +81,15 @@ pub struct Trio {
 impl Trio {
     /// Each node leads a database; `more` is added to each configuration.
     pub fn start(preset: &'static str, more: &str) -> Trio {
+        Trio::with_lease(preset, "lease = '2s'\n", more)
+    }
+
+    /// Like [`Trio::start`], with [`STEADY_LEASE`].
+    pub fn steady(preset: &'static str, more: &str) -> Trio {
+        Trio::with_lease(preset, STEADY_LEASE, more)
+    }
+
+    fn with_lease(preset: &'static str, lease: &str, more: &str) -> Trio {
         let site = Site::new();
         let mut nodes = ["n0", "n1", "n2"].map(|name| site.node(name, ""));
         for (i, node) in nodes.iter().enumerate() {
@@ -102,7 +112,7 @@ impl Trio {
             if preset == "quorum" {
                 let [a, b, c] = nodes.each_ref().map(Peer::url);
                 node.configure(&format!(
-                    "[cluster]\nlease = '2s'\nmembers = {{ n0 = '{a}', n1 = '{b}', n2 = '{c}' }}"
+                    "[cluster]\n{lease}members = {{ n0 = '{a}', n1 = '{b}', n2 = '{c}' }}"
                 ));
             }
             node.configure(more);

@@ -17,6 +17,9 @@ use super::{SHIM, retry};
 
 pub const QUORUM: &str = "[databases.main]\npreset = \"quorum\"\n";
 
+/// For a test in which no node fails. A busy machine does not miss this lease, so no leader changes by itself.
+pub const STEADY_LEASE: &str = "lease = '5s'\n";
+
 /// Node `i` is called `n{i}`.
 pub struct Voters {
     pub group: Group,
@@ -32,7 +35,13 @@ impl Voters {
         Voters::around(Group { nodes: Vec::new(), dir: tempfile::tempdir().unwrap() }, databases)
     }
 
-    /// The same, with the group's nodes as the first ones.
+    /// Like [`Voters::configured`], with [`STEADY_LEASE`].
+    pub fn steady(databases: &[&str]) -> Voters {
+        let texts: Vec<_> = databases.iter().map(|rest| format!("{STEADY_LEASE}{rest}")).collect();
+        Voters::configured(&texts.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// Like [`Voters::configured`], with the group's nodes as the first ones.
     pub fn around(mut group: Group, databases: &[&str]) -> Voters {
         group.nodes.iter_mut().for_each(Node::kill);
         for i in group.nodes.len()..databases.len() {
@@ -46,7 +55,7 @@ impl Voters {
             .collect();
         let voters = Voters { group, links: BTreeMap::new(), environment: Vec::new() };
         for (i, databases) in databases.iter().enumerate() {
-            // A busy machine must not cause failovers of its own.
+            // Most tests wait for a failover, which takes a few leases.
             let lease = if databases.starts_with("lease") { "" } else { "lease = \"2s\"\n" };
             voters.configure(
                 i,

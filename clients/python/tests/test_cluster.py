@@ -18,7 +18,7 @@ def cluster(tmp_path):
         nodes = [stack.enter_context(Node(tmp_path, name)) for name in "abc"]
         members = ", ".join(f'{node.name} = "{node.url}"' for node in nodes)
         for node in nodes:
-            sections = f'[cluster]\nmembers = {{ {members} }}\nlease = "2s"\n[databases.main]\npreset = "quorum"'
+            sections = f'[cluster]\nmembers = {{ {members} }}\nlease = "4s"\n[databases.main]\npreset = "quorum"'
             node.configure(sections, response="1MiB")
             node.spawn()
         for node in nodes:

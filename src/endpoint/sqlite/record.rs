@@ -371,7 +371,7 @@ mod tests {
         Connection::open(file.path()).unwrap().execute_batch(&sql).unwrap();
         let good = std::fs::read(file.path()).unwrap();
         let mut refused = 0;
-        for at in (1024..good.len()).step_by(crate::support::tier::sized(35, 7, 7)) {
+        for at in (1024..good.len()).step_by(crate::support::tier::scenario_size(35, 7, 7)) {
             let mut bad = good.clone();
             bad[at] ^= 0x85;
             std::fs::write(file.path(), &bad).unwrap();
@@ -387,6 +387,6 @@ mod tests {
             refused += usize::from(read.is_err());
             assert!(rows < 100_000, "{at}");
         }
-        assert!(refused > crate::support::tier::sized(3, 20, 20), "{refused}");
+        assert!(refused > crate::support::tier::scenario_size(3, 20, 20), "{refused}");
     }
 }

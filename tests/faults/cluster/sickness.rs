@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::support::load::under_load;
 use crate::support::sickness::{Sickness, SmallDisk, attempt, health, wait_finding};
 use crate::support::voters::{QUORUM, Voters};
-use crate::support::{Random, retry, sized};
+use crate::support::{Random, retry, scenario_size};
 
 fn three() -> Voters {
     Voters::configured(&[&*format!("lease = '1s'\n{QUORUM}"); 3])
@@ -74,7 +74,7 @@ fn writes_go_on_or_the_verdict_says_why_not() {
     let mut random = Random::fresh();
     Trial::run(three().with_faults(), |trial| {
         let voters = &trial.voters;
-        for round in 0..sized(1, 4, 60) {
+        for round in 0..scenario_size(1, 4, 60) {
             let sick = trial.choose_node(&mut random);
             let node = &voters.group.nodes[sick];
             // The fault begins at some call of a commit, or between two.
@@ -109,7 +109,7 @@ fn disks_fill_up_under_load_and_are_freed() {
     let mut random = Random::fresh();
     Trial::run(voters, |trial| {
         let voters = &trial.voters;
-        for round in 0..sized(1, 3, 30) {
+        for round in 0..scenario_size(1, 3, 30) {
             let first = trial.choose_node(&mut random);
             let full: Vec<usize> = (0..=round % 3).map(|step| (first + step) % 3).collect();
             for &i in &full {

@@ -16,7 +16,7 @@ use crate::support::links::forget_unsynced;
 use crate::support::load::under_load;
 use crate::support::tenants::{LINEARIZABLE, admin};
 use crate::support::voters::Voters;
-use crate::support::{Random, back_off, retry, sized};
+use crate::support::{Random, back_off, retry, scenario_size, sized};
 
 const NODES: usize = 6;
 const SETTINGS: &str = "replace_after = '12s'\n[template]\nclose_after = '3s'\n";
@@ -298,7 +298,7 @@ fn many_databases_lose_nothing_and_no_dropped_one_returns() {
             let new = voters.join(0, SETTINGS);
             let node = &voters.group.nodes[new];
             clients.nodes.lock().unwrap().push((node.listen, node.admin));
-            for round in 0..sized(1, 5, 12) {
+            for round in 0..scenario_size(1, 5, 12) {
                 fail_one(&mut voters, &clients, clients.below(NODES), round);
             }
             let drained = clients.below(NODES);

@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use crate::support::load::under_load;
 use crate::support::trio::{DATABASES, Trio, http, numbers, status};
-use crate::support::{Random, retry, sized, wait_until};
+use crate::support::{Random, retry, scenario_size, wait_until};
 
 const SCHEMA: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS accounts (id INTEGER PRIMARY KEY, balance CHECK (balance >= 0))",
@@ -121,15 +121,15 @@ fn the_bank_keeps_its_money(preset: &'static str, kills: usize) {
 
 #[test]
 fn under_quorum() {
-    the_bank_keeps_its_money("quorum", sized(1, 4, 50));
+    the_bank_keeps_its_money("quorum", scenario_size(1, 4, 50));
 }
 
 #[test]
 fn under_leader() {
-    the_bank_keeps_its_money("leader", sized(1, 3, 50));
+    the_bank_keeps_its_money("leader", scenario_size(1, 3, 50));
 }
 
 #[test]
 fn under_readers() {
-    the_bank_keeps_its_money("readers", sized(1, 3, 50));
+    the_bank_keeps_its_money("readers", scenario_size(1, 3, 50));
 }

@@ -19,7 +19,7 @@ use syncline::error::{Error, Kind};
 use syncline::store::vfs::{Fault, FaultError, FaultOn, MemoryDisk, Times};
 
 use crate::support::engine::*;
-use crate::support::{expect_soon, sized};
+use crate::support::{expect_soon, scenario_size};
 
 /// Rows that a workload inserts.
 const ROWS: i64 = 24;
@@ -112,7 +112,7 @@ fn has_all(disk: &MemoryDisk, acknowledged: &[i64], refused: &[i64]) {
 
 /// N = 1, 2, …, then in growing steps.
 fn after(nth: u64) -> u64 {
-    nth + 1 + nth / sized(4, 24, 24)
+    nth + 1 + nth / scenario_size(4, 24, 24)
 }
 
 /// Lets the N-th call fail once, for one N after another, until the workload ends before it.
@@ -136,7 +136,7 @@ fn every_failure_stops_it(on: FaultOn, working_copy: WorkingCopy) {
         has_all(&left.crash(nth), &acknowledged, &[]);
         nth = after(nth);
     }
-    assert!(failures > sized(8, 20, 20), "only {failures} places were reached");
+    assert!(failures > scenario_size(8, 20, 20), "only {failures} places were reached");
 }
 
 /// The drive reports an error for one sync, and then says that all is well.
@@ -253,7 +253,7 @@ fn no_space_costs_one_write_and_not_the_database() {
             }
             nth += 1 + nth / 6;
         }
-        assert!(refusals > sized(2, 5, 5), "only {refusals} writes met the full disk");
+        assert!(refusals > scenario_size(2, 5, 5), "only {refusals} writes met the full disk");
     }
 }
 

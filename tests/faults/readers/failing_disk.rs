@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use serde_json::{Value as Json, json};
 
 use crate::support::process::{Node, execute};
-use crate::support::{SHIM, sized};
+use crate::support::{SHIM, scenario_size};
 
 const WRITER: &str = "role = \"writer\"\nbacking = \"sqlite:main.db\"";
 const NO_SPACE: i32 = 28;
@@ -90,9 +90,12 @@ fn every_nth_failure_stops_the_process(variable: &'static str, which: usize) {
             break;
         }
         failures += 1;
-        nth += sized(1 + nth, 1 + nth / 8, 1 + nth / 8);
+        nth += scenario_size(1 + nth, 1 + nth / 8, 1 + nth / 8);
     }
-    assert!(failures >= sized(4, 15, 15), "{variable}: only {failures} places were reached");
+    assert!(
+        failures >= scenario_size(4, 15, 15),
+        "{variable}: only {failures} places were reached"
+    );
     drop(place.dir);
 }
 

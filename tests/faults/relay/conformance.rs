@@ -13,7 +13,7 @@ use crate::support::hosted::Hosted;
 use crate::support::liar::Liar;
 use crate::support::relay::Forward;
 use crate::support::thin_line::{BYTES_A_SECOND, ThinLine};
-use crate::support::{back_off, retry, sized, wait_until};
+use crate::support::{back_off, retry, scenario_size, sized, wait_until};
 
 type Case = fn(&mut Relay);
 
@@ -72,13 +72,13 @@ fn nats() {
 }
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn kafka() {
     suite("kafka", 1);
 }
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn sqs() {
     suite("sqs", 1);
 }
@@ -88,12 +88,12 @@ fn sqs() {
 fn a_thin_line_takes_at_most_twice_the_time_of_its_bytes() {
     let all = ["node", "nats", "kafka", "sqs"];
     thread::scope(|scope| {
-        for name in &all[..sized(2, 4, 4)] {
+        for name in &all[..scenario_size(2, 4, 4)] {
             let work = || {
                 let Some((broker, line)) = TestBroker::start_behind_line(name) else { return };
                 let mut relay = Relay::start(&broker.url, "thin");
                 a_backlog_crosses_a_thin_line(&mut relay, &line);
-                if sized(false, true, true) {
+                if scenario_size(false, true, true) {
                     a_large_commit_crosses_a_thin_line_both_ways(&mut relay);
                 }
                 assert_eq!(relay.healed(), (0, 0), "all came through the queue, and once");

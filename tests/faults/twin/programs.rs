@@ -34,6 +34,14 @@ fn random_programs_end_equal() {
     Hunt { on_postgres: false, programs: sized(5, 250, 20_000) }.run();
 }
 
+/// The program of this seed commits 240 MB at once.
+#[test]
+#[ignore = "its size is the point: ./test --ci"]
+fn a_seed_that_once_failed_passes() {
+    let (_, outcome) = super::program::run(517, false, false);
+    outcome.unwrap_or_else(|finding| panic!("{finding}"));
+}
+
 #[test]
 fn random_programs_end_equal_over_postgres() {
     if postgres::Server::get().is_some() {

@@ -24,7 +24,7 @@ for number in range(1001):
 const LOGIN: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn a_backup_in_s3_takes_large_objects_and_long_listings_and_names_an_outage() {
     let Some(mut moto) = TestBroker::start("sqs") else { return };
     let endpoint = moto.url.split_once("endpoint=").unwrap().1.to_owned();

@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use crate::support::ports::Ports;
 use crate::support::program::command;
 use crate::support::wait_until;
 
@@ -25,13 +26,15 @@ struct Watched {
     listen: SocketAddr,
     process: Child,
     said: String,
+    _ports: Ports,
 }
 
 impl Watched {
     fn start(auth: &str, database: &str) -> Watched {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
-        let listen = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let ports = Ports::reserve(1);
+        let listen = ports.address(0);
         let text = format!(
             "[node]\nlisten = '{listen}'\nadmin_listen = '127.0.0.1:0'\ndata_dir = {:?}\n\
              audit_log = {:?}\n[auth]\nnode_token = '{NODE}'\n{auth}\n{database}\n",
@@ -42,7 +45,7 @@ impl Watched {
         let mut serve = command(&["serve", "-c", at("c.toml").to_str().unwrap()]);
         serve.env("SYNCLINE_LOG", "trace").stderr(File::create(at("log")).unwrap());
         let process = serve.stdout(Stdio::null()).spawn().unwrap();
-        Watched { dir, listen, process, said: String::new() }
+        Watched { dir, listen, process, said: String::new(), _ports: ports }
     }
 
     /// Other users of the machine cannot read the node's files.

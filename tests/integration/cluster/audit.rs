@@ -24,7 +24,7 @@ fn has_audited(node: &Node, what: &str) -> bool {
 
 #[test]
 fn a_removal_and_a_promotion_over_the_channel_are_audited() {
-    let voters = Voters::configured(&[QUORUM, QUORUM, QUORUM, ""]).started();
+    let voters = Voters::steady(&[QUORUM, QUORUM, QUORUM, ""]).started();
     let nodes = &voters.group.nodes;
     voters.operate(0, "promote URL --to n1");
     assert!(has_audited(&nodes[1], "promote"));

@@ -124,7 +124,7 @@ fn wait_until_asleep(voters: &Voters) {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn many_databases_are_spread_share_their_beats_sleep_and_all_fail_over() {
     let databases: String = (1..30)
         .map(|n| format!("[databases.db{n}]\n"))
@@ -234,7 +234,7 @@ fn a_stream_keeps_its_stored_sql_while_the_leader_changes() {
 /// The operator asks n0, which passes the promotion on to a voter without the database. A retry cannot help.
 #[test]
 fn a_promotion_that_another_node_refuses_keeps_its_code_and_kind() {
-    let voters = Voters::configured(&[QUORUM, QUORUM, ""]).started();
+    let voters = Voters::steady(&[QUORUM, QUORUM, ""]).started();
     let (exit, said) = voters.cli(0, "promote URL --to n2");
     assert!(said.contains("n2 has no database") && said.contains("(DATABASE_UNKNOWN)"), "{said}");
     assert_eq!(exit, 2);

@@ -313,7 +313,7 @@ fn rotate_everything(mode: Mode, delivery: Delivery) {
 }
 
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn tokens_and_certificates_change_by_signal_and_no_write_fails() {
     rotate_everything(Mode::Tokens, Delivery::Signal);
 }
@@ -329,7 +329,7 @@ fn signing_keys_and_certificates_change_by_signal_and_no_write_fails() {
 }
 
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn signing_keys_and_certificates_change_as_in_kubernetes_and_no_write_fails() {
     rotate_everything(Mode::Jwt, Delivery::Kubernetes);
 }

@@ -17,6 +17,7 @@ use syncline::engine::{
 use syncline::error::Error;
 use syncline::store::vfs::MemoryDisk;
 
+use crate::support::PATIENCE;
 use crate::support::engine::*;
 
 type Answer = Result<Outcome, Error>;
@@ -355,11 +356,14 @@ fn rebuilding_a_parent_table_keeps_every_child() {
     pair.close();
 }
 
-fn small_limits() -> Limits {
+/// No timer ends a transaction or a wait while a test runs. Each test shortens the one limit that is its subject.
+fn distant_limits() -> Limits {
+    let hour = Duration::from_secs(3600);
     Limits {
-        idle_transaction: Duration::from_secs(3),
-        contended_idle_transaction: Duration::from_millis(100),
-        busy_timeout: Duration::from_millis(150),
+        idle_transaction: hour,
+        contended_idle_transaction: hour,
+        total_transaction: hour,
+        busy_timeout: PATIENCE,
         ..Limits::default()
     }
 }
@@ -368,7 +372,8 @@ fn small_limits() -> Limits {
 /// then the writer is taken from it, and its next statement says so.
 #[test]
 fn an_idle_transaction_is_ended_sooner_when_others_wait() {
-    let limits = Limits { busy_timeout: Duration::from_secs(5), ..small_limits() };
+    let limits =
+        Limits { contended_idle_transaction: Duration::from_millis(100), ..distant_limits() };
     let mark_every = Duration::from_millis(5);
     let pair = Pair::new(|o| DatabaseOptions { limits: limits.clone(), mark_every, ..o });
     let (mut idle, mut other) = (pair.writer.session(), pair.writer.session());
@@ -378,7 +383,6 @@ fn an_idle_transaction_is_ended_sooner_when_others_wait() {
     ok(&mut other, &["INSERT INTO t VALUES (71, 'waits', 0)"]);
     let contended = began.elapsed();
     assert!(contended >= limits.contended_idle_transaction, "{contended:?}");
-    assert!(contended < limits.idle_transaction, "{contended:?}");
     assert_eq!(run(&mut idle, &["COMMIT"]), ["TRANSACTION_TIMEOUT"]);
     assert!(idle.is_autocommit());
     assert_eq!(number(&mut other, "SELECT count(*) FROM t WHERE id = 70"), 0);
@@ -467,21 +471,23 @@ fn a_migration_has_the_time_of_a_schema_step() {
 /// A client that waits longer than `busy_timeout` for the writer is told so; a request may say how long.
 #[test]
 fn waiting_for_the_writer_has_an_end() {
-    let pair = Pair::new(|o| {
-        let limits =
-            Limits { contended_idle_transaction: Duration::from_secs(5), ..small_limits() };
-        DatabaseOptions { limits, ..o }
-    });
+    let short = Duration::from_millis(150);
+    assert_wait_ends(short, None);
+    // If the request's timeout were ignored, the holder would lose the writer first, and the write would succeed.
+    assert_wait_ends(2 * PATIENCE, Some(short));
+}
+
+fn assert_wait_ends(busy_timeout: Duration, timeout: Option<Duration>) {
+    let limits = Limits { busy_timeout, contended_idle_transaction: PATIENCE, ..distant_limits() };
+    let pair = Pair::new(|o| DatabaseOptions { limits: limits.clone(), ..o });
     let (mut holder, mut other) = (pair.writer.session(), pair.writer.session());
     ok(&mut holder, &["BEGIN IMMEDIATE"]);
-    let began = Instant::now();
-    assert_eq!(run(&mut other, &["INSERT INTO bulk VALUES (1)"]), ["SQLITE_BUSY"]);
-    assert!(began.elapsed() >= small_limits().busy_timeout);
-    let timeout = Some(Duration::from_millis(20));
-    let short = RequestOptions { timeout, ..RequestOptions::default() };
-    let began = Instant::now();
-    assert_eq!(run_with(&mut other, &["BEGIN IMMEDIATE"], &short), ["SQLITE_BUSY"]);
-    assert!(began.elapsed() < small_limits().busy_timeout);
+    let options = RequestOptions { timeout, ..RequestOptions::default() };
+    for sql in ["INSERT INTO bulk VALUES (1)", "BEGIN IMMEDIATE"] {
+        let began = Instant::now();
+        assert_eq!(run_with(&mut other, &[sql], &options), ["SQLITE_BUSY"]);
+        assert!(began.elapsed() >= timeout.unwrap_or(busy_timeout));
+    }
     ok(&mut holder, &["INSERT INTO bulk VALUES (2)", "COMMIT"]);
     assert_eq!(select(&mut other, "SELECT v FROM bulk"), [Value::Integer(2)]);
     pair.close();
@@ -490,13 +496,11 @@ fn waiting_for_the_writer_has_an_end() {
 /// A stream breaks in the middle of its transaction: the transaction goes with it, at once.
 #[test]
 fn a_session_that_is_dropped_gives_the_writer_back() {
-    let pair = Pair::new(|o| o);
+    let pair = Pair::new(|o| DatabaseOptions { limits: distant_limits(), ..o });
     let mut gone = pair.writer.session();
     ok(&mut gone, &["BEGIN IMMEDIATE", "INSERT INTO bulk VALUES (1)"]);
     drop(gone);
-    let began = Instant::now();
     ok(&mut pair.writer.session(), &["INSERT INTO bulk VALUES (2)"]);
-    assert!(began.elapsed() < Limits::default().contended_idle_transaction);
     assert_eq!(select(&mut pair.writer.session(), "SELECT v FROM bulk"), [Value::Integer(2)]);
     pair.close();
 }

@@ -82,7 +82,7 @@ fn a_commit_in_parts_shows_at_once_or_not_at_all() {
 
 /// Beyond 64 MiB the changes wait in a file for their commit.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_commit_that_does_not_fit_in_memory_shows_at_once_or_not_at_all() {
     for working_copy in [WorkingCopy::Memory, WorkingCopy::Disk] {
         let pair = Pair::new(working_copy);

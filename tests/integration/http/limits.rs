@@ -140,7 +140,7 @@ fn head(stream: &mut TcpStream) -> String {
 /// Results wait in memory from their first row until the client has read their answer, all of them together up to
 /// `limits.buffers`; then large ones are refused. Many rows of little count as much as one of 8 MB.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn readers_that_take_nothing_leave_room_for_small_answers() {
     for sql in [
         "SELECT hex(zeroblob(4000000))",
@@ -183,7 +183,7 @@ fn readers_that_take_nothing_leave_room_for_small_answers() {
 
 /// Each that follows the feed and takes nothing of a large commit keeps a piece or two of it, and no thread.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 async fn subscribers_that_take_nothing_cost_a_piece_each() {
     let (node, _dir) = node(&[]);
     execute(node.listen, "CREATE TABLE t(a INTEGER PRIMARY KEY, b)", &[]).unwrap();
@@ -243,7 +243,7 @@ fn what_is_too_large_is_refused_with_its_code() {
 
 /// What SQLite keeps for a statement is in no answer: what it sorts, and the statement itself for the next time.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn what_statements_need_beside_their_rows_is_bounded() {
     for working_copy in ["disk", "memory"] {
         let dir = tempfile::tempdir().unwrap();

@@ -201,7 +201,7 @@ fn assert_rows(node: &Node, rows: usize) {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn an_import_shrinks_its_batches_for_a_proxy_and_goes_on_behind_a_row_that_is_too_large() {
     let dir = tempfile::tempdir().unwrap();
     let Some((node, nginx)) = behind_defaults(dir.path()) else { return };

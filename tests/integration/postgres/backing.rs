@@ -62,7 +62,7 @@ fn readers_follow_a_writer_and_the_rows_are_ordinary() {
 /// A reader that was away for longer than the log is kept copies everything, beside the copy that it serves:
 /// reads go on, and see one state or the other.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_reader_serves_on_while_its_copy_is_made_anew() {
     let Some(server) = Server::get() else { return };
     for working_copy in BOTH {
@@ -285,7 +285,7 @@ impl Thin {
 /// The connection is cut before each message of a write in turn, in both directions; once a write that finds
 /// its connection open, once one that has to make it first.
 #[test]
-#[ignore = "it searches a whole conversation for the COMMIT: ./test --all"]
+#[ignore = "it searches a whole conversation for the COMMIT: ./test --ci"]
 fn a_cut_at_any_message_loses_nothing_and_does_nothing_twice() {
     let Some(server) = Server::get() else { return };
     for warm in [true, false] {

@@ -314,7 +314,7 @@ impl Cut {
 /// The writer's connections are cut around the message that decides, and at some others: it is done or not,
 /// and all go on.
 #[test]
-#[ignore = "it searches a whole conversation for the COMMIT: ./test --all"]
+#[ignore = "it searches a whole conversation for the COMMIT: ./test --ci"]
 fn a_cut_while_adopting_leaves_nothing_half_done() {
     let Some(server) = Server::get() else { return };
     let cut = Cut::new(server);

@@ -266,7 +266,7 @@ fn of_several_servers_the_primary_is_found() {
 /// takes over, and what the first had on its way arrives late: it must change nothing that the second one
 /// stands on.
 #[test]
-#[ignore = "it searches a whole conversation for the COMMIT: ./test --all"]
+#[ignore = "it searches a whole conversation for the COMMIT: ./test --ci"]
 fn a_writer_that_is_stopped_anywhere_is_overtaken() {
     let Some(server) = Server::get() else { return };
     let (mut end, mut early, mut late) = (0, 0, 0);

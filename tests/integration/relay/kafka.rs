@@ -7,7 +7,7 @@ use crate::support::brokers::{TestBroker, finish, open, topic};
 use crate::support::{repository, retry, wait_until};
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn every_codec_is_read_and_a_transaction_marker_is_passed() {
     const CODECS: [&str; 4] = ["gzip", "snappy", "lz4", "zstd"];
     let Some(mut broker) = TestBroker::new("kafka") else { return };

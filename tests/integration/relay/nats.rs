@@ -66,7 +66,7 @@ fn an_account_may_demand_max_bytes_and_its_refusals_are_quoted() {
 }
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn a_cluster_that_does_not_advertise_gets_three_replicas() {
     let Some(mut servers) = (0..3).map(|_| TestBroker::new("nats")).collect::<Option<Vec<_>>>()
     else {

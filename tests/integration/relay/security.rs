@@ -61,7 +61,7 @@ fn nats() {
 }
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn kafka() {
     with_tls_and_password("kafka", |pem, client| {
         // The broker is also its own client.

@@ -25,7 +25,7 @@ fn request_rate(aws: &Aws, messages: usize) -> f64 {
 }
 
 #[test]
-#[ignore = "the broker is slow to start: ./test --all"]
+#[ignore = "the broker is slow to start: ./test --ci"]
 fn a_busy_relay_gathers_its_commits_and_an_idle_one_asks_little() {
     let (site, aws) = (Site::new(), Aws::start());
     let queue = aws.queue_url("id:secret@");

@@ -93,7 +93,7 @@ fn analyze_reaches_followers_and_open_read_connections() {
 /// An idle follower of a cluster asks its leader only once a minute.
 #[test]
 fn followers_of_a_cluster_analyze_right_after_the_last_commit() {
-    let voters = Voters::configured(&["[databases.main]"; 3]).started();
+    let voters = Voters::steady(&["[databases.main]"; 3]).started();
     for sql in SCHEMA {
         voters.group.write(0, sql);
     }

@@ -212,7 +212,7 @@ const CYCLE: &str = "PRAGMA foreign_keys = OFF; \
 
 /// Neither table can be written first, and no NULL can stand in for a reference.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_cycle_of_not_null_keys_arrives_or_is_explained() {
     let dir = tempfile::tempdir().unwrap();
     let a = file(&dir, CYCLE);

@@ -17,7 +17,7 @@ fn synced() -> Place {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_copy_that_was_emptied_is_filled_again() {
     for lost in ["DELETE FROM t", "DELETE FROM t WHERE version > 12000", "DROP TABLE t"] {
         let place = synced();
@@ -56,7 +56,7 @@ fn a_refill_that_is_cut_short_is_not_taken_for_a_copy() {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn another_question_is_not_answered_by_what_is_known_of_this_one() {
     let place = Place::with(TABLE);
     place.sql("a.db", ROWS);
@@ -144,7 +144,7 @@ fn each_sync_has_a_mark_of_its_own() {
 
 /// More than is remembered of what only B has: the whole table is compared instead.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_source_that_lost_almost_all_is_followed() {
     let place = Place::with(TABLE);
     place.sql("a.db", &ROWS.replace("30000", "130000"));
@@ -203,7 +203,7 @@ fn a_held_row_at_the_end_keeps_no_position_back() {
 
 /// Another client's lock is no fault of a row.
 #[test]
-#[ignore = "it waits until sync gives up: ./test --all"]
+#[ignore = "it waits until sync gives up: ./test --ci"]
 fn a_lock_holds_no_row_for_good() {
     let place = Place::with(TABLE);
     place.sql("a.db", "INSERT INTO t VALUES (1, 1, 'a')");

@@ -68,7 +68,7 @@ fn assert_arrived(report: &SyncReport, b: &Side) {
 /// A department has a head, who is an employee, who belongs to a department. Each row was refused because the other was
 /// not there, and both were held for ever.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn tables_that_refer_to_each_other_arrive_and_go() {
     let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
     let a = file(
@@ -113,7 +113,7 @@ fn tables_that_refer_to_each_other_arrive_and_go() {
 /// Comments that answer one another, with random keys: rows were looked for one by one whose parents came later. 2,000
 /// took half a minute, and 20,000 ended with an error.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_table_that_refers_to_itself_takes_no_longer() {
     let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
     let a = file(
@@ -143,7 +143,7 @@ fn a_table_that_refers_to_itself_takes_no_longer() {
 
 /// A column that takes no NULL, where the first row refers to itself; and rows that go around in a circle.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn references_that_are_never_null_arrive() {
     let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
     let a = file(
@@ -186,7 +186,7 @@ fn orphans_are_held_and_not_altered() {
 
 /// A long chain hangs on one missing row. A pass over all rows for each link would take minutes.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_long_chain_of_orphans_is_held_at_once() {
     let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
     let a = file(
@@ -207,7 +207,7 @@ fn a_long_chain_of_orphans_is_held_at_once() {
 
 /// 12,000 rows were refused for one reason, and each was tried: two minutes passed before anything was said.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn rows_that_are_refused_alike_are_not_tried_one_by_one() {
     let (dir, sides) = (tempfile::tempdir().unwrap(), sides());
     let a = file(

@@ -8,7 +8,7 @@ use syncline::engine::RequestOptions;
 
 use crate::support::brokers::finish;
 use crate::support::writers::{A, B, C, Writers};
-use crate::support::{sized, wait_until};
+use crate::support::{scenario_size, wait_until};
 
 const PEOPLE: &str = "BEGIN; DROP TABLE IF EXISTS pets; DROP TABLE IF EXISTS people; DROP TABLE IF EXISTS folk;
     CREATE TABLE people (id INTEGER PRIMARY KEY, mail, age); INSERT INTO people VALUES (1, 'm', 30), (2, 'n', 40);
@@ -58,7 +58,7 @@ fn a_step_destroys_only_what_its_writer_saw() {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_write_that_comes_after_a_step_applies_only_where_its_names_mean_the_same() {
     let writers = Writers::start();
     let anew = "ALTER TABLE people DROP mail; ALTER TABLE people ADD mail";
@@ -159,17 +159,17 @@ fn a_rebuild_of_a_busy_table_succeeds_at_the_second_try_and_loses_no_row() {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_table_larger_than_a_transaction_is_altered_and_dropped() {
     let writers = Writers::start();
     writers[A].sql("CREATE TABLE files (id INTEGER PRIMARY KEY, body, spare)");
-    // Only `./test --all` goes past 64 MiB; less already fills several chunks.
-    let rows = sized(4, 10, 10);
+    // Only the full size goes past 64 MiB; less already fills several chunks.
+    let rows = scenario_size(4, 10, 10);
     for _ in 0..7 {
         writers[A].sql(&format!(
             "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows})
             INSERT INTO files (body) SELECT zeroblob({}) FROM n",
-            sized(100_000, 1_000_000, 1_000_000)
+            scenario_size(100_000, 1_000_000, 1_000_000)
         ));
     }
     writers[A].sql("ALTER TABLE files ADD checked_at; ALTER TABLE files ADD default_language");

@@ -163,7 +163,7 @@ fn a_merge_fails_only_the_transactions_that_read_its_tables() {
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_table_that_was_rewritten_a_hundred_times_leaves_no_state() {
     let writers = Writers::start();
     writers[A].sql("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 200) INSERT INTO hits SELECT i, 0 FROM n");
@@ -213,10 +213,20 @@ const STATEMENTS: [&str; 20] = [
     "PRAGMA user_version = #",
 ];
 
-/// A reload would hide a wrong merge, so there must be none.
 #[test]
 fn random_sql_at_all_writers_ends_equal_without_healing() {
-    let (writers, mut chance, mut written) = (Writers::start(), Random::fresh(), 0);
+    check_random_sql(Random::fresh());
+}
+
+/// The seed fixes the statements but not their timing, and it failed in a round of `--long`.
+#[test]
+fn a_seed_that_once_failed_passes() {
+    check_random_sql(Random::new(1_798_203_612_941_764_397));
+}
+
+/// A reload would hide a wrong merge, so there must be none.
+fn check_random_sql(mut chance: Random) {
+    let (writers, mut written) = (Writers::start(), 0);
     writers[A].sql(MORE_SCHEMA);
     let turns = sized(300, 1500, 30_000);
     for turn in 0..turns {

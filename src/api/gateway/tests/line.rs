@@ -49,7 +49,7 @@ fn narrowed(a: &mut dyn Endpoint, b: &mut dyn Endpoint, plan: &Plan) -> Vec<Key>
 }
 
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_million_rows_are_compared_over_a_thin_line() {
     let directory = tempfile::tempdir().unwrap();
     let here = customers(directory.path(), "here.db", 1_000_000);
@@ -145,7 +145,7 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     let served = Served::file(&customers(directory.path(), "a.db", 40));
     let (digest, keys, bytes) = asked(&served.url()).unwrap();
     let errors = AtomicUsize::new(0);
-    let stride = crate::support::tier::sized(8, 1, 1);
+    let stride = crate::support::tier::scenario_size(8, 1, 1);
     std::thread::scope(|scope| {
         for worker in 0..8 {
             let (served, errors, digest, keys) = (&served, &errors, &digest, &keys);

@@ -91,7 +91,7 @@ fn history() -> Author {
 }
 
 #[test]
-#[ignore = "it searches a whole conversation for the COMMIT: ./test --all"]
+#[ignore = "it searches a whole conversation for the COMMIT: ./test --ci"]
 fn an_apply_is_whole_or_not_there_wherever_the_connection_is_cut() {
     let Some(server) = Server::get() else { return };
     let url = server.database();

@@ -308,6 +308,11 @@ fn whatever_sql_does_the_log_tells_it_all() {
     }
 }
 
+#[test]
+fn a_seed_that_once_failed_passes() {
+    checked(1_195);
+}
+
 /// Vacuums, and checks that nothing but the free pages has changed.
 fn vacuum_and_compare(store: &mut SqliteStore) {
     let everything = |store: &mut SqliteStore| {

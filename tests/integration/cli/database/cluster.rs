@@ -64,7 +64,7 @@ fn leaders_go_where_they_are_preferred_or_promoted() {
 #[test]
 fn drain_returns_when_the_node_has_no_placed_copy() {
     let zones = ["a", "b", "c", "c"].map(|zone| format!("zone = \"{zone}\"\n[cluster]"));
-    let cluster = Voters::configured(&[QUORUM; 4]);
+    let cluster = Voters::steady(&[QUORUM; 4]);
     for (node, zone) in cluster.group.nodes.iter().zip(&zones) {
         let file = node.folder().join("syncline.toml");
         let config = std::fs::read_to_string(&file).unwrap();
@@ -95,7 +95,7 @@ fn drain_returns_when_the_node_has_no_placed_copy() {
 
 #[test]
 fn a_database_with_a_problem_is_listed_first() {
-    let mut cluster = cluster_of(3);
+    let mut cluster = Voters::configured(&[QUORUM; 3]).started();
     cluster.operate(0, "database create URL acme --to n0,n1");
     cluster.operate(0, "database create URL zebra --to n2");
     cluster.kill(2);

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, channel};
 use super::{INCREMENT, Single, assert_has, cluster_of, counters, create_tenants, expect, program};
 use crate::support::PATIENCE;
 use crate::support::process::{Node, request};
+use crate::support::voters::{QUORUM, Voters};
 
 const RUN: &str = "database run ADMIN --match tenant_*";
 
@@ -142,7 +143,7 @@ fn a_lost_answer_is_retried_or_reported_as_unknown() {
 /// The node that takes the SQL, and leads some databases, dies after a commit and before its answer.
 #[test]
 fn a_run_goes_on_through_a_failover() {
-    let mut cluster = cluster_of(3);
+    let mut cluster = Voters::configured(&[QUORUM; 3]).started();
     let names = create_tenants(&cluster.group.nodes[0], 9);
     let proxy = Proxy::to(cluster.group.nodes[2].listen);
     let clients = format!("{},http://{}", proxy.url, cluster.group.nodes[1].listen);

@@ -123,7 +123,7 @@ fn the_files_go_after_keep_dropped_also_at_a_node_that_was_down() {
 
 #[test]
 fn of_two_creations_of_one_name_one_succeeds() {
-    let voters = Voters::for_tenants(3, "");
+    let voters = Voters::steady(&[""; 3]).started_empty();
     voters.create(0, "first", &[]);
     for name in ["a", "b", "c", "d"] {
         let path = format!("/v1/databases/{name}");

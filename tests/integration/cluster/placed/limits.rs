@@ -8,8 +8,7 @@ use crate::support::voters::{QUORUM, Voters};
 
 #[test]
 fn names_and_numbers_past_the_limits_are_refused_and_leave_nothing() {
-    let voters =
-        Voters::configured(&[&format!("[limits]\ndatabases = 2\n{QUORUM}")[..]; 3]).started();
+    let voters = Voters::steady(&[&format!("[limits]\ndatabases = 2\n{QUORUM}")[..]; 3]).started();
     let long = "x".repeat(65);
     for name in ["..", "a.b", "a%2Fb", "%2e%2e", "a@1", "a%00", "caf%C3%A9", "v1", "ready", &long] {
         assert_refused(voters.manage(0, "PUT", name, Json::Null), "DATABASE_NAME_INVALID");
@@ -44,7 +43,7 @@ fn names_and_numbers_past_the_limits_are_refused_and_leave_nothing() {
 #[test]
 fn beyond_keep_open_the_databases_asked_for_longest_ago_close() {
     let voters =
-        Voters::for_tenants(3, "lease = '1s'\n[template]\nclose_after = '1h'\nkeep_open = 2\n");
+        Voters::steady(&["[template]\nclose_after = '1h'\nkeep_open = 2\n"; 3]).started_empty();
     for name in ["a", "b", "c", "d"] {
         voters.create(0, name, &[0]);
     }

@@ -11,18 +11,18 @@ use crate::support::program::command;
 use crate::support::retry;
 use crate::support::socket::{Socket, execute};
 use crate::support::tenants::admin;
-use crate::support::voters::Voters;
+use crate::support::voters::{STEADY_LEASE, Voters};
 
 /// `n3` has no copy of `shop`.
-fn with_outsider() -> Voters {
-    let voters = Voters::for_tenants(4, "");
+fn with_outsider(lease: &str) -> Voters {
+    let voters = Voters::for_tenants(4, lease);
     voters.create(3, "shop", &[0, 1, 2]);
     voters
 }
 
 #[test]
 fn transactions_receipts_large_results_locks_feeds_and_diffs() {
-    let voters = with_outsider();
+    let voters = with_outsider(STEADY_LEASE);
     let outsider = voters.group.nodes[3].listen;
     let pipeline = |baton: &Json, sql: &str| {
         let body = json!({"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]});
@@ -68,7 +68,7 @@ fn transactions_receipts_large_results_locks_feeds_and_diffs() {
 
 #[test]
 fn a_transaction_spans_databases_that_share_no_node() {
-    let voters = Voters::for_tenants(5, "[template]\nclose_after = '1s'\n");
+    let voters = Voters::steady(&["[template]\nclose_after = '1s'\n"; 5]).started_empty();
     voters.create(0, "a", &[0, 1]);
     voters.create(0, "b", &[2, 3]);
     voters.write_to(0, "b", "CREATE UNIQUE INDEX once ON t (n)");
@@ -85,7 +85,7 @@ fn a_transaction_spans_databases_that_share_no_node() {
 
 #[test]
 fn a_leader_that_freezes_costs_an_unknown_outcome_and_the_retry_happens_once() {
-    let voters = with_outsider();
+    let voters = with_outsider("lease = '2s'\n");
     let (outsider, key) = (voters.group.nodes[3].listen, ["Idempotency-Key: client, 1"]);
     voters.group.nodes[0].signal(libc::SIGSTOP);
     let refusal = run_on(outsider, "shop", "INSERT INTO t VALUES (1)", &key).unwrap_err();
@@ -110,7 +110,7 @@ async fn a_socket_shows_its_token_in_hello_and_ends_with_its_database() {
         TokenFile::at(&tokens).add(&entry).unwrap();
     }
     let auth = format!("[auth]\nmode = 'tokens'\ntokens_file = {tokens:?}\nnode_token = 'node'\n");
-    let mut voters = Voters::configured(&[&auth[..]; 3]);
+    let mut voters = Voters::steady(&[&auth[..]; 3]);
     voters.group.nodes.iter_mut().for_each(|node| node.start());
     let operators = format!("http://{}", voters.group.nodes[2].admin);
     let operate = |action: &str, rest: &[&str]| {

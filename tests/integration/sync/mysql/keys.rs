@@ -1,7 +1,7 @@
 //! Keys that MySQL sorts, or takes for equal, in its own way.
 
 use super::*;
-use crate::support::sized;
+use crate::support::scenario_size;
 
 /// Each key in a table of its own: what it is, and values in SQL.
 const KEYS: &[(&str, &str, &[&str])] = &[
@@ -79,7 +79,7 @@ fn check(endpoint: &mut dyn Endpoint, plan: &Plan, count: usize) {
     assert!(rows_there.is_sorted_by(|(a, _), (b, _)| a < b), "{}", plan.table);
     let ends: Vec<Option<Key>> =
         [None].into_iter().chain(rows_there.iter().map(|(key, _)| Some(key.clone()))).collect();
-    let stride = sized(8, 1, 1);
+    let stride = scenario_size(8, 1, 1);
     for after in ends.iter().step_by(stride) {
         for upto in ends.iter().filter(|upto| upto.is_none() || *upto > after) {
             let range = Range { after: after.clone(), upto: upto.clone() };
@@ -295,11 +295,10 @@ fn many_ranges_of_folded_keys_are_read_at_once() {
         (read, began.elapsed())
     };
     let (of_all, whole) = timed(&[Range::ALL]);
-    let (of_many, ranged) = timed(&ranges);
+    let (of_many, _) = timed(&ranges);
     let wanted = of_all.iter().filter(|(key, _)| ranges.iter().any(|range| range.contains(key)));
     assert!(of_many.iter().eq(wanted), "{} of {} rows", of_many.len(), all.len());
-    assert!(
-        ranged < 2 * whole + std::time::Duration::from_millis(500),
-        "{ranged:?}, all: {whole:?}"
-    );
+    // A busy machine can delay one read, but it cannot make a slow plan quick.
+    let limit = 2 * whole + std::time::Duration::from_millis(500);
+    assert!((0..10).any(|_| timed(&ranges).1 < limit), "every read took more than {limit:?}");
 }

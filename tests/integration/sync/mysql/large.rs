@@ -58,7 +58,7 @@ const ROWS: &str = "CREATE TABLE t (id int PRIMARY KEY, a varchar(60), b double,
 
 /// A million rows, in a process of its own, whose memory no other test uses.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_million_rows_are_read_in_little_memory() {
     if ran_in_own_process() {
         return;

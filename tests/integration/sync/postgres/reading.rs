@@ -13,7 +13,7 @@ use syncline::endpoint::{
 use syncline::error::{Error, Kind};
 
 use super::side::{Side, all, int, key, name_in, row, side, table_of, text, values};
-use crate::support::{ran_in_own_process, sized};
+use crate::support::{ran_in_own_process, scenario_size};
 
 /// A SQLite database that holds the same as the side, in a table that the endpoint for SQLite proposed.
 fn copied(side: &mut Side, table: &str) -> (SqliteEndpoint, Agreement) {
@@ -272,7 +272,7 @@ fn resident() -> u64 {
 
 /// A million rows of 150 MB go by without being held. A caller that stops early keeps the snapshot.
 #[test]
-#[ignore = "its size is the point: ./test --all"]
+#[ignore = "its size is the point: ./test --ci"]
 fn a_million_rows_stream_by() {
     if ran_in_own_process() {
         return;
@@ -353,7 +353,7 @@ fn a_session_survives_an_abandoned_short_answer() {
         return;
     };
     let plan = side.plan("t");
-    for round in (0..60i64).step_by(sized(10, 1, 1)) {
+    for round in (0..60i64).step_by(scenario_size(10, 1, 1)) {
         if round == 30 {
             side.endpoint.begin().unwrap();
         }

@@ -18,7 +18,7 @@ use syncline::endpoint::{Batch, Endpoint, Engine, Key, Plan, Range, Row, Table};
 use syncline::error::Kind;
 
 use super::{Access, opened};
-use crate::support::{Random, is_long, mariadb, postgres, seed_asked_for, sized};
+use crate::support::{Random, is_long, mariadb, postgres, scenario_size, seed_asked_for};
 
 /// A type, and values of it as SQL writes them.
 #[derive(Clone, Copy)]
@@ -421,7 +421,7 @@ fn between(a: [&str; 2], b: &str, types: [&'static [Held]; 2]) {
     let [mut a, mut c] = a.map(|address| Side::new(types[0], address));
     let mut b = Side::new(types[1], b);
     let mut random = Random::new(seed());
-    for at in (0..types[0].len()).step_by(sized(5, 1, 1)) {
+    for at in (0..types[0].len()).step_by(scenario_size(5, 1, 1)) {
         there_and_back([&mut a, &mut b, &mut c], at, &mut random);
     }
 }
@@ -450,7 +450,7 @@ fn between_two_postgresql() {
 
 #[cfg(feature = "mysql")]
 #[test]
-#[ignore = "it is a slow variant of its neighbour: ./test --all"]
+#[ignore = "it is a slow variant of its neighbour: ./test --ci"]
 fn between_mariadb_and_the_others() {
     let Some(server) = mariadb::Server::get() else { return };
     let mysql = types_of_mysql();
