@@ -7,7 +7,7 @@ COPY data data
 # Cargo reads the manifests of all members of the workspace.
 COPY bench/Cargo.toml bench/
 COPY tests/merge/Cargo.toml tests/merge/
-RUN cargo build --release --locked --bin syncline
+RUN cargo build --profile dist --locked --bin syncline
 
 FROM debian:stable-slim
 # The certificates that a PostgreSQL elsewhere is checked against.
@@ -15,7 +15,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --system --create-home --home-dir /var/lib/syncline syncline
-COPY --from=build /build/target/release/syncline /usr/local/bin/syncline
+COPY --from=build /build/target/dist/syncline /usr/local/bin/syncline
 USER syncline
 # With `container`, a node that listens on loopback warns that no published port reaches it.
 ENV SYNCLINE__NODE__DATA_DIR=/var/lib/syncline container=docker
