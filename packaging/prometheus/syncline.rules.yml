@@ -1,4 +1,4 @@
-# Alerts on Syncline's metrics. What to do is in docs/, at the anchor that each one names.
+# Alerts on Syncline's metrics. Each `runbook` annotation links to the instructions in the manual.
 #
 #   rule_files: [syncline.rules.yml]
 #   scrape_configs:
@@ -14,8 +14,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "See why it ended: its last line and its exit code say so. 4 waits for a decision, and a restart changes nothing."
+          summary: "{{ $labels.instance }} is unreachable"
+          description: "Check the node's last log line and exit code. Exit code 4 needs an operator's decision; a restart will not help."
           runbook: docs/runbook.md#a-node-is-down
       - alert: SynclineNoWriter
         expr: sum by (job, database) (syncline_role{role="writer"}) == 0
@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} has no writer"
-          description: "Writes fail, reads go on. Start the writer again, or make a reader the writer with `syncline promote`."
+          description: "Writes fail, but reads continue. Restart the writer, or promote a reader with `syncline promote`."
           runbook: docs/runbook.md#the-writer-is-dead
       - alert: SynclineTakesNoWrites
         expr: syncline_health{grade="read-only"} == 1
@@ -31,7 +31,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} on {{ $labels.instance }} cannot acknowledge writes"
-          description: "Reads go on. `syncline status` there names the cause and the next step."
+          description: "Reads continue. Run `syncline status` on that node for the cause and the next step."
           runbook: docs/operating.md#health
       - alert: SynclineNeedsDecision
         expr: syncline_state{state="restored"} == 1
@@ -39,7 +39,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} on {{ $labels.instance }} is {{ $labels.state }}"
-          description: "It waits for a person. `syncline status` says what for, and which command decides it."
+          description: "An operator must decide which data to keep. `syncline status` shows the command to run."
           runbook: docs/runbook.md#a-decision-is-needed
       - alert: SynclineHistoryDisputed
         expr: syncline_history_disputed == 1
@@ -47,7 +47,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} has conflicting histories"
-          description: "`syncline status` names the other node. Choose a side with `syncline resolve`."
+          description: "`syncline status` names the other node. Choose the history to keep with `syncline resolve`."
           runbook: docs/leader.md#conflicting-histories
       - alert: SynclineDegraded
         expr: syncline_degraded == 1
@@ -55,30 +55,30 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} acknowledges writes without its followers"
-          description: "New writes may be on the leader's disk alone. Start the followers."
+          description: "New writes may exist only on the leader's disk. Start the followers."
           runbook: docs/runbook.md#a-follower-does-not-confirm
       - alert: SynclineFollowerStalled
         expr: changes(syncline_follower_confirmed_version[5m]) == 0 unless syncline_follower_lag_commits == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.follower }} does not confirm writes to {{ $labels.database }}"
-          description: "While it is down, replacing a dead leader needs --accept-loss. Restart or remove it."
+          summary: "{{ $labels.follower }} is not confirming writes to {{ $labels.database }}"
+          description: "Restart or remove the follower. Until then, replacing a failed leader requires --accept-loss."
           runbook: docs/runbook.md#a-follower-does-not-confirm
       - alert: SynclineDigestMismatch
         expr: increase(syncline_digest_mismatch_total[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} on {{ $labels.instance }} differed from its source"
-          description: "A reader heals by itself, a writer waits for `syncline verify --adopt` or `--repair`. Find out what changed the rows."
+          description: "Find out what changed the rows. A reader repairs itself; a writer needs `syncline verify --adopt` or `--repair`."
           runbook: docs/runbook.md#a-digest-mismatch
       - alert: SynclineSourceDamaged
         expr: syncline_state{state="source-damaged"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The rows of {{ $labels.database }} are not those of its digest, says {{ $labels.instance }}"
-          description: "Another program wrote to the database, or the storage is corrupt. `syncline verify` at the writer says which rows; adopt or repair them. At a mirror, `syncline status` says what is wrong with the application's file."
+          summary: "{{ $labels.instance }} reports that the rows of {{ $labels.database }} do not match the recorded digest"
+          description: "Another program wrote to the database, or the storage is corrupt. Run `syncline verify` on the writer, then adopt or repair the changes. On a mirror, run `syncline status`."
           runbook: docs/runbook.md#external-writes
       - alert: SynclineNotProvedEqual
         expr: |
@@ -88,38 +88,38 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.database }} on {{ $labels.instance }} was not proved equal for {{ $value | humanizeDuration }}"
-          description: "Its recounts do not succeed, or `full_every` is longer than this alert allows. Look at its state and its log."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} has not been verified for {{ $value | humanizeDuration }}"
+          description: "Verification is failing, or `full_every` exceeds this alert's threshold. Check the node's status and log."
           runbook: docs/runbook.md#not-proved-equal-for-long
       - alert: SynclineReaderBehind
         expr: syncline_lag_seconds > 30
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.database }} on {{ $labels.instance }} may be {{ $value | humanizeDuration }} old"
-          description: "Readers serve what they have. See whether the backing database answers and whether the node keeps up."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} is up to {{ $value | humanizeDuration }} behind"
+          description: "The reader may return stale data. Check the backing database and the load on the node."
           runbook: docs/runbook.md#a-reader-is-behind
       - alert: SynclineReaderLost
         expr: increase(syncline_readers_lost_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The log of {{ $labels.database }} no longer reaches back to a reader"
-          description: "The reader copies everything. Raise log.keep_size or log.keep_for if readers may stay away so long."
+          summary: "The log of {{ $labels.database }} no longer has the commits that a reader needs"
+          description: "The reader must copy the whole database. To allow longer outages, raise log.keep_size or log.keep_for."
           runbook: docs/runbook.md#a-reader-copies-everything
       - alert: SynclineFullCopies
         expr: increase(syncline_heal_total{rung="full"}[1h]) > 2
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.database }} on {{ $labels.instance }} is copied again and again"
-          description: "Its log line before each copy says why: a mismatch, or a log that does not reach back far enough."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} is repeatedly copied in full"
+          description: "The node logs the reason before each copy: a digest mismatch, or commits that are no longer retained."
           runbook: docs/runbook.md#a-reader-copies-everything
       - alert: SynclineHeld
         expr: syncline_held > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} things of {{ $labels.database }} are held on {{ $labels.instance }}"
-          description: "Something was undone and kept. `syncline held list` shows it; replay or discard each of them."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} has changes held for review ({{ $value }})"
+          description: "Changes were undone or could not be applied. Run `syncline held list`, then replay or discard each entry."
           runbook: docs/runbook.md#something-is-held
       - alert: SynclineBackingUnreachable
         expr: syncline_backing_reachable == 0
@@ -127,22 +127,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot reach the backing database of {{ $labels.database }}"
-          description: "A reader serves what it has, a writer refuses writes; both go on by themselves. See why it is away."
+          description: "Readers may return stale data, and writes fail. Nodes recover automatically when the backing database returns."
           runbook: docs/runbook.md#the-backing-database-is-unreachable
       - alert: SynclineDiskFull
         expr: syncline_state{state="disk-full"} == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.database }} on {{ $labels.instance }} has no space left"
-          description: "A writer refuses writes, a reader gets staler; reads go on. Make space: both go on by themselves."
+          summary: "{{ $labels.database }} on {{ $labels.instance }} is out of disk space"
+          description: "Writes fail and readers fall behind, but reads continue. Free some space; the node recovers automatically."
           runbook: docs/runbook.md#the-disk-is-nearly-full
       - alert: SynclineDiskNearlyFull
         expr: syncline_disk_free_bytes / syncline_disk_size_bytes < 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.place }} of {{ $labels.database }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
-          description: "Make space, or let the log keep less (log.keep_size, log.keep_for)."
+          summary: "The disk for {{ $labels.place }} of {{ $labels.database }} on {{ $labels.instance }} is only {{ $value | humanizePercentage }} free"
+          description: "Free some space, or reduce log retention (log.keep_size, log.keep_for)."
           runbook: docs/runbook.md#the-disk-is-nearly-full
       - alert: SynclineSlowSync
         expr: |
@@ -152,29 +152,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Commits of {{ $labels.database }} on {{ $labels.instance }} take {{ $value | humanizeDuration }}"
-          description: "The disk, or the backing database, is slow to make writes durable. Each write waits for that."
+          description: "Every write waits for durable storage. Check the latency of the disk or the backing database."
           runbook: docs/runbook.md#writes-are-slow
       - alert: SynclineLongTransaction
         expr: syncline_transaction_oldest_seconds > 300
         labels: {severity: warning}
         annotations:
-          summary: "A {{ $labels.kind }} transaction of {{ $labels.database }} on {{ $labels.instance }} is open for {{ $value | humanizeDuration }}"
-          description: "While it reads, the write-ahead log cannot be begun anew and grows. Find the client that keeps it."
+          summary: "A {{ $labels.kind }} transaction of {{ $labels.database }} on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}"
+          description: "The write-ahead log grows until the transaction ends. Find the client that keeps it open."
           runbook: docs/runbook.md#writes-are-slow
       - alert: SynclineInternalError
         expr: increase(syncline_http_refused_total{code="INTERNAL"}[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A request to {{ $labels.instance }} met a bug"
-          description: "The node goes on. The log has the panic; please report it."
+          summary: "A request to {{ $labels.instance }} failed with an internal error"
+          description: "The node is still running. Please report this bug with the panic message from the node's log."
           runbook: docs/runbook.md#requests-fail
       - alert: SynclineFilesNearlyOut
         expr: process_open_fds{job="syncline"} / process_max_fds{job="syncline"} > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has nearly no file descriptors left"
-          description: "Raise LimitNOFILE (or ulimit -n), or find out who holds so many connections."
+          summary: "{{ $labels.instance }} is running out of file descriptors"
+          description: "Raise LimitNOFILE (or ulimit -n), or find the client that keeps many connections open."
           runbook: docs/runbook.md#requests-fail
   - name: syncline-cluster
     rules:
@@ -184,23 +184,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.database }} has no confirmed leader"
-          description: "Writes are refused. `syncline cluster status` says which members it waits for."
+          description: "Writes are refused. `syncline cluster status` shows which members the database is waiting for."
           runbook: docs/runbook.md#a-cluster-needs-attention
       - alert: SynclineClusterManagerAway
         expr: max by (job) (syncline_cluster_manager_up) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster's manager has no majority"
-          description: "Leaders go on, but none can be replaced or restarted. Start the voters that are down."
+          summary: "A majority of the cluster's voters is unavailable"
+          description: "Current leaders keep working, but cannot be replaced or restarted. Start the voters that are down."
           runbook: docs/runbook.md#a-cluster-needs-attention
       - alert: SynclineClusterVoterDown
         expr: min by (job, voter) (syncline_cluster_voter_up) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The voter {{ $labels.voter }} does not answer"
-          description: "The next failure may stop writes. Start it, or remove it if it is gone for good."
+          summary: "The voter {{ $labels.voter }} is unreachable"
+          description: "Another failure may stop writes. Start the voter, or remove it if it is permanently lost."
           runbook: docs/runbook.md#a-cluster-needs-attention
       - alert: SynclineClusterFlapping
         expr: max by (job, database) (changes(syncline_cluster_epoch[15m])) > 8
@@ -208,23 +208,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.database }} keeps changing its epoch"
-          description: "Nodes stall or lose each other for longer than cluster.lease. Find the cause, or raise the lease."
+          description: "Nodes pause or lose contact for longer than cluster.lease. Find the cause, or raise the lease."
           runbook: docs/runbook.md#a-cluster-needs-attention
       - alert: SynclinePlacedUnavailable
         expr: min by (job) (syncline_placed_unavailable) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} placed databases have no leader, or could get none"
-          description: "They refuse requests. `syncline cluster status` names them, and the nodes that they wait for."
+          summary: "Placed databases have no leader or cannot elect one ({{ $value }})"
+          description: "These databases refuse requests. `syncline cluster status` lists them and the nodes they need."
           runbook: docs/databases.md#watching-thousands
       - alert: SynclinePlacedLackingCopies
         expr: min by (job) (syncline_placed_lacking_copies) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} placed databases have fewer copies than promised"
-          description: "`syncline cluster status` names them. If the number does not fall, add a node."
+          summary: "Placed databases have fewer copies than configured ({{ $value }})"
+          description: "`syncline cluster status` lists the databases. If their number does not fall, add a node."
           runbook: docs/databases.md#placement
       - alert: SynclinePlacedCopiesUnwell
         expr: syncline_placed_copies_unwell > 0 or syncline_placed_held > 0
@@ -232,15 +232,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Copies of placed databases on {{ $labels.instance }} need attention"
-          description: "`syncline status` there names them, with each cause and the next step."
+          description: "Run `syncline status` on that node for the affected copies, the causes and the next steps."
           runbook: docs/databases.md#watching-thousands
       - alert: SynclineBackupBehind
         expr: syncline_backup_age_seconds > 300 or syncline_backup_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The backup of {{ $labels.database }} is behind, or fails"
-          description: "The leader keeps its log for it, up to log.keep_size. `syncline status` there has the cause."
+          summary: "The backup of {{ $labels.database }} is behind or failing"
+          description: "The leader retains the missing commits, up to log.keep_size. Run `syncline status` on the leader for the cause."
           runbook: docs/backups.md#watch-it
       - alert: SynclineMirrorBehind
         expr: syncline_mirror_lag_seconds > 60 or (syncline_mirror_wal_bytes unless syncline_mirror_lag_seconds)
@@ -248,7 +248,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The mirror of {{ $labels.database }} is behind the application's file"
-          description: "The application goes on, but its commits reach no copy and no backup. `syncline status` there has the cause."
+          description: "The application's latest commits are not replicated or backed up. Run `syncline status` on the mirror."
           runbook: docs/mirror.md#when-the-mirror-stops
       - alert: SynclineMirrorWalLarge
         expr: syncline_mirror_wal_bytes > 1073741824
@@ -256,7 +256,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The application's WAL of {{ $labels.database }} is larger than 1 GiB"
-          description: "The mirror runs no checkpoints. See whether the application has turned its own off, or keeps a transaction open."
+          description: "The mirror runs no checkpoints. Check whether the application has disabled checkpoints or keeps a transaction open."
           runbook: docs/mirror.md#beside-the-application
       - alert: SynclineQueueDown
         expr: syncline_queue_up == 0
@@ -264,7 +264,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.database }} cannot use its queue"
-          description: "Writes go on, but do not reach the other sites. `syncline status` has the cause."
+          description: "Writes continue, but do not reach the other sites. `syncline status` shows the cause."
           runbook: docs/relay.md#when-the-queue-fails
       - alert: SynclineDestinationBehind
         expr: syncline_destination_lag_seconds > 300
@@ -272,31 +272,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A destination of {{ $labels.database }} is behind"
-          description: "The leader keeps its log for it, up to log.keep_size. Check the destination and its link."
+          description: "The leader retains the missing commits, up to log.keep_size. Check the destination and its connection."
           runbook: docs/relay.md#watching-and-sizing
       - alert: SynclineWritersDiffer
         expr: syncline_writers_differing > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The writers of {{ $labels.database }} differ"
-          description: "They have not repaired it by themselves. `syncline status` has the next step."
+          summary: "The writers of {{ $labels.database }} have different data"
+          description: "Automatic repair has not removed the difference. `syncline status` shows the next step."
           runbook: docs/writers.md#coming-and-going
       - alert: SynclineTransactionStuck
         expr: syncline_prepared_seconds > 10
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.database }} waits for a spanning transaction"
-          description: "It takes no writes until the deciding database is back, or an operator ends the transaction."
-          runbook: docs/locks.md#ending-one-by-hand
+          summary: "{{ $labels.database }} is blocked by a prepared transaction"
+          description: "Writes are blocked until the deciding database is available, or an operator ends the transaction."
+          runbook: docs/two-phase-commit.md#a-prepared-transaction-is-stuck
       - alert: SynclineCertificateExpiresSoon
         expr: syncline_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "A certificate in tls.{{ $labels.file }} of {{ $labels.instance }} expires within 14 days"
-          description: "Renew it. If the file is new already, the node's log says why it cannot be used."
+          description: "Renew the certificate. If you already have, the node's log says why the new file was rejected."
           runbook: docs/security.md#renewing-secrets
       - alert: SynclineCertificateExpires
         expr: syncline_certificate_expiry_timestamp_seconds - time() < 2 * 86400
@@ -304,5 +304,5 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A certificate in tls.{{ $labels.file }} of {{ $labels.instance }} expires within 2 days, or has expired"
-          description: "Clients and other nodes refuse new connections once it has. Renew it; no restart is needed."
+          description: "New connections fail once the certificate has expired. Renew it; no restart is needed."
           runbook: docs/security.md#renewing-secrets
