@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::comparison::duration;
 use super::exit::Failure;
-use super::target::{self, DATABASE_HELP, TargetArgs, URL_HELP, one_database};
+use super::target::{self, DATABASE_HELP, TargetArgs, URL_HELP, note_override};
 use crate::client::{Client, Endpoint};
 
 #[derive(Debug, Args)]
@@ -101,14 +101,14 @@ impl NodeArgs {
         target::client(Endpoint::parse(&self.url)?, timeout)
     }
 
-    /// A client of this node. Fails if the URL names a different database than `database`.
+    /// A client of this node. Prints a note if the URL names a different database than `database`.
     pub(super) fn client_for(
         &self,
         database: Option<&str>,
         timeout: Duration,
     ) -> Result<Client, Failure> {
         let client = self.client(timeout)?;
-        one_database(client.endpoint().database.as_deref(), database)?;
+        note_override(client.endpoint().database.as_deref(), database);
         Ok(client)
     }
 }
@@ -142,7 +142,7 @@ pub enum Format {
 pub struct StatusArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// Shows only this database. You can also append /NAME to the URL.
+    /// Shows and checks only this database. A /NAME at the end of the URL does not narrow the status.
     #[arg(long, value_name = "DB")]
     pub database: Option<String>,
     /// Refreshes the status every second.

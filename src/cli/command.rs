@@ -35,7 +35,7 @@ pub enum Command {
     /// Checks whether a node is alive, or ready for a role.
     ///
     /// With --role, --max-stale or --database, the command checks readiness. Otherwise it checks only that the process
-    /// answers.
+    /// answers. Only --database narrows the check to one database; a /NAME at the end of the URL does not.
     Health(arguments::HealthArgs),
     /// Explains what a configuration guarantees, and what each failure costs.
     Explain(arguments::ExplainArgs),

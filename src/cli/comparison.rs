@@ -199,11 +199,11 @@ impl Progress {
             Event::Estimate { tables, rows, bytes } if !self.quiet => {
                 let bytes = bytes.map(|b| format!(", {}", units::show_size(b))).unwrap_or_default();
                 let rows = if *rows > 0 {
-                    format!(", about {} rows{bytes}", number(*rows))
+                    format!(", about {}{bytes}", counted(*rows as usize, "row"))
                 } else {
                     bytes
                 };
-                self.line(&format!("{tables} tables{rows}"));
+                self.line(&format!("{}{rows}", counted(*tables, "table")));
             }
             Event::Comparing { table } => self.status(&format!("comparing {table} …")),
             Event::Progress { table, done, of, .. } => self.progress(table, *done, *of),

@@ -187,7 +187,7 @@ fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {
 
 fn different(report: &DiffReport) -> String {
     let differing: u64 = report.tables.iter().map(TableDiff::differing).sum();
-    let mut parts = vec![format!("{} rows", number(differing))];
+    let mut parts = vec![counted(differing as usize, "row")];
     for (side, tables) in [("A", &report.only_a), ("B", &report.only_b)] {
         if !tables.is_empty() {
             parts.push(format!("{} only in {side}", counted(tables.len(), "table")));
@@ -229,9 +229,9 @@ fn details(diff: &TableDiff) -> String {
     }
     if diff.in_flight > 0 {
         out += &format!(
-            "{}: {} rows were still being replicated, and are equal now\n",
+            "{}: {} became equal as replication caught up\n",
             diff.table,
-            number(diff.in_flight)
+            counted(diff.in_flight as usize, "row")
         );
     }
     if diff.not_looked_at_again > 0 {

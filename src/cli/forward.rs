@@ -13,7 +13,7 @@ use super::comparison::duration;
 use super::exit::{Exit, Failure, Outcome};
 use super::log;
 use super::runtime::stop_on_signals;
-use super::target::{is_node, one_database};
+use super::target::is_node;
 use crate::background::{Background, StopGuard};
 use crate::change::Position;
 use crate::codes;
@@ -40,7 +40,7 @@ pub struct ForwardArgs {
     // Must precede `database`, because clap removes each value that it has read.
     #[command(flatten)]
     explicit_database: ExplicitDatabase,
-    /// The database to forward, and its name at the destinations. You can also append /NAME to a node's URL.
+    /// The database to forward, and its name at the destinations. A /NAME at the end of FROM takes precedence.
     #[arg(long, value_name = "DB", default_value = "main")]
     pub database: String,
     /// This forwarder's name in the node's status.
@@ -54,7 +54,7 @@ pub struct ForwardArgs {
     pub log_format: LogFormat,
 }
 
-/// The value of `--database` if the user gave one. Unlike the default, it must agree with the URL.
+/// The value of `--database` if the user gave one. Unlike the default, it causes a warning if the URL overrides it.
 #[derive(Debug)]
 struct ExplicitDatabase(Option<String>);
 
@@ -89,8 +89,11 @@ fn start(arguments: &ForwardArgs) -> Outcome {
     let (broker, from) = (queue::broker(&arguments.to)?, arguments.from.as_str());
     let target = is_node(from).then(|| Target::read(from)).transpose().map_err(bad_source)?;
     let in_url = target.as_ref().and_then(|it| it.path.strip_prefix('/'));
-    let named = one_database(in_url, arguments.explicit_database.0.as_deref())?;
-    let database = named.unwrap_or(&arguments.database).to_owned();
+    let database = in_url.unwrap_or(&arguments.database).to_owned();
+    // Here the URL takes precedence. Changing that would make existing forwarders publish another database.
+    if let Some(ignored) = arguments.explicit_database.0.as_ref().filter(|it| **it != database) {
+        tracing::warn!("ignoring --database {ignored}, because the URL names {database}");
+    }
     let ca = target.as_ref().and_then(|it| it.ca.clone());
     let nodes: Vec<&str> = [from, &arguments.to].into_iter().filter(|url| is_node(url)).collect();
     let peers = Credentials::for_urls(&nodes)?.into_peers(ca);

@@ -2,6 +2,7 @@
 
 use super::admin::connect;
 use super::arguments::{HeldAction, HeldArgs};
+use super::comparison::counted;
 use super::exit::{Exit, Outcome};
 use super::output::{print, printable};
 use super::runtime::block_on;
@@ -35,7 +36,8 @@ pub fn run(arguments: &HeldArgs) -> Outcome {
 fn show(HeldItem { id, reason, position, changes, detail, .. }: &HeldItem) -> String {
     let detail: String = detail.iter().map(|line| format!("  {}\n", printable(line))).collect();
     let reason = printable(reason);
-    format!("{id} {reason} at {position} ({changes} changes)\n{detail}")
+    let changes = counted(*changes as usize, "change");
+    format!("{id} {reason} at {position} ({changes})\n{detail}")
 }
 
 fn lines(database: &str, items: &[HeldItem]) -> String {

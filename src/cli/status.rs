@@ -8,10 +8,10 @@ use serde_json::{Value as Json, json};
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::comparison::number;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{note, print, print_line, printable};
+use super::output::{print, print_line, printable};
 use super::runtime::block_on;
 use super::shell::table;
-use super::{admin, followers, watch};
+use super::{admin, followers, target, watch};
 use crate::client::{
     self, Asked, Client, DatabaseStatus, Endpoint, LocalProbe, NodeStatus, PlacedCopies,
 };
@@ -25,15 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
         let endpoint = arguments.node.endpoint()?;
-        let mut problems = probe(arguments, &endpoint, endpoint.database.as_deref()).await?;
-        // A node hides its databases from callers without a token. Such probes often use the application's URL.
-        let is_hidden = matches!(&problems, Err(it) if it.code() == codes::DATABASE_UNKNOWN);
-        if is_hidden && arguments.node.database.is_none() {
-            note(
-                "note: the database in the URL is unknown or needs a token; checking the whole node",
-            );
-            problems = probe(arguments, &endpoint, None).await?;
-        }
+        // Probes often use the application's URL, so only --database narrows the check.
+        let problems = probe(arguments, &endpoint, arguments.node.database.as_deref()).await?;
         let reasons = match problems {
             Err(crate::client::Failure::Refused(refusal)) => vec![refusal.message],
             reasons => reasons?,
@@ -67,7 +60,7 @@ async fn probe(
             false => probe.health().map(|()| Vec::new()),
         });
     }
-    let client = arguments.node.client(TIMEOUT)?;
+    let client = target::client(endpoint.clone(), TIMEOUT)?;
     Ok(match checks_readiness {
         true => client.unready_in(&asked, database).await,
         false => client.health().await.map(|()| Vec::new()),
@@ -77,7 +70,7 @@ async fn probe(
 pub fn run(arguments: &StatusArgs) -> Outcome {
     block_on(async {
         let client = arguments.node.client_for(arguments.database.as_deref(), TIMEOUT)?;
-        let only = arguments.database.as_deref().or(client.endpoint().database.as_deref());
+        let only = arguments.database.as_deref();
         if arguments.watch {
             return watch::run(&client, only, arguments.json).await;
         }
@@ -96,7 +89,7 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
 /// The status as the node wrote it. Its databases are those of the configuration and the placed ones
 /// that are unwell; or `only` that one.
 pub async fn fetch(client: &Client, only: Option<&str>) -> client::Result<Json> {
-    let mut status = match only {
+    let mut status = match only.or(client.endpoint().database.as_deref()) {
         Some(name) => client.status_with(name).await?,
         None => client.status_json().await?,
     };

@@ -432,8 +432,9 @@ fn text(report: &SyncReport, options: &SyncOptions) -> String {
     let more = report.tables.iter().filter_map(|table| more_held(&table.table, table.held.len()));
     out.extend(more.map(|line| line + "\n"));
     for table in report.tables.iter().filter(|table| table.put_aside > 0) {
-        let (rows, why) = (number(table.put_aside), printable(&table.why_put_aside));
-        out += &format!("{}: {rows} rows more were refused together: {why}\n", table.table);
+        let (rows, why) =
+            (counted(table.put_aside as usize, "more row"), printable(&table.why_put_aside));
+        out += &format!("{}: {rows} refused together: {why}\n", table.table);
     }
     out + &leftovers(report) + &verdict(report, options)
 }
@@ -466,7 +467,7 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
             counted(held + aside as usize, "row")
         ),
         () if held > 0 => format!(
-            "{held} rows are held; all else arrived. They are tried again when they change, or with --force-retry\n"
+            "{} held; all other rows arrived. A held row is retried when it changes, or with --force-retry\n", counted(held, "row")
         ),
         () if proved => proof(report, options),
         () if report.done() && !options.selection.columns.is_empty() => {
@@ -490,13 +491,13 @@ fn verdict(report: &SyncReport, options: &SyncOptions) -> String {
 /// All tables were compared, and their rows are equal.
 fn proof(report: &SyncReport, options: &SyncOptions) -> String {
     let rows: u64 = report.tables.iter().filter_map(|table| Some(table.totals?.rows[0])).sum();
-    let (tables, rows) = (counted(report.tables.len(), "table"), number(rows));
+    let (tables, rows) = (counted(report.tables.len(), "table"), counted(rows as usize, "row"));
     let selection = &options.selection;
     let limits = match selection.filters.is_empty() && selection.columns.is_empty() {
         true => "",
         false => ", of the rows and columns that were named",
     };
-    let compared = format!("{tables}, {rows} rows, all rows compared by hash{limits}");
+    let compared = format!("{tables}, {rows}, all rows compared by hash{limits}");
     match (report.equal(), report.done()) {
         (true, _) if !selection.columns.is_empty() => {
             format!("equal in the named columns only: {compared}\n")

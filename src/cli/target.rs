@@ -1,13 +1,15 @@
 //! Which database a command acts on.
 //!
-//! The user names it in the node's URL, with `--database`, or in an argument of the command. All of these go through
-//! [`one_database`], which refuses two different names: preferring either could change the wrong database.
+//! The user names it in the node's URL, with `--database`, or in an argument of the command. The option or the
+//! argument overrides the URL, which often comes from `SYNCLINE_URL`.
 
+use std::sync::Once;
 use std::time::Duration;
 
 use clap::Args;
 
 use super::exit::Failure;
+use super::output::note;
 use crate::api::check_name;
 use crate::client::{Client, Endpoint};
 use crate::codes;
@@ -16,7 +18,7 @@ use crate::error::Error;
 use crate::net::http::Target;
 
 /// The help of `--database`.
-pub const DATABASE_HELP: &str = "The database. You can also append /NAME to the URL";
+pub const DATABASE_HELP: &str = "The database. Overrides a /NAME at the end of the URL";
 
 /// The help of a node's URL.
 pub const URL_HELP: &str =
@@ -42,9 +44,37 @@ impl TargetArgs {
     pub fn client(&self, timeout: Duration) -> Result<Client, Failure> {
         client(self.endpoint()?, timeout)
     }
+
+    /// Like [`client`](Self::client), for a command that also takes the database as an argument.
+    pub(super) fn client_for(
+        &self,
+        argument: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Client, Failure> {
+        let explicit = one_database(argument, self.database.as_deref())?;
+        let mut endpoint = Endpoint::parse(&self.url)?;
+        note_override(endpoint.database.as_deref(), explicit);
+        endpoint.database = explicit.map(str::to_owned).or(endpoint.database);
+        client(endpoint, timeout)
+    }
 }
 
-/// The database that either spelling names. Fails if they name different ones.
+/// Tells the user if an explicit name overrides a different one in the URL.
+pub fn note_override(in_url: Option<&str>, explicit: Option<&str>) {
+    // Some commands connect more than once.
+    static NOTED: Once = Once::new();
+    if let (Some(in_url), Some(explicit)) = (in_url, explicit)
+        && in_url != explicit
+    {
+        NOTED.call_once(|| {
+            note(format_args!(
+                "note: using the database {explicit:?} instead of {in_url:?} from the URL"
+            ));
+        });
+    }
+}
+
+/// The database that an argument or `--database` names. Fails if they name different ones.
 pub fn one_database<'a>(
     first: Option<&'a str>,
     second: Option<&'a str>,
@@ -52,30 +82,30 @@ pub fn one_database<'a>(
     match (first, second) {
         (Some(first), Some(second)) if first != second => {
             let message = format!("the command names two databases, {first:?} and {second:?}");
-            let hint = "remove one of the two names; a URL, also in SYNCLINE_URL, may end in /NAME";
+            let hint = "remove one of the two names";
             Err(Error::invalid(codes::ARGUMENT_INVALID, message).hint(hint))
         }
         _ => Ok(first.or(second)),
     }
 }
 
-/// Like [`one_database`], for a name that becomes part of a URL, where a `/` or `?` would address something else.
+/// The database for a URL's path. The option is checked, because a `/` or `?` in it would address something else.
 fn for_path(in_url: Option<&str>, option: Option<&str>) -> Result<Option<String>, Error> {
     if let Some(name) = option {
         check_name(name)?;
     }
-    Ok(one_database(in_url, option)?.map(str::to_owned))
+    note_override(in_url, option);
+    Ok(option.or(in_url).map(str::to_owned))
 }
 
-/// Parses comma-separated URLs of nodes. All endpoints name the same database.
+/// Parses comma-separated URLs of nodes. `option` overrides the database in each of them.
 pub fn endpoints(urls: &str, option: Option<&str>) -> Result<Vec<Endpoint>, Failure> {
     let parsed = urls.split(',').map(|url| Endpoint::parse(url.trim()));
     let mut endpoints: Vec<Endpoint> = parsed.collect::<Result<_, _>>()?;
-    let mut in_urls = None;
-    for endpoint in &endpoints {
-        in_urls = one_database(in_urls, endpoint.database.as_deref())?;
-    }
-    let database = for_path(in_urls, option)?;
+    let Some(name) = option else { return Ok(endpoints) };
+    let overridden =
+        endpoints.iter().filter_map(|it| it.database.as_deref()).find(|it| *it != name);
+    let database = for_path(overridden, option)?;
     for endpoint in &mut endpoints {
         endpoint.database.clone_from(&database);
     }

@@ -219,7 +219,7 @@ fn create(entry: Entry, place: &TokenFileArgs) -> Outcome {
     print_line(&token)?;
     let until = entry.expires.map(|at| format!(", until {}", short(at))).unwrap_or_default();
     note(format_args!(
-        "{} may {}{until}; its hash is in {}. The token above is not shown again.",
+        "the token {} grants {}{until}; its hash is in {}. The token above is not shown again.",
         entry.name,
         entry.grants,
         listed(&paths)

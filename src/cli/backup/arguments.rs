@@ -150,7 +150,11 @@ impl RestoreArgs {
 
 /// `urls` are separated by commas.
 pub(super) fn remote_node(urls: &str, database: Option<&str>) -> Result<RemoteNode, Failure> {
-    let urls: Vec<String> = target::endpoints(urls, database)?.iter().map(Endpoint::sql).collect();
+    remote_node_at(&target::endpoints(urls, database)?)
+}
+
+pub(super) fn remote_node_at(endpoints: &[Endpoint]) -> Result<RemoteNode, Failure> {
+    let urls: Vec<String> = endpoints.iter().map(Endpoint::sql).collect();
     let credentials = Credentials::for_urls(&urls.iter().map(String::as_str).collect::<Vec<_>>())?;
     Ok(RemoteNode::new(urls, credentials.into_peers(None)))
 }

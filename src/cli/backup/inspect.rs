@@ -28,8 +28,9 @@ pub(super) fn list(arguments: &PlaceArgs, schema: bool) -> Outcome {
                 "from": from.map(|at| at.to_string()), "to": to.map(|at| at.to_string()),
             }))?;
         } else {
-            let [from, to] = [from, to].map(|at| at.map_or("its beginning".into(), short));
-            print_line(format_args!("restores {from} to {to}: versions {first} to {last}"))?;
+            let [from, to] =
+                [from, to].map(|at| at.map_or("the database's creation".into(), short));
+            print_line(format_args!("restorable from {from} to {to}: versions {first} to {last}"))?;
         }
         if schema {
             catalog.each_commit(first, last, &mut |commit, parts| {

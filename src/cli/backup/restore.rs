@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use super::arguments::{RestoreArgs, remote_node};
+use super::arguments::{RestoreArgs, remote_node_at};
 use super::report::{print_commit, publish_file, rows_in_words, rows_json, size, with_progress};
 use crate::backup::origin::Origin;
 use crate::backup::restore::{Moment, ensure_free, folder_of};
@@ -94,9 +94,9 @@ fn to_file(arguments: &RestoreArgs, target: &Path) -> Outcome {
 
 fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
     let json = arguments.place.json;
-    let node = remote_node(url, arguments.database.as_deref())?;
-    // The preview must name the database that will change, also if only --database names it.
     let endpoints = target::endpoints(url, arguments.database.as_deref())?;
+    let node = remote_node_at(&endpoints)?;
+    // The preview must name the database that will change, also if only --database names it.
     let url = &endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let scratch = Scratch::below(&tempfile::env::temp_dir())?;
     let mut moment = build(find(arguments)?, &scratch, json)?;

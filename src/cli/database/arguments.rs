@@ -10,7 +10,7 @@ use crate::change::Timestamp;
 use crate::cli::backup::time;
 use crate::cli::comparison::duration;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::target::{TargetArgs, one_database};
+use crate::cli::target::TargetArgs;
 use crate::client::Client;
 use crate::codes;
 
@@ -52,9 +52,8 @@ pub struct NamedArgs {
 impl NamedArgs {
     /// A client of the node, and the database's name.
     pub fn connect(&self, timeout: Duration) -> Result<(Client, String), Failure> {
-        let client = self.node.client(timeout)?;
-        let named = one_database(client.endpoint().database.as_deref(), self.name.as_deref())?;
-        let Some(name) = named.map(str::to_owned) else {
+        let client = self.node.client_for(self.name.as_deref(), timeout)?;
+        let Some(name) = client.endpoint().database.clone() else {
             let message = "the command names no database";
             let hint = "write its name after the URL";
             return Err(Failure::new(Exit::Usage, codes::DATABASE_MISSING, message, hint));

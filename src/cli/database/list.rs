@@ -12,7 +12,6 @@ use crate::cli::comparison::{counted, number};
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{note, print, printable, short};
 use crate::cli::shell::table::align;
-use crate::cli::target::one_database;
 use crate::engine::DatabaseEntry;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,8 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ROWS_AT_A_TERMINAL: usize = 40;
 
 pub async fn run(arguments: &ListArgs) -> Outcome {
-    let client = arguments.node.client(TIMEOUT)?;
-    let name = one_database(client.endpoint().database.as_deref(), arguments.name.as_deref())?;
+    let client = arguments.node.client_for(arguments.name.as_deref(), TIMEOUT)?;
+    let name = client.endpoint().database.as_deref();
     let prefix = name.or(arguments.prefix.as_deref()).unwrap_or_default();
     let mut databases = match arguments.dropped {
         true => client.dropped_databases(prefix).await?.databases,

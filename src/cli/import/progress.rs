@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::super::comparison::{Progress, number};
+use super::super::comparison::{Progress, counted, number};
 use super::super::exit::Failure;
 use super::super::output::{note, print_line};
 use super::items::{ImportCheckpoint, Packed, StatementOrigin};
@@ -31,8 +31,8 @@ impl ImportProgress {
     pub fn new(json: bool, part: FractionRead, resume: ImportCheckpoint) -> ImportProgress {
         if resume.rows > 0 && !json {
             note(format_args!(
-                "{} rows are already imported; resuming after them",
-                number(resume.rows)
+                "{} already imported; resuming from there",
+                counted(resume.rows as usize, "row")
             ));
         }
         ImportProgress { json, progress: Progress::new(json), part, resume, rows: 0, table: None }
@@ -53,8 +53,8 @@ impl ImportProgress {
         let table = self.table.as_deref().unwrap_or("schema");
         let done = (self.part)().and_then(|part| left(part, seconds));
         format!(
-            "{table}: {} rows, {}/s{}",
-            number(self.resume.rows + self.rows),
+            "{table}: {}, {}/s{}",
+            counted((self.resume.rows + self.rows) as usize, "row"),
             number(rate as u64),
             done.unwrap_or_default()
         )
@@ -80,8 +80,8 @@ impl ImportProgress {
             return Ok(());
         }
         notes.iter().for_each(|text| note(format_args!("note: {text}")));
-        let (rows, rate) = (number(end.rows), number(rate));
-        Ok(print_line(format_args!("{rows} rows imported, {seconds:.1} s, {rate} rows/s"))?)
+        let (rows, rate) = (counted(end.rows as usize, "row"), number(rate));
+        Ok(print_line(format_args!("{rows} imported, {seconds:.1} s, {rate} rows/s"))?)
     }
 }
 

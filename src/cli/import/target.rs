@@ -12,6 +12,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::super::comparison::counted;
 use super::super::exit::{Exit, Failure};
 use super::super::output::note;
 use super::items::{ImportCheckpoint, Packed, StatementOrigin, stopped};
@@ -349,8 +350,8 @@ fn describe_refusal(packed: &Packed, failed: &StepError, row: Option<u64>) -> Fa
     };
     let Failure { exit, text } = refused(&failed.error, &what);
     let kept = format!(
-        "{text}\n  {} rows are imported; correct the rows after them, and run the same command again to resume",
-        packed.from.rows
+        "{text}\n  {} imported so far; correct the remaining rows, and run the same command again to resume",
+        counted(packed.from.rows as usize, "row")
     );
     Failure { exit, text: kept }
 }

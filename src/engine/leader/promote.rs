@@ -306,12 +306,12 @@ fn loss_possible(doubt: &LossRisk) -> Error {
     let why = match doubt {
         LossRisk::Missing(nodes) => {
             let names: Vec<_> = nodes.iter().map(|node| format!("{} ({})", node.name, node.url)).collect();
-            format!("a listed follower is unreachable or has lost its disk, and may be the only one that confirmed a write: {}", names.join(", "))
+            format!("a write may have been confirmed only by a follower that is unreachable or has lost its disk: {}", names.join(", "))
         }
-        LossRisk::NoFollowers => "the leader does not hand over, and this node knows of no listed follower".into(),
-        LossRisk::Asynchronous => "the leader does not hand over, and it acknowledged writes without waiting for a follower".into(),
-        LossRisk::Cluster => "this copy belongs to a cluster, which may have gone on without it".into(),
-        LossRisk::Split(node) => format!("{} has the history of a separate promotion, whose writes would be undone and held", node.name),
+        LossRisk::NoFollowers => "the leader has not handed over, and this node has no list of followers to check for newer writes".into(),
+        LossRisk::Asynchronous => "the leader has not handed over, and it acknowledged writes without waiting for a follower".into(),
+        LossRisk::Cluster => "this copy belongs to a cluster, which may have accepted writes that this copy lacks".into(),
+        LossRisk::Split(node) => format!("{} has writes from a separate promotion, which would be undone and held for review", node.name),
     };
     Error::diverged(codes::LOSS_POSSIBLE, format!("acknowledged writes may be lost: {why}")).hint(
         "start the missing nodes, check this node's token and its links to them, and repeat. If \

@@ -39,7 +39,7 @@ fn findings(claimed: &DatabaseDigest, found: &DatabaseDigest) -> Vec<String> {
         match found.get(name) {
             Some(there) if there == table => {}
             Some(there) => lines.push(format!(
-                "table {name}: {} rows with digest {}, but the log expects {} rows with digest {}",
+                "table {name}: row count {} and digest {}, but the log expects {} and {}",
                 there.rows, there.digest, table.rows, table.digest
             )),
             None => lines.push(format!("table {name}: it is gone")),

@@ -666,7 +666,7 @@ fn csv_files_are_read_as_programs_write_them() {
             "12E4|10 31E7|8",
             "\"12E4\" on line 2 may be a code",
         ),
-        ("points", "x y\n1.000000000000000056e-01 -2.5e+00\n", "0.1|-2.5", "1 rows imported"),
+        ("points", "x y\n1.000000000000000056e-01 -2.5e+00\n", "0.1|-2.5", "1 row imported"),
         (
             "air",
             "\"month\", \"year\", \"place\"\n\"JAN\", 1958, \"Oslo, Norway\"\n",
@@ -751,7 +751,7 @@ fn standard_input_is_read_and_an_import_of_it_goes_on() {
     assert!(said(&other).contains("IMPORT_SOURCE_CHANGED"), "{}", said(&other));
     let output = pipe(format!("n,t\n{good}501,x\n").as_bytes());
     assert_eq!(output.status.code(), Some(0), "{}", said(&output));
-    assert!(said(&output).contains("rows are already imported"), "{}", said(&output));
+    assert!(said(&output).contains("rows already imported"), "{}", said(&output));
     assert_eq!(count(&node, "t"), 501);
     assert_tidy(&node);
     // The row of another import that is under way stays.
@@ -799,7 +799,7 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
             "there",
             &[],
             1,
-            &["refused, line 3:", "SQLITE_CONSTRAINT_PRIMARYKEY", "0 rows are imported"],
+            &["refused, line 3:", "SQLITE_CONSTRAINT_PRIMARYKEY", "0 rows imported so far"],
         ),
         (b"\xff\xfea\x00", "t9", &[], 2, &["UTF-16"]),
         (b"a\x00,\x00b\x00\n\x00", "t9", &[], 2, &["UTF-16", "-f UTF-16LE"]),

@@ -55,7 +55,7 @@ fn changed_rows_are_adopted_at_the_writer() {
     let before = writer.position();
     let report = writer.verify(VerifyMode::Report).unwrap();
     assert!(!report.equal && report.findings.len() == 1, "{report:?}");
-    assert!(report.findings[0].starts_with("table t: 3 rows"), "{report:?}");
+    assert!(report.findings[0].starts_with("table t: row count 3 "), "{report:?}");
     assert_eq!(writer.position(), before, "reported, and left as it is");
     assert_eq!(values(&writer), texts(&["1theirs", "3c", "9x"]));
     let report = writer.verify(VerifyMode::Adopt).unwrap();

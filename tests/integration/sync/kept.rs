@@ -114,7 +114,7 @@ fn held_rows_are_let_go_when_both_sides_agree() {
     place.sync(&[]).exits(1);
     place.sql("a.db", "DELETE FROM t WHERE id = 2");
     let one = place.sync(&[]).exits(1).out();
-    assert!(one.contains("1 rows are held") && one.contains("held: t 3"), "{one}");
+    assert!(one.contains("1 row held") && one.contains("held: t 3"), "{one}");
     place.sql("a.db", "UPDATE t SET content = 'c' WHERE id = 3");
     place.sql("b.db", "INSERT INTO t VALUES (3, 3, 'c')");
     place.sync(&[]).exits(0);

@@ -357,7 +357,7 @@ impl SourceWatch {
                 baseline.forget_trees(|tree| tree.definition.name == table);
             }
             findings.push(format!(
-                "table {table}: the source has {} rows with digest {}, the copy {} rows with digest {}",
+                "table {table}: the source has row count {} and digest {}, but the copy has {} and {}",
                 source.rows, source.digest, copy.rows, copy.digest
             ));
         }

@@ -1,4 +1,4 @@
-//! Every command accepts a database as `URL/NAME` and as `--database NAME`, and refuses two different names.
+//! Every command accepts a database as `URL/NAME` and as `--database NAME`. The option overrides the URL.
 //!
 //! The node has the databases `main`, its default, and `shop`. A command that loses the name acts on `main`.
 
@@ -12,7 +12,9 @@ use crate::support::program::command;
 use crate::support::relay::Forward;
 use crate::support::wait_until;
 
-const SPELLINGS: [&str; 3] = ["URL/NAME", "URL --database NAME", "URL/NAME --database NAME"];
+const SPELLINGS: [&str; 4] =
+    ["URL/NAME", "URL --database NAME", "URL/NAME --database NAME", OVERRIDE];
+const OVERRIDE: &str = "URL/main --database NAME";
 
 /// A command, its arguments with `@` for the database, its exit code, and a part of its output.
 type Case = (&'static str, &'static str, i32, &'static str);
@@ -22,7 +24,7 @@ const ON_SHOP: &[Case] = &[
     ("shell", "@ -c 'SELECT item FROM orders'", 0, "teapot"),
     ("export", "@ --to shop.db", 0, "wrote shop.db"),
     ("backup", "@ --to backup", 0, "can restore"),
-    ("import", "@ --csv orders.csv --table orders", 0, "1 rows imported"),
+    ("import", "@ --csv orders.csv --table orders", 0, "1 row imported"),
     ("diff", "@ shop.db", 1, "orders id=2: only in A"),
     ("sync", "@ shop.db", 0, "orders"),
     ("restore", "backup --yes --into @", 0, "/shop would do this"),
@@ -100,7 +102,17 @@ fn each_spelling_selects_the_database() {
             let target = spelling.replace("NAME", name);
             for &(path, arguments, exit, part) in cases {
                 let (code, text) = finish(invocation(&single, path, arguments, &target));
-                if code != exit || !text.contains(part) || text.contains("main") {
+                let note =
+                    format!("note: using the database {name:?} instead of \"main\" from the URL\n");
+                let is_note_right =
+                    text.matches(&note).count() == usize::from(spelling == OVERRIDE);
+                let shows_main = text.replace(&note, "").contains("main");
+                let is_whole_node = (path, spelling) == ("status", "URL/NAME");
+                if code != exit
+                    || !text.contains(part)
+                    || !is_note_right
+                    || shows_main != is_whole_node
+                {
                     wrong.push(format!("{path} {target} exits with {code}: {text}"));
                 }
             }
@@ -113,8 +125,11 @@ fn each_spelling_selects_the_database() {
         for &(path, arguments, ..) in ON_SHOP {
             let (code, text) = finish(invocation(&single, path, arguments, &target));
             let is_expected = match (path, spelling) {
-                ("health", "URL/NAME") => code == 0 && text.contains("checking the whole node"),
-                _ => code != 0 && text.contains("absent"),
+                ("health" | "status", "URL/NAME") => code == 0,
+                _ => {
+                    code != 0
+                        && text.lines().any(|it| it.contains("absent") && !it.starts_with("note:"))
+                }
             };
             if !is_expected {
                 wrong.push(format!("{path} {target} exits with {code}: {text}"));
@@ -125,22 +140,30 @@ fn each_spelling_selects_the_database() {
 }
 
 #[test]
-fn two_different_names_are_refused() {
+fn an_explicit_name_overrides_the_environment_and_each_url() {
     let single = two_databases();
-    let others = [
-        ("cluster set", "@ --acknowledge all"),
-        ("forward", "@ URL"),
-        ("forward", "URL/shop URL --database main"),
+    for (path, arguments, part) in [
+        ("verify", "--database shop", "shop: every row agrees"),
+        ("database list", "URL/absent shop", "\nshop "),
+        ("lock", "URL/absent,URL/main --database shop job -- echo locked", "locked"),
+    ] {
+        let mut command = invocation(&single, path, arguments, "");
+        command.env("SYNCLINE_URL", format!("http://{}/absent", single.node.admin));
+        let (code, text) = finish(command);
+        assert!(code == 0 && text.contains(part), "{path} exits with {code}: {text}");
+        assert_has(&text, r#"using the database "shop" instead of "absent""#);
+    }
+}
+
+#[test]
+fn two_different_explicit_names_are_refused() {
+    let single = two_databases();
+    for (path, arguments) in [
         ("explain", "main --database shop"),
-        ("health", "@ --local"),
-        ("database list", "URL/main shop"),
+        ("database list", "URL main --database shop"),
         ("database drop", "URL main --database shop"),
-        ("lock", "URL/main,URL/shop job -- true"),
-        ("backup", "URL/main,URL/shop --to backup"),
-    ];
-    let cases = ON_SHOP.iter().chain(ON_TENANT).map(|case| (case.0, case.1));
-    for (path, arguments) in cases.chain(others) {
-        let (code, text) = finish(invocation(&single, path, arguments, "URL/main --database shop"));
+    ] {
+        let (code, text) = finish(invocation(&single, path, arguments, ""));
         let is_refused = text.contains("two databases") && text.contains("ARGUMENT_INVALID");
         assert!(code == 2 && is_refused, "{path} {arguments} exits with {code}: {text}");
     }
@@ -168,13 +191,18 @@ fn explain_and_forward_select_the_database() {
         let (_, text) = finish(invocation(&single, "explain", "-c n0/syncline.toml @", target));
         assert!(text.starts_with("shop: ") && !text.contains("main: "), "{text}");
     }
-    for spelling in SPELLINGS {
+    // Unlike the other commands, `forward` prefers the URL.
+    for spelling in
+        ["URL/NAME", "URL --database NAME", "URL/NAME --database NAME", "URL/NAME --database main"]
+    {
         let log = single.dir.path().join("forward.log");
         let mut forward =
             invocation(&single, "forward", "@ URL", &spelling.replace("NAME", "shop"));
         forward.stderr(fs::File::create(&log).unwrap());
         let _forward = Forward::of(forward);
         wait_until(spelling, || fs::read_to_string(&log).unwrap().contains("forwarding shop to"));
+        let has_warned = fs::read_to_string(&log).unwrap().contains("ignoring --database");
+        assert_eq!(has_warned, spelling.ends_with("main"), "{spelling}");
     }
 }
 
