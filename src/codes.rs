@@ -924,7 +924,7 @@ codes! {
         "restore the original script, or give the new one a different --name";
     SCRIPT_ENCODING, retry: No,
         "a line of the script is not UTF-8",
-        "bytes are written as x'...'";
+        "convert the script to UTF-8, for example with iconv, and write binary values as x'...'";
     SCRIPT_FOREIGN_KEYS, retry: No,
         "the script ran with foreign keys off, and was rolled back because rows refer to missing ones",
         "`PRAGMA foreign_key_check` lists such rows; delete or correct them in the script";

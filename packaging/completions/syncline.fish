@@ -70,7 +70,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand serve" -l log-format -
 json\t'Prints one JSON object per line'"
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -l take-over -d 'Takes over from a writer that seems alive, and fences it'
 complete -c syncline -n "__fish_syncline_using_subcommand serve" -s h -l help -d 'Print help (see more with \'--help\')'
-complete -c syncline -n "__fish_syncline_using_subcommand shell" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand shell" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -s c -l command -d 'Runs this SQL and exits; without it, statements are read from standard input' -r
 complete -c syncline -n "__fish_syncline_using_subcommand shell" -l format -d 'How results are written' -r -f -a "table\t'Aligned columns'
 csv\t'With a header line'
@@ -81,7 +81,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand status" -l database -d
 complete -c syncline -n "__fish_syncline_using_subcommand status" -l watch -d 'Refreshes the status every second'
 complete -c syncline -n "__fish_syncline_using_subcommand status" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand status" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand health" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand health" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand health" -l role -d 'Also checks that the named database, or else every configured one, is ready in this role' -r -f -a "writer\t'To write'
 reader\t'To read; other nodes write'"
 complete -c syncline -n "__fish_syncline_using_subcommand health" -l max-stale -d 'Also checks that the data is no staler than this, such as 5s' -r
@@ -104,7 +104,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_see
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "check" -d 'Reports every problem in the configuration'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "show" -d 'Prints the resolved configuration with the origin of each value; secrets are hidden'
 complete -c syncline -n "__fish_syncline_using_subcommand config; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand import" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand import" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l csv -d 'The rows of this CSV file, `-` for standard input; gzip is recognised' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l sqlite -d 'Tables, indexes, views and triggers of this SQLite file, with all rows' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l table -d 'The table for the rows of the CSV file; created if missing' -r
@@ -120,7 +120,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand import" -l batch -d 'H
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l no-header -d 'The first line holds values, not names'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand import" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand verify" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand verify" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -l adopt -d 'Commits rows that were changed outside Syncline'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -l repair -d 'Undoes changes that were made outside Syncline'
 complete -c syncline -n "__fish_syncline_using_subcommand verify" -s h -l help -d 'Print help'
@@ -130,21 +130,21 @@ complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and not __fish_seen_subcommand_from list show replay discard help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from show" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from replay" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from discard" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "list" -d 'Lists the held entries'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows an entry with its changes'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "replay" -d 'Applies an entry as a new commit at the writer'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "discard" -d 'Deletes an entry'
 complete -c syncline -n "__fish_syncline_using_subcommand held; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand promote" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l to -d 'The node to promote. Outside a cluster, this must be the node at URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -l accept-loss -d 'Proceeds although acknowledged writes may be lost'
 complete -c syncline -n "__fish_syncline_using_subcommand promote" -s h -l help -d 'Print help'
@@ -156,14 +156,14 @@ complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fis
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "drain" -d 'Moves all databases that were created at run time off a node, and places no new ones there'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "reset" -d 'Makes a stopped node forget its cluster, and keeps its databases. Run it on all nodes to form a new cluster'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and not __fish_seen_subcommand_from status add remove set drain reset help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from status" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from add" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -l accept-loss -d 'Outside a cluster: removes the follower even if it is the last one that confirms writes'
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from remove" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l acknowledge -d '`disk`, `followers(N)`, `quorum` or `all`, which overrides the configuration; `configured` removes the override' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l prefer -d 'The nodes that should lead; `none` clears the list. If no database is named, it is the default of all' -r
 complete -c syncline -n "__fish_syncline_using_subcommand cluster; and __fish_seen_subcommand_from set" -l json -d 'Prints one JSON object per line'
@@ -189,7 +189,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fi
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "undrop" -d 'Brings a dropped database back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and not __fish_seen_subcommand_from create list move drop undrop run help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l copies -d 'How many nodes store the database. Default: template.copies' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l to -d 'Pins it to these nodes' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l from -d 'Starts it as a copy of this database' -r
@@ -197,28 +197,28 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l at -d 'The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from create" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l prefix -d 'Only the databases whose names have this prefix' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l dropped -d 'Lists the dropped databases that can still be brought back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l all -d 'Prints every row at a terminal, too. Without it, a terminal gets the first 40'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l to -d 'Pins it to these nodes' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l copies -d 'How many nodes store the database' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l anywhere -d 'Unpins it, so that the cluster chooses its nodes'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -l no-wait -d 'Returns at once. The copies keep moving in the background'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from move" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -l yes -d 'Drops it without asking'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from drop" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l id -d 'Which of several dropped databases of this name, as `list --dropped` shows it' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from undrop" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l file -d 'Reads the statements from a file, or with - from standard input' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l match -d 'The databases whose names match, such as \'tenant_*\'; * stands for any text. May be given several times' -r
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from run" -l name -d 'The name under which the script is recorded. Default: a hash of its text' -r
@@ -238,7 +238,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_s
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "undrop" -d 'Brings a dropped database back'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "run" -d 'Runs a script on many databases, in one transaction and exactly once on each'
 complete -c syncline -n "__fish_syncline_using_subcommand database; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand resolve" -l keep -d 'Which side to keep' -r -f -a "node\t'This node\'s copy'
 backing\t'The contents of the backing database'
 peer\t'The history of the other node, which `status` names'
@@ -322,12 +322,12 @@ complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __f
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "show" -d 'Shows all values of one conflict in full'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and not __fish_seen_subcommand_from list show resolve help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from show" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l take -d 'Keeps the value of this writer' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -l value -d 'Another value. It is text, which the column\'s type converts as in SQL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from resolve" -s h -l help -d 'Print help'
@@ -335,7 +335,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "show" -d 'Shows all values of one conflict in full'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand conflicts; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand lock" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand lock" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand lock" -l ttl -d 'How long the lock outlives this process. It is renewed after a third of that' -r
 complete -c syncline -n "__fish_syncline_using_subcommand lock" -l wait -d 'How long to wait for the lock before exiting with 1' -r
 complete -c syncline -n "__fish_syncline_using_subcommand lock" -s h -l help -d 'Print help'
@@ -343,20 +343,20 @@ complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_se
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and not __fish_seen_subcommand_from lock transaction help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from lock" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l commit -d 'Commits this database\'s part if the deciding one gives no answer'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -l abort -d 'Drops this database\'s part if the deciding one gives no answer'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from transaction" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
 complete -c syncline -n "__fish_syncline_using_subcommand end; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
-complete -c syncline -n "__fish_syncline_using_subcommand export" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand export" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l to -d 'The new file' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand export" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l database -d 'The database. Overrides a /NAME at the end of the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l database -d 'The database. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l to -d 'A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l every -d 'With --follow: how far the backup may be behind' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l keep-for -d 'How far back in time you can restore. Older objects are deleted' -r

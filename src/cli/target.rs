@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::net::http::Target;
 
 /// The help of `--database`.
-pub const DATABASE_HELP: &str = "The database. Overrides a /NAME at the end of the URL";
+pub const DATABASE_HELP: &str = "The database. You can also append /NAME to the URL";
 
 /// The help of a node's URL.
 pub const URL_HELP: &str =
@@ -74,7 +74,7 @@ pub fn note_override(in_url: Option<&str>, explicit: Option<&str>) {
     }
 }
 
-/// The database that an argument or `--database` names. Fails if they name different ones.
+/// The database that either of two places on the command line names. Fails if they name different ones.
 pub fn one_database<'a>(
     first: Option<&'a str>,
     second: Option<&'a str>,

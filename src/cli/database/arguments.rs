@@ -10,8 +10,8 @@ use crate::change::Timestamp;
 use crate::cli::backup::time;
 use crate::cli::comparison::duration;
 use crate::cli::exit::{Exit, Failure};
-use crate::cli::target::TargetArgs;
-use crate::client::Client;
+use crate::cli::target::{TargetArgs, one_database};
+use crate::client::{Client, Endpoint};
 use crate::codes;
 
 #[derive(Debug, Args)]
@@ -52,6 +52,9 @@ pub struct NamedArgs {
 impl NamedArgs {
     /// A client of the node, and the database's name.
     pub fn connect(&self, timeout: Duration) -> Result<(Client, String), Failure> {
+        // These commands create and drop databases, so they do not let a name override the URL.
+        let explicit = self.name.as_deref().or(self.node.database.as_deref());
+        one_database(Endpoint::parse(&self.node.url)?.database.as_deref(), explicit)?;
         let client = self.node.client_for(self.name.as_deref(), timeout)?;
         let Some(name) = client.endpoint().database.clone() else {
             let message = "the command names no database";

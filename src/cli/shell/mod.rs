@@ -290,7 +290,7 @@ fn whole_lines(script: impl BufRead) -> impl Iterator<Item = Result<String, Fail
     script.split(b'\n').zip(1..).map(|(line, at)| {
         String::from_utf8(line?).map_err(|_| {
             let message = format!("line {at} is not UTF-8");
-            Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, "bytes are written as x'...'")
+            Failure::new(Exit::No, codes::SCRIPT_ENCODING, &message, "convert the script to UTF-8, for example with iconv, and write binary values as x'...'")
         })
     })
 }

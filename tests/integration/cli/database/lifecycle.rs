@@ -36,10 +36,7 @@ fn drop_asks_at_a_terminal_and_takes_no_name_but_the_exact_one() {
         let refusal = expect(2, node, "database drop ADMIN --yes", &[name]);
         assert_has(&refusal, "DATABASE_NAME_INVALID");
     }
-    assert_has(
-        &expect(2, node, "database drop ADMIN acme --database other --yes", &[]),
-        "ARGUMENT_INVALID",
-    );
+    assert_has(&expect(2, node, "database drop ADMIN/acme other --yes", &[]), "ARGUMENT_INVALID");
 
     for (answer, exit, listing_exit) in [("no\n", 1, 0), ("yes\n", 0, 2)] {
         let mut terminal = Terminal::start(program(node, "database drop ADMIN acme", &[]));

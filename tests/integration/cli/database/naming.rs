@@ -102,6 +102,10 @@ fn each_spelling_selects_the_database() {
             let target = spelling.replace("NAME", name);
             for &(path, arguments, exit, part) in cases {
                 let (code, text) = finish(invocation(&single, path, arguments, &target));
+                if spelling == OVERRIDE && cases == ON_TENANT {
+                    assert!(code == 2 && text.contains("two databases"), "{path}: {text}");
+                    continue;
+                }
                 let note =
                     format!("note: using the database {name:?} instead of \"main\" from the URL\n");
                 let is_note_right =
