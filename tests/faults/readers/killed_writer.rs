@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use crate::support::process::{Node, execute};
-use crate::support::{Random, retry, sized};
+use crate::support::{PATIENCE, Random, back_off, retry, sized};
 
 const CLIENTS: usize = 4;
 
@@ -44,11 +44,17 @@ fn no_acknowledged_commit_is_lost_when_the_writer_is_killed() {
     let cycles = sized(10, 100, 100);
     for cycle in 0..cycles {
         let alive = AtomicBool::new(true);
+        let before = acknowledged.lock().unwrap().len();
         std::thread::scope(|scope| {
             for client in 0..CLIENTS {
                 let first = ((cycle * CLIENTS + client) as i64) << 20;
                 let (alive, acknowledged, address) = (&alive, &acknowledged, writer.listen);
                 scope.spawn(move || insert_until_killed(address, first, alive, acknowledged));
+            }
+            // On a busy machine, the pause alone could end before the first write.
+            let began = Instant::now();
+            while acknowledged.lock().unwrap().len() < before + 2 && began.elapsed() < PATIENCE {
+                back_off();
             }
             std::thread::sleep(Duration::from_millis(20 + chance.below(120)));
             writer.kill();

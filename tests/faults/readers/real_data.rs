@@ -23,7 +23,7 @@ use crate::support::cutter;
 #[cfg(feature = "postgres")]
 use crate::support::postgres;
 use crate::support::process::{Node, execute};
-use crate::support::{Random, repository, scenario_size, sized};
+use crate::support::{Random, repository, sized};
 
 /// A table: its name, what stands in parentheses, and what follows them.
 const TABLES: [(&str, &str, &str); 5] = [
@@ -68,7 +68,7 @@ fn real_data_arrives_whole_while_nodes_are_killed() {
     let backing = dir.path().join("main.db");
     let url = format!("sqlite:{}", backing.display());
     let nodes = nodes(dir.path(), [&url, &url, &url], ["disk", "memory", "disk"]);
-    let position = arrives_whole(nodes, scenario_size(FEW_FLIGHTS, FLIGHTS, FLIGHTS), |_, _| {});
+    let position = arrives_whole(nodes, sized(FEW_FLIGHTS, FLIGHTS, FLIGHTS), |_, _| {});
     recount(&[backing.to_str().unwrap()], &position);
 }
 

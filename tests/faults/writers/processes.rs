@@ -85,7 +85,8 @@ impl Load {
         assert_eq!(
             self.0.lock().unwrap().difference(&ids).next(),
             None,
-            "an acknowledged write is lost"
+            "an acknowledged write is missing, and {} transactions are held",
+            nodes[0].status()["held"]
         );
         assert_eq!(
             nodes[0].sql("SELECT n FROM total")["rows"][0][0]["value"],
@@ -108,6 +109,16 @@ fn restart_with_clock(node: &mut Peer, seconds: i64) {
     node.wait_ready();
 }
 
+/// Waits until the node has read a beat that each writer has sent after this call.
+fn wait_until_caught_up(node: &Peer) {
+    let now = jiff::Timestamp::now();
+    wait_until("it has read the stream", || {
+        let status = node.status();
+        let horizon = status["writers"]["horizon"].as_str();
+        horizon.is_some_and(|it| it.parse::<jiff::Timestamp>().unwrap() > now)
+    });
+}
+
 #[test]
 fn three_writers_converge_through_cuts_kills_wrong_clocks_and_restores() {
     let (site, mut broker, mut chance) =
@@ -125,7 +136,12 @@ fn three_writers_converge_through_cuts_kills_wrong_clocks_and_restores() {
             match round % 5 {
                 0 => broker.kill(),
                 1 => node.kill(),
-                2 => restart_with_clock(node, -3600),
+                2 => {
+                    // Until it has read the stream, its writes would be too old to merge, and be held.
+                    let _closed = gates[victim].write();
+                    restart_with_clock(node, -3600);
+                    wait_until_caught_up(node);
+                }
                 3 => {
                     let _closed = gates[victim].write();
                     restart_with_clock(node, 3600);

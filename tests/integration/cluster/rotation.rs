@@ -169,8 +169,9 @@ impl Member {
             let log = self.node.logged();
             let (_, since) = log[before..].split_once(begin).ok_or("no signal yet")?;
             let has_read = |what| since.contains(&format!("{what} was read again"));
-            let all = ["tokens", "authorities", "this node's token", "the certificate"];
-            if all.into_iter().all(has_read) { Ok(()) } else { Err(since.to_owned()) }
+            let all = ["CA certificates", "this node's token", "the certificate"];
+            let has_logins = has_read("the tokens file") || has_read("signed tokens");
+            if has_logins && all.into_iter().all(has_read) { Ok(()) } else { Err(since.to_owned()) }
         });
     }
 }
