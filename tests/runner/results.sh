@@ -88,21 +88,36 @@ run_rust() {
     count "$passed" "$failed" $status "$name"
 }
 
-# run_step STEP [ARGUMENTS…]
+# run_step STEP [ARGUMENTS…]. A step takes longer beside others, so the summary also has its processor time.
 run_step() {
-    local began=$SECONDS
+    local began=$SECONDS TIMEFORMAT='%0U %0S' user system
     echo "== $1"
-    "step_$1" "${@:2}"
+    # A step counts its own failures. The subshell fails only if the script itself does.
+    { time ("step_$1" "${@:2}" 2>&1; true); } 2>"$results/$1.time" || count 0 1 1 "$1"
+    read -r user system < <(tail -n 1 "$results/$1.time")
     echo "== $1 took $((SECONDS - began)) s"
-    printf '%6d s  %-12s from %d s\n' $((SECONDS - began)) "$1" $began >>"$results/timings"
+    printf '%6d s  %-12s from %4d s, %4d s of processor time\n' \
+        $((SECONDS - began)) "$1" $began $((user + system)) >>"$results/timings"
+}
+
+# run_list WORD…: runs steps in order. `after:STEP` waits for a step of another list, and `nice:N` lowers the priority of
+# the rest of this list.
+run_list() {
+    local word shell=$BASHPID
+    for word in "$@"; do
+        case $word in
+        after:*) until grep -qw "${word#after:}" "$results/timings"; do sleep 1; done ;;
+        nice:*) renice -n "${word#nice:}" -p $shell >/dev/null ;;
+        *) run_step "$word" ;;
+        esac
+    done
 }
 
 # side_by_side "STEP…" "STEP…" …: runs each list in its order, and all lists at once. The lists are parts of a pipeline,
 # because background jobs would ignore Ctrl-C, and so would every program that they start.
 side_by_side() {
-    local step
     [ $# -gt 0 ] || return 0
-    { for step in $1; do run_step "$step"; done </dev/null >&3 3>&- | side_by_side "${@:2}"; } 3>&1
+    { run_list $1 </dev/null >&3 3>&- | side_by_side "${@:2}"; } 3>&1
 }
 
 summarize() {

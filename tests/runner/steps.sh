@@ -4,12 +4,11 @@
 PROGRAM=target/tested/syncline
 
 # These tests run clusters, whose leaders change when a busy machine misses a lease.
-CLUSTER_TESTS='^(cluster|cli::database::cluster|init::running|coordination::(served|bank))::|quorum|a_failover$'
-CLUSTER_TESTS+='|^(backup|http|mirror|releases|sql|writers)::.*a_cluster'
+CLUSTER_TESTS='^(cluster|cli::database::cluster|init::running|coordination::served)::|quorum|a_failover$'
+CLUSTER_TESTS+='|^(backup|http|mirror|releases|sql)::.*a_cluster'
 
-# Priorities for steps that run beside the clusters: those with generous deadlines, and those without any.
-YIELDING=(nice -n 4)
-COMPUTING=(nice -n 10)
+# This fault test waits for four minutes, so it runs beside the others.
+SLOW_LINK_TEST=a_thin_line_takes_at_most_twice_the_time_of_its_bytes
 
 # The long rounds compute for hours without optimization, which is more than building them again takes.
 OPTIMIZED=()
@@ -42,40 +41,53 @@ step_build() {
 
 names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
 
-# run_tests PROGRAM TARGET [FILTER…]. The slowest tests are marked as ignored, and run in the larger tiers or by name.
+# run_tests NAME PROGRAM [FILTER…]. The slowest tests are marked as ignored, and run in the larger tiers or by name.
+# The caller's array `selection` has further arguments that choose tests.
 run_tests() {
-    local program=$1 target=$2 name=${1/syncline/unit} left_out=()
+    local name=$1 program=$2 target=--test=$2 ignored
     shift 2
+    [ "$program" != syncline ] || target=--lib
     [ -e "$results/$program" ] || build_tests "$target" || return
     if [ $# = 0 ] && [ $tier = quick ]; then
-        skip "the $(names_in "$program" --ignored | grep -c .) slowest tests of $name: ./test --ci"
+        ignored=$(names_in "$program" --ignored "${selection[@]}" | grep -c .) &&
+            skip "the $ignored slowest tests of $name: ./test --ci"
     else
         set -- --include-ignored "$@"
     fi
-    if will_run clusters && [ "$name" != unit ]; then
-        mapfile -t left_out < <(echo --exact && names_in "$program" | grep -E "$CLUSTER_TESTS" | sed 's/^/--skip=/')
-    fi
-    run_rust "$name" "${YIELDING[@]}" "$results/$program" "${left_out[@]}" "$@"
+    run_rust "$name" "$results/$program" "${selection[@]}" "$@"
 }
 
-step_unit() { run_tests syncline --lib "$@"; }
-step_integration() { run_tests integration --test=integration "$@"; }
+cluster_tests() { names_in integration | grep -E "$CLUSTER_TESTS"; }
+
+step_unit() {
+    local selection=()
+    run_tests unit syncline "$@"
+}
+
+step_integration() {
+    local selection=()
+    ! will_run clusters || mapfile -t selection < <(echo --exact && cluster_tests | sed 's/^/--skip=/')
+    run_tests integration integration "$@"
+}
+
+step_clusters() {
+    local selection
+    [ $# = 0 ] || { echo "To choose cluster tests by name, use the step integration." && exit 2; }
+    [ -e "$results/integration" ] || build_tests --test=integration || return
+    mapfile -t selection < <(echo --exact && cluster_tests)
+    RUST_TEST_THREADS=$cores run_tests clusters integration
+}
 
 step_faults() {
+    local selection=()
+    ! will_run slow_link || selection=("--skip=$SLOW_LINK_TEST")
     [ $tier != long ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
-    TMPDIR=$disk run_tests faults --test=faults "$@"
+    TMPDIR=$disk RUST_TEST_THREADS=$cores run_tests faults faults "$@"
 }
 
-# The cluster tests of `integration` and `faults`. Only one runs for each core, and the other steps yield to them.
-step_clusters() {
-    local program names ignored=()
-    [ $# = 0 ] || { echo "To choose cluster tests by name, use the step integration or faults." && exit 2; }
-    [ $tier = quick ] || ignored=(--include-ignored)
-    [ -e "$results/faults" ] || build_tests --test integration --test faults || return
-    for program in faults integration; do
-        mapfile -t names < <(names_in $program | grep -E "$CLUSTER_TESTS")
-        run_rust "clusters of $program" "$results/$program" --test-threads "$cores" "${ignored[@]}" --exact "${names[@]}"
-    done
+step_slow_link() {
+    local selection=("$SLOW_LINK_TEST")
+    run_tests slow_link faults "$@"
 }
 
 step_planted() {
@@ -97,12 +109,12 @@ step_format() {
 step_lint() {
     will_run format || step_format
     if cargo clippy --version >/dev/null 2>&1; then
-        run "clippy" "${COMPUTING[@]}" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
-        run "clippy without the planted bugs" "${COMPUTING[@]}" cargo clippy --locked --quiet -- -D warnings
+        run "clippy" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
+        run "clippy without the planted bugs" cargo clippy --locked --quiet -- -D warnings
     else
         skip "clippy: it is not installed"
     fi
-    RUSTDOCFLAGS="-D warnings" run "documentation" "${COMPUTING[@]}" cargo doc --locked --quiet --no-deps &&
+    RUSTDOCFLAGS="-D warnings" run "documentation" cargo doc --locked --quiet --no-deps &&
         run "the list of public items" tests/releases/public-items
     if has cargo-deny; then
         run "licences and sources" cargo deny check bans licenses sources
@@ -112,9 +124,9 @@ step_lint() {
 }
 
 step_doc() { run_rust doc cargo test --locked --doc -- "$@"; }
-step_bench() { run_rust bench "${YIELDING[@]}" cargo test --locked --workspace --example bench -- "$@"; }
-step_model() { run_lines model "${YIELDING[@]}" python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
-step_merge() { run_lines merge "${YIELDING[@]}" tests/merge/run; }
+step_bench() { run_rust bench cargo test --locked --workspace --example bench -- "$@"; }
+step_model() { run_lines model python3 -u tests/model/check.py ${SYNCLINE_LONG:+5000}; }
+step_merge() { run_lines merge tests/merge/run; }
 
 step_recount() {
     if "$SYNCLINE_PYTHON" -c 'import xxhash' 2>/dev/null; then
@@ -132,7 +144,7 @@ step_mirror() {
         return
     fi
     [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
-    TMPDIR=$disk run_lines mirror "${YIELDING[@]}" tests/mirror/run target/debug/syncline "$@"
+    TMPDIR=$disk run_lines mirror tests/mirror/run target/debug/syncline "$@"
 }
 
 step_manual() {

@@ -24,6 +24,7 @@ install_packages() {
     has_mariadb || missing+=(mariadb-server)
     has_nginx || missing+=(nginx)
     has pgrep || missing+=(procps)
+    has jq || missing+=(jq)
     has curl || missing+=(curl)
     has sqlite3 || missing+=(sqlite3)
     has openssl || missing+=(openssl)
@@ -56,6 +57,8 @@ step_install() {
     tests/clients/install rust
     tests/brokers/install
     if will_run interface && ! has cargo-semver-checks; then
-        cargo install cargo-semver-checks --locked --debug --root target/tools
+        # Its own profile optimizes all libraries, which takes longer than the checks do.
+        cargo install cargo-semver-checks --locked --debug --root target/tools \
+            --config 'profile.dev.package."*".opt-level=0'
     fi
 }
