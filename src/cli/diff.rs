@@ -180,7 +180,7 @@ fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {
             "nothing was compared: neither side has a table that was asked for\n".to_owned()
         }
         false => format!(
-            "not all was compared: {tables} equal, all rows compared by hash{limits}; see above for the rest"
+            "not all was compared: {tables} equal, all rows compared by hash{limits}; see above for the rest\n"
         ),
     }
 }
@@ -205,7 +205,7 @@ fn details(diff: &TableDiff) -> String {
     let mut out = String::new();
     if diff.multiset && diff.differing() > 0 {
         out += &format!(
-            "{}: the two sides have no common key; rows are compared as a whole",
+            "{}: the two sides have no common key; rows are compared as a whole\n",
             diff.table
         );
     }

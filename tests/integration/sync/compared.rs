@@ -14,6 +14,14 @@ fn verdict(out: &str) -> &str {
     out.lines().rev().nth(1).unwrap_or_default()
 }
 
+#[test]
+fn the_note_on_a_table_without_a_key_ends_its_line() {
+    let place = Place::with("CREATE TABLE t (v)");
+    place.sql("a.db", "INSERT INTO t VALUES (1)");
+    let out = place.run(&["diff", "a.db", "b.db"]).exits(1).out();
+    assert!(out.contains("rows are compared as a whole\n"), "{out}");
+}
+
 /// A full-text table may hold the only copy of its text. It was passed over: files that differ there were "equal", and a
 /// copy without it was complete.
 #[test]
