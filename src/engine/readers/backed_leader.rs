@@ -510,12 +510,17 @@ mod tests {
         };
         run("CREATE TABLE t (id INTEGER PRIMARY KEY, x BLOB)");
         run("INSERT INTO t VALUES (1, '')");
-        for _ in 0..30 {
-            run("UPDATE t SET x = randomblob(1000000)");
-        }
         let place = database.shared().serving.file().unwrap();
-        let log = place.disk.len(&beside(&place.path, "-wal")).unwrap().unwrap();
-        assert!(log < 30_000_000, "{log} bytes");
+        let wal_bytes = || place.disk.len(&beside(&place.path, "-wal")).unwrap().unwrap();
+        // A background reader can delay the checkpoints for a while. Without any, each round adds at least 30 MB.
+        let stops_growing = (0..5).any(|_| {
+            let before = wal_bytes();
+            for _ in 0..30 {
+                run("UPDATE t SET x = randomblob(1000000)");
+            }
+            wal_bytes() < before + 30_000_000
+        });
+        assert!(stops_growing, "{} bytes", wal_bytes());
         database.close();
     }
 }

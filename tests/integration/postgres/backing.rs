@@ -68,9 +68,12 @@ fn a_reader_serves_on_while_its_copy_is_made_anew() {
     for working_copy in BOTH {
         let (url, dir) = (server.database(), tempfile::tempdir().unwrap());
         let a = Database::open(writer_options(&url, dir.path(), "a")).unwrap();
-        let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 30000) \
-                    INSERT INTO t SELECT i, randomblob(100) FROM n";
-        ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, fill BLOB)", rows]);
+        ok(&mut a.session(), &["CREATE TABLE t (id INTEGER PRIMARY KEY, fill BLOB)"]);
+        // On a busy machine, one commit of all 30,000 rows can exceed the server's time limit.
+        let rows = "INSERT INTO t (fill) SELECT randomblob(100) FROM generate_series(1, 2000)";
+        for _ in 0..15 {
+            ok(&mut a.session(), &[rows]);
+        }
         let cutter = Cutter::start(server.address());
         let through = url.replace(&server.address().to_string(), &cutter.address.to_string());
         let options = reader_options(&through, dir.path(), "b");
