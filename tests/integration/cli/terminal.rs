@@ -435,7 +435,8 @@ const MANY: &str = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FR
 #[ignore = "its size is the point: ./test --ci"]
 fn results_in_which_a_row_stands_alone_leave_as_they_come() {
     let dir = tempfile::tempdir().unwrap();
-    let node = node(dir.path(), "w");
+    let limits = "[limits]\nstatement = '60s'\nidle_stream = '60s'\nidle_transaction = '60s'";
+    let node = node_with(dir.path(), "w", limits);
     let many = MANY.replace('$', "120000");
     for (format, first, last) in [
         ("csv", "i,text\n1,\"1,\"\n", "\n120000,\"120000,\"\n"),
