@@ -11,8 +11,9 @@ use syncline::engine::{
 };
 
 use crate::support::engine::*;
-use crate::support::expect_soon;
+use crate::support::load::StopOnDrop;
 use crate::support::pair::{Pair, wait_for};
+use crate::support::{PATIENCE, expect_soon};
 
 /// Watches a table while `work` runs: it may show nothing of a commit, or all of it.
 fn all_or_nothing(reader: &Database, counts: [i64; 2], work: impl FnOnce()) {
@@ -33,8 +34,9 @@ fn all_or_nothing(reader: &Database, counts: [i64; 2], work: impl FnOnce()) {
                 assert!(is_whole, "half a commit: {seen:?}");
             }
         });
+        // The watcher must also stop if `work` panics, or the test would never end.
+        let _stop = StopOnDrop(&done);
         work();
-        done.store(true, Ordering::SeqCst);
     });
 }
 
@@ -85,7 +87,10 @@ fn a_commit_in_parts_shows_at_once_or_not_at_all() {
 #[ignore = "its size is the point: ./test --ci"]
 fn a_commit_that_does_not_fit_in_memory_shows_at_once_or_not_at_all() {
     for working_copy in [WorkingCopy::Memory, WorkingCopy::Disk] {
-        let pair = Pair::new(working_copy);
+        let pair = Pair::with(working_copy, |mut options| {
+            options.limits.statement = PATIENCE;
+            options
+        });
         large_commit(&pair, 90, 1_000_000);
         pair.close();
     }
