@@ -128,7 +128,7 @@ def test_only_one_connection_waits_for_a_frozen_node(proxy, node, connect, isola
 
 
 def test_a_slow_node_is_not_taken_for_frozen(proxy, node, connect, db, monkeypatch):
-    monkeypatch.setattr("syncline.transport._PROBE_AFTER_SECONDS", 0.05)
+    monkeypatch.setattr("syncline.channel._PROBE_AFTER_SECONDS", 0.05)
     proxy.break_next("INSERT", Fault.ANSWER_LATE)
     connect(f"{proxy.url},{node.url}", connect_timeout=PATIENCE).executescript("INSERT INTO t DEFAULT VALUES")
     assert count(db) == 1

@@ -10,15 +10,19 @@ A statement passes through these modules, from the top down:
 
     connection, cursor   the DB-API, with `row` and `adapters`
     executor             the transaction rules of `sqlite3`, with `statement` and `encode`
-    session              the state at the node, and what is repeated when it is lost
+    session              the state at the node, and what is repeated when it is lost, with `receipts`
     nodes                the addresses and failover, with `silence` and `decode`
     transport            HTTP
+    channel              the socket, with `tls` and `waiting`
 
+`syncline.aio` replaces only the top layer and the way of waiting.
 `syncline.sqlalchemy` and `syncline.django` build on this interface.
 """
 
 import datetime
+import importlib
 import time
+from typing import TYPE_CHECKING
 
 from .adapters import PARSE_COLNAMES, PARSE_DECLTYPES, PrepareProtocol, adapt, register_adapter, register_converter
 from .connection import Connection, connect
@@ -62,6 +66,17 @@ def TimeFromTicks(ticks: float) -> datetime.time:
 
 def TimestampFromTicks(ticks: float) -> datetime.datetime:
     return Timestamp(*time.localtime(ticks)[:6])
+
+
+if TYPE_CHECKING:
+    from . import aio as aio
+else:
+
+    def __getattr__(name):
+        """Imports `syncline.aio` on first use, so that blocking programs do not pay for importing asyncio."""
+        if name == "aio":
+            return importlib.import_module(".aio", __name__)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 __all__ = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import abc
 import contextlib
 import os
 import threading
@@ -13,13 +14,15 @@ from . import errors, options
 from .cursor import Cursor, Parameters, RowFactory
 from .errors import NotSupportedError, ProgrammingError
 from .executor import Executor
+from .process import process_lock
 from .session import Session
+from .waiting import BlockingWaiter, Call, Waiter, run_blocking
 
 _ISOLATION_LEVELS = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE", "CONCURRENT")
 
 
-class Connection:
-    """A connection to one database, at one node at a time. `connect` describes the options."""
+class BaseConnection(abc.ABC):
+    """What the blocking connection and the asyncio connection share."""
 
     Warning = errors.Warning
     Error = errors.Error
@@ -32,6 +35,7 @@ class Connection:
     ProgrammingError = errors.ProgrammingError
     NotSupportedError = errors.NotSupportedError
 
+    _waiter: Waiter
     # Stays set if __init__ raises.
     _is_closed = True
 
@@ -49,8 +53,9 @@ class Connection:
         self._detect_types = detect_types
         self._thread = threading.get_ident() if check_same_thread else None
         self._process = os.getpid()
-        self._lock = threading.RLock()
-        self._session = Session(parsed)
+        self._options = parsed
+        self._session = Session(parsed, self._waiter)
+        self._reset_locks()
         self._executor = Executor(self._session)
         self._trace_callback: Callable[[str], object] | None = None
         self._is_closed = False
@@ -75,7 +80,7 @@ class Connection:
     @isolation_level.setter
     def isolation_level(self, level: str | None) -> None:
         if level is None:
-            self.commit()
+            self._prepare_autocommit()
         self._set_isolation_level(level)
 
     @property
@@ -85,8 +90,7 @@ class Connection:
 
     @receipt.setter
     def receipt(self, receipt: str | None) -> None:
-        with self._lock:
-            self._session.receipt = _optional_header("receipt", receipt)
+        self._session.receipt = _optional_header("receipt", receipt)
 
     @property
     def read(self) -> str | None:
@@ -106,6 +110,90 @@ class Connection:
     def acknowledge(self, level: str | None) -> None:
         self._session.acknowledge = _optional_header("acknowledge", level)
 
+    def set_trace_callback(self, callback: Callable[[str], object] | None, /) -> None:
+        """Calls `callback` with the SQL of each `execute`, `executemany` and `executescript`, without parameters."""
+        self._trace_callback = callback
+
+    def create_function(self, *args: object, **kwargs: object) -> None:
+        """Does nothing if the option `node_functions` lists the name, so that SQL calls the node's own function."""
+        name = str(args[0] if args else kwargs.get("name")).lower()
+        if name not in self._options.node_functions:
+            raise NotSupportedError(
+                f"SQL runs at the node, which cannot call Python; if the node's own {name}() exists and does the same, "
+                f"add node_functions={name} to the URL"
+            )
+
+    create_aggregate = create_function
+    create_window_function = create_function
+
+    def create_collation(self, *args: object, **kwargs: object) -> NoReturn:
+        raise NotSupportedError("SQL runs at the node, which cannot call Python; use the node's own collations")
+
+    def __del__(self) -> None:
+        if not self._is_closed:
+            with contextlib.suppress(Exception):
+                self._discard()
+
+    @abc.abstractmethod
+    def _reset_locks(self) -> None:
+        """Creates the locks that serialize calls, for a new connection or after fork()."""
+
+    @abc.abstractmethod
+    def _prepare_autocommit(self) -> None:
+        """Ends the open transaction, or raises."""
+
+    @abc.abstractmethod
+    def _discard(self) -> None:
+        """Closes the connection, and contacts the node only if a transaction may block other writers."""
+
+    async def _close(self) -> None:
+        self._is_closed = True
+        await self._session.close()
+
+    def _leave_parent_session(self) -> None:
+        """After fork(), the socket and the session belong to the parent. The next statement opens new ones."""
+        if self._executor.in_transaction:
+            raise ProgrammingError("this connection was in a transaction at fork(); open a new one in the child")
+        with process_lock():
+            if os.getpid() != self._process:
+                self._session.disconnect()
+                self._reset_locks()
+                self._process = os.getpid()
+
+    def _set_isolation_level(self, level: str | None) -> None:
+        if level is not None:
+            level = level.upper()
+            if level not in _ISOLATION_LEVELS:
+                raise ValueError(f"isolation_level must be None or one of {_ISOLATION_LEVELS}")
+        self._isolation_level = level
+        self._begin = None if level is None else f"BEGIN {level}".strip()
+
+    def _trace(self, sql: str) -> None:
+        if self._trace_callback is not None:
+            self._trace_callback(sql)
+
+    def _check_usable(self) -> None:
+        self._check_thread()
+        self._check_open()
+        if os.getpid() != self._process:
+            self._leave_parent_session()
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ProgrammingError("Cannot operate on a closed database.")
+
+    def _check_thread(self) -> None:
+        if self._thread is not None and self._thread != threading.get_ident():
+            raise ProgrammingError(
+                "this connection belongs to another thread; pass check_same_thread=False to share it"
+            )
+
+
+class Connection(BaseConnection):
+    """A connection to one database, at one node at a time. `connect` describes the options."""
+
+    _waiter: Waiter = BlockingWaiter()
+
     def cursor(self, factory: Callable[[Connection], Cursor] = Cursor) -> Cursor:
         self._check_usable()
         cursor = factory(self)
@@ -124,30 +212,19 @@ class Connection:
 
     def commit(self) -> None:
         self._check_usable()
-        with self._lock:
-            self._executor.commit()
+        self._run(self._executor.commit())
 
     def rollback(self) -> None:
         self._check_usable()
-        with self._lock:
-            self._executor.rollback()
+        self._run(self._executor.rollback())
 
     def close(self) -> None:
         """Rolls back the open transaction."""
         self._check_thread()
-        with self._lock:
-            self._close()
-
-    def set_trace_callback(self, callback: Callable[[str], object] | None, /) -> None:
-        """Calls `callback` with the SQL of each `execute`, `executemany` and `executescript`, without parameters."""
-        self._trace_callback = callback
-
-    def create_function(self, *args: object, **kwargs: object) -> NoReturn:
-        raise NotSupportedError("SQL runs at the node, which cannot call Python; use the node's own functions")
-
-    create_aggregate = create_function
-    create_window_function = create_function
-    create_collation = create_function
+        if os.getpid() == self._process:
+            self._run(self._close())
+        else:
+            self._discard()
 
     def __enter__(self) -> Connection:
         self._check_usable()
@@ -166,50 +243,26 @@ class Connection:
             raise
         return False
 
-    def __del__(self) -> None:
-        if self._is_closed:
-            return
-        # The garbage collector should wait for a node only if an open transaction may block other writers.
-        with contextlib.suppress(Exception):
-            if not self._executor.in_transaction:
-                self._session.disconnect()
-            self._close()
+    def _run(self, call: Call) -> None:
+        with self._lock:
+            run_blocking(call)
 
-    def _close(self) -> None:
+    def _reset_locks(self) -> None:
+        self._lock = threading.RLock()
+
+    def _prepare_autocommit(self) -> None:
+        self.commit()
+
+    def _discard(self) -> None:
         self._is_closed = True
-        if os.getpid() == self._process:
-            self._session.close()
+        if self._executor.in_transaction and os.getpid() == self._process:
+            run_blocking(self._session.close())
         else:
-            # The session belongs to the parent process.
             self._session.disconnect()
 
-    def _set_isolation_level(self, level: str | None) -> None:
-        if level is not None:
-            level = level.upper()
-            if level not in _ISOLATION_LEVELS:
-                raise ValueError(f"isolation_level must be None or one of {_ISOLATION_LEVELS}")
-        self._isolation_level = level
-        self._begin = None if level is None else f"BEGIN {level}".strip()
-
-    def _trace(self, sql: str) -> None:
-        if self._trace_callback is not None:
-            self._trace_callback(sql)
-
-    def _check_usable(self) -> None:
-        self._check_thread()
-        self._check_open()
-        if os.getpid() != self._process:
-            raise ProgrammingError("this connection was opened before fork(); open a new one in the child process")
-
-    def _check_open(self) -> None:
-        if self._is_closed:
-            raise ProgrammingError("Cannot operate on a closed database.")
-
-    def _check_thread(self) -> None:
-        if self._thread is not None and self._thread != threading.get_ident():
-            raise ProgrammingError(
-                "this connection belongs to another thread; pass check_same_thread=False to share it"
-            )
+    def _resume_foreign_keys(self) -> None:
+        self._check_usable()
+        self._run(self._executor.resume_foreign_keys())
 
 
 def _optional_header(name: str, value: str | None) -> str | None:
@@ -228,6 +281,7 @@ def connect(
     connect_timeout: float | None = None,
     response_timeout: float | None = None,
     failover_timeout: float | None = None,
+    node_functions: str | None = None,
     isolation_level: str | None = "",
     detect_types: int = 0,
     check_same_thread: bool = True,
@@ -235,7 +289,7 @@ def connect(
 ) -> Connection:
     """Returns a connection, which contacts a node with its first statement.
 
-    The options from `token` to `failover_timeout` may also stand in the URL's query. The others are those of `sqlite3`.
+    The options from `token` to `node_functions` may also stand in the URL's query. The others are those of `sqlite3`.
 
     Args:
         url: `http://HOST:PORT/DATABASE` or `https://…`, with commas between several nodes.
@@ -245,9 +299,11 @@ def connect(
         acknowledge: `memory`, `disk`, `followers(N)`, `quorum` or `all`. The default is the database's.
         foreign_keys: Whether foreign keys are enforced. The default is the database's.
         timeout: Seconds that the node waits for a busy database or for followers. The default is the node's.
+            With 0, the node does not wait for another transaction's lock, but still waits for followers.
         connect_timeout: Seconds to connect to one node, or for a silent node to answer a probe (5).
         response_timeout: Seconds that a node may stay silent (60), beyond `timeout`. Schema changes get 11 minutes.
         failover_timeout: Seconds after a request's first failure in which the driver tries the nodes again (30).
+        node_functions: Names, with commas, for which `create_function` accepts the node's own function instead.
     """
     arguments = {
         "token": token,
@@ -259,6 +315,7 @@ def connect(
         "connect_timeout": connect_timeout,
         "response_timeout": response_timeout,
         "failover_timeout": failover_timeout,
+        "node_functions": node_functions,
     }
     return factory(
         options.parse(url, arguments),

@@ -12,20 +12,17 @@ from .errors import ProgrammingError
 from .statement import Kind, classify
 
 if TYPE_CHECKING:
-    from .connection import Connection
+    from .connection import BaseConnection, Connection
 
 Parameters = Sequence[Any] | Mapping[str, Any]
-RowFactory = Callable[["Cursor", tuple[Any, ...]], Any]
+RowFactory = Callable[[Any, tuple[Any, ...]], Any]
 Description = tuple[tuple[str, None, None, None, None, None, None], ...]
 
 
-class Cursor:
-    """Runs statements and holds their rows.
+class BaseCursor:
+    """What the blocking cursor and the asyncio cursor share. The coroutines run under the connection's lock."""
 
-    `execute` receives the whole result, so an application may fetch slowly without keeping a snapshot open at the node.
-    """
-
-    def __init__(self, connection: Connection, /) -> None:
+    def __init__(self, connection: BaseConnection, /) -> None:
         self.connection = connection
         self.arraysize = 1
         self.row_factory: RowFactory | None = None
@@ -35,23 +32,20 @@ class Cursor:
         self._rows: Iterator[tuple[Any, ...]] = iter(())
         self._is_closed = False
 
-    def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
+    async def _execute(self, sql: str, parameters: Parameters) -> None:
         self._reset()
         connection = self.connection
         statement = classify(sql)
         arguments = encode.arguments(statement, parameters)
-        with connection._lock:
-            connection._trace(sql)
-            result = connection._executor.execute(statement, arguments, connection._begin)
-            self.lastrowid = connection._executor.last_insert_rowid
+        connection._trace(sql)
+        result = await connection._executor.execute(statement, arguments, connection._begin)
+        self.lastrowid = connection._executor.last_insert_rowid
         if statement.kind is Kind.DML:
             self.rowcount = result.affected_rows
         if result.columns:
             self._take_rows(result)
-        return self
 
-    def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
-        """Sends all rows in one request, or in several if they exceed the node's limits."""
+    async def _execute_many(self, sql: str, parameters: Iterable[Parameters]) -> None:
         self._reset()
         connection = self.connection
         statement = classify(sql)
@@ -59,52 +53,26 @@ class Cursor:
             raise ProgrammingError("executemany() can only execute DML statements.")
         rows = (encode.arguments(statement, row) for row in parameters)
         is_dml = statement.kind is Kind.DML
-        with connection._lock:
-            connection._trace(sql)
-            changed = connection._executor.execute_many(statement, rows, connection._begin if is_dml else None)
+        connection._trace(sql)
+        changed = await connection._executor.execute_many(statement, rows, connection._begin if is_dml else None)
         if is_dml:
             self.rowcount = changed
-        return self
 
-    def executescript(self, script: str, /) -> Cursor:
-        """Commits the open transaction, then runs the statements up to the first that fails."""
+    async def _execute_script(self, script: str) -> None:
         self._reset()
-        with self.connection._lock:
-            self.connection._trace(script)
-            self.connection._executor.execute_script(script)
-        return self
+        self.connection._trace(script)
+        await self.connection._executor.execute_script(script)
 
-    def fetchone(self) -> Any:
-        return next(self, None)
-
-    def fetchmany(self, size: int | None = None) -> list[Any]:
-        if size is None:
-            size = self.arraysize
-        return self._fetch(itertools.islice(self._rows, size) if size >= 0 else self._rows)
-
-    def fetchall(self) -> list[Any]:
-        return self._fetch(self._rows)
-
-    def close(self) -> None:
+    def _close(self) -> None:
         self._is_closed = True
         self._rows = iter(())
 
-    def setinputsizes(self, sizes: object, /) -> None:
-        """Required by DB-API. Does nothing."""
-
-    def setoutputsize(self, size: object, column: object = None, /) -> None:
-        """Required by DB-API. Does nothing."""
-
-    def __iter__(self) -> Cursor:
-        return self
-
-    def __next__(self) -> Any:
+    def _fetch(self, size: int | None) -> list[Any]:
+        """A negative size fetches all rows."""
         self._check_usable()
-        row = next(self._rows)
-        return row if self.row_factory is None else self.row_factory(self, row)
-
-    def _fetch(self, rows: Iterator[tuple[Any, ...]]) -> list[Any]:
-        self._check_usable()
+        if size is None:
+            size = self.arraysize
+        rows = itertools.islice(self._rows, size) if size >= 0 else self._rows
         if self.row_factory is None:
             return list(rows)
         return [self.row_factory(self, row) for row in rows]
@@ -115,7 +83,8 @@ class Cursor:
         self.connection._check_usable()
 
     def _reset(self) -> None:
-        self._check_usable()
+        # The connection may have been closed while this call waited for the lock.
+        self.connection._check_open()
         self.description = None
         self.rowcount = -1
         self._rows = iter(())
@@ -133,6 +102,58 @@ class Cursor:
         ]
         if any(converters) or text_factory is not str:
             self._rows = map(lambda row: _convert_row(row, converters, text_factory), result.rows)
+
+
+class Cursor(BaseCursor):
+    """Runs statements and holds their rows.
+
+    `execute` receives the whole result, so an application may fetch slowly without keeping a snapshot open at the node.
+    """
+
+    connection: Connection
+
+    def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
+        self._check_usable()
+        self.connection._run(self._execute(sql, parameters))
+        return self
+
+    def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
+        """Sends all rows in one request, or in several if they exceed the node's limits."""
+        self._check_usable()
+        self.connection._run(self._execute_many(sql, parameters))
+        return self
+
+    def executescript(self, script: str, /) -> Cursor:
+        """Commits the open transaction, then runs the statements up to the first that fails."""
+        self._check_usable()
+        self.connection._run(self._execute_script(script))
+        return self
+
+    def fetchone(self) -> Any:
+        return next(self, None)
+
+    def fetchmany(self, size: int | None = None) -> list[Any]:
+        return self._fetch(size)
+
+    def fetchall(self) -> list[Any]:
+        return self._fetch(-1)
+
+    def close(self) -> None:
+        self._close()
+
+    def setinputsizes(self, sizes: object, /) -> None:
+        """Required by DB-API. Does nothing."""
+
+    def setoutputsize(self, size: object, column: object = None, /) -> None:
+        """Required by DB-API. Does nothing."""
+
+    def __iter__(self) -> Cursor:
+        return self
+
+    def __next__(self) -> Any:
+        self._check_usable()
+        row = next(self._rows)
+        return row if self.row_factory is None else self.row_factory(self, row)
 
 
 def _convert_row(

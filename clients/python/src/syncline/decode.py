@@ -91,20 +91,25 @@ def _result(result: dict[str, Any]) -> Result:
     return Result(result["cols"], rows, result["affected_row_count"], None if rowid is None else int(rowid))
 
 
-def cursor(body: Iterable[bytes]) -> Answer:
-    """Reads the lines of one query. Each chunk is decoded while the node produces the next."""
-    lines: list[Any] = []
-    unfinished: list[bytes] = []
-    for chunk in body:
+class CursorLines:
+    """Parses the lines of one query. Each chunk is decoded while the node produces the next."""
+
+    def __init__(self) -> None:
+        self.lines: list[Any] = []
+        self._unfinished: list[bytes] = []
+
+    def feed(self, chunk: bytes) -> None:
         complete, newline, rest = chunk.rpartition(b"\n")
         if newline:
-            unfinished.append(complete)
+            self._unfinished.append(complete)
             # A newline within a value is escaped, so these lines become one array.
-            text = b"".join(unfinished).replace(b"\n", b",").decode()
-            lines += _parse(f"[{text}]")
-            unfinished.clear()
-        unfinished.append(rest)
+            text = b"".join(self._unfinished).replace(b"\n", b",").decode()
+            self.lines += _parse(f"[{text}]")
+            self._unfinished.clear()
+        self._unfinished.append(rest)
 
+
+def cursor(lines: list[Any]) -> Answer:
     # The rows stand between a few lines at the start and a few at the end.
     answer = Answer(lines[0]["baton"])
     end = len(lines)

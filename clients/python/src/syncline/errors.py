@@ -126,6 +126,10 @@ def make_error(code: str, message: str, hint: str | None = None, extended: str |
     # ORMs parse SQLite's own messages, so those stay unchanged.
     if hint and not code.startswith("SQLITE_") and not message.endswith(hint):
         message = f"{message}; {hint}"
+    # Some libraries, such as diskcache, retry only if the message is exactly SQLite's.
+    if code == "SQLITE_BUSY" and message.startswith("database is locked: ") and "SQLITE_BUSY_SNAPSHOT" not in message:
+        message, _, details = message.partition(": ")
+        hint = details if not hint or details.endswith(hint) else f"{details}; {hint}"
     error = error_class(message)
     error.code = code
     error.hint = hint or None

@@ -34,7 +34,7 @@ class Executor:
     def in_transaction(self) -> bool:
         return self.session.transaction is not Transaction.NONE
 
-    def execute(self, statement: Statement, arguments: str, begin: str | None) -> Result:
+    async def execute(self, statement: Statement, arguments: str, begin: str | None) -> Result:
         """`begin` opens a transaction before a statement that changes rows. None means autocommit."""
         kind = statement.kind
         if kind is Kind.EMPTY:
@@ -44,36 +44,50 @@ class Executor:
             self._is_migration = False
             self._began_with_savepoint = kind is Kind.SAVEPOINT
         if kind is Kind.QUERY:
-            result = self._query(statement, arguments)
+            result = await self._query(statement, arguments)
         elif self.in_transaction:
-            result = self._execute_in_transaction(statement, arguments)
+            result = await self._execute_in_transaction(statement, arguments)
         elif kind is Kind.DML and begin is not None:
-            result = self._begin_and_execute(begin, statement, arguments)
+            result = await self._begin_and_execute(begin, statement, arguments)
         else:
-            result = self._execute_alone(statement, arguments)
+            result = await self._execute_alone(statement, arguments)
         if "syncline_lock" in statement.session_functions:
             self.session.holds_lock = result.rows != [("",)]
         return result
 
-    def commit(self) -> None:
+    async def commit(self) -> None:
         if self.in_transaction:
-            self.execute(classify("COMMIT"), "", None)
+            await self.execute(classify("COMMIT"), "", None)
 
-    def rollback(self) -> None:
+    async def rollback(self) -> None:
         if self.in_transaction:
-            self.execute(classify("ROLLBACK"), "", None)
+            await self.execute(classify("ROLLBACK"), "", None)
 
-    def execute_script(self, script: str) -> None:
+    async def resume_foreign_keys(self) -> None:
+        """Turns foreign keys on after a migration. Like the PRAGMA, this has no effect in a transaction.
+
+        A node refuses a cascading DROP TABLE only while foreign keys are on by default. The PRAGMA would end that
+        protection, so the driver starts a new session instead, unless that would lose the fence of a lock.
+        """
+        if self.in_transaction:
+            return
+        if self.session.has_explicit_foreign_keys or self.session.holds_lock:
+            await self.execute(classify("PRAGMA foreign_keys = ON"), "", None)
+        elif "foreign_keys" in self.session.settings:
+            del self.session.settings["foreign_keys"]
+            await self.session.close()
+
+    async def execute_script(self, script: str) -> None:
         """A script may hold several transactions. One key cannot cover those, so it is never repeated."""
         functions = classify(script).session_functions
-        self.commit()
+        await self.commit()
         self._may_have_written = True
         self._is_migration = True
         self._began_with_savepoint = True
-        self._run_and_read_settings(encode.sequence(script), script, Repeat.NEVER, functions & {"syncline_lock"})
+        await self._run_and_read_settings(encode.sequence(script), script, Repeat.NEVER, functions & {"syncline_lock"})
         self.session.holds_lock |= "syncline_lock" in functions
 
-    def execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
+    async def execute_many(self, statement: Statement, rows: Iterable[str], begin: str | None) -> int:
         """Runs the statement with each row's arguments, and returns the number of changed rows."""
         if not self.in_transaction:
             self._is_migration = False
@@ -83,16 +97,16 @@ class Executor:
         is_empty = True
         for batch in _batches(rows, _MAX_BATCH_BYTES - len(statement.sql)):
             is_empty = False
-            changed += self._execute_batch(statement, batch, begin)
+            changed += await self._execute_batch(statement, batch, begin)
         if is_empty and begin is not None and not self.in_transaction:
-            self.execute(classify(begin), "", None)
+            await self.execute(classify(begin), "", None)
         return changed
 
-    def _query(self, statement: Statement, arguments: str) -> Result:
+    async def _query(self, statement: Statement, arguments: str) -> Result:
         request = _cursor_request(statement.sql, arguments)
         request.is_slow = self._is_migration
         request.functions = statement.session_functions
-        answer = self.session.run(request)
+        answer = await self.session.run(request)
         if answer.error is None or answer.error.code != "RESPONSE_TOO_LARGE":
             return _last_result(answer)
         if self.in_transaction:
@@ -101,19 +115,19 @@ class Executor:
             raise make_error("RESPONSE_TOO_LARGE", message, hint) from answer.error
         # A follower streams only what it reads itself. Once it has reached the position that the connection's read
         # level sees now, its own copy is at least as fresh.
-        position = _last_result(self.session.run(_cursor_request("SELECT syncline_position()", "")))
+        position = _last_result(await self.session.run(_cursor_request("SELECT syncline_position()", "")))
         request.after = position.rows[0][0]
-        return _last_result(self.session.run(request))
+        return _last_result(await self.session.run(request))
 
-    def _execute_alone(self, statement: Statement, arguments: str) -> Result:
+    async def _execute_alone(self, statement: Statement, arguments: str) -> Result:
         if statement.kind is Kind.PRAGMA:
-            return self._pragma(statement, arguments)
+            return await self._pragma(statement, arguments)
         only_begins = statement.kind in (Kind.BEGIN, Kind.SAVEPOINT)
         repeat = Repeat.FREELY if only_begins else Repeat.UNDER_KEY
         request = pipeline([encode.execute(statement.sql, arguments)], repeat, statement.kind is Kind.SCHEMA)
         request.functions = _functions_called(statement)
         try:
-            result = _last_result(self.session.run(request))
+            result = _last_result(await self.session.run(request))
         finally:
             self._forget_deferral()
         self._count(statement, result, request.was_repeated)
@@ -122,7 +136,7 @@ class Executor:
             raise make_error("RESPONSE_TOO_LARGE", message, "do not repeat the write; read its rows with a query")
         return result
 
-    def _begin_and_execute(self, begin: str, statement: Statement, arguments: str) -> Result:
+    async def _begin_and_execute(self, begin: str, statement: Statement, arguments: str) -> Result:
         steps = [
             encode.step(encode.statement(begin)),
             encode.step(encode.statement(statement.sql, arguments), encode.succeeded(0)),
@@ -130,50 +144,52 @@ class Executor:
         request = pipeline([encode.batch(steps)], Repeat.FREELY)
         request.functions = statement.session_functions
         self._may_have_written = True
-        answer = self.session.run(request)
+        answer = await self.session.run(request)
         # sqlite3 prepares a statement before it begins, so wrong SQL leaves no transaction open.
         if answer.error is not None and answer.error.code in _UNPREPARED_CODES:
-            self.rollback()
+            await self.rollback()
         result = _last_result(answer)
         self._count(statement, result, was_repeated=False)
         return result
 
-    def _execute_in_transaction(self, statement: Statement, arguments: str) -> Result:
+    async def _execute_in_transaction(self, statement: Statement, arguments: str) -> Result:
         kind = statement.kind
         try:
             if kind is Kind.ROLLBACK:
-                return self._rollback(statement, arguments)
+                return await self._rollback(statement, arguments)
             if kind is Kind.COMMIT or (kind is Kind.RELEASE and self._began_with_savepoint):
-                return self._commit(statement, arguments)
+                return await self._commit(statement, arguments)
             self._may_have_written |= kind not in (Kind.SAVEPOINT, Kind.RELEASE)
             self._is_migration |= kind is Kind.SCHEMA
             if kind is Kind.PRAGMA:
-                return self._pragma(statement, arguments)
+                return await self._pragma(statement, arguments)
             request = pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY, self._is_migration)
             request.functions = _functions_called(statement)
-            result = _last_result(self.session.run(request))
+            result = _last_result(await self.session.run(request))
         finally:
             self._forget_deferral()
         self._count(statement, result, was_repeated=False)
         return result
 
-    def _rollback(self, statement: Statement, arguments: str) -> Result:
+    async def _rollback(self, statement: Statement, arguments: str) -> Result:
         request = pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY, self._is_migration)
         try:
-            return _last_result(self.session.run(request))
+            return _last_result(await self.session.run(request))
         except Error:
             if self.session.transaction is not Transaction.LOST:
                 raise
         self.session.transaction = Transaction.NONE
         return Result()
 
-    def _commit(self, statement: Statement, arguments: str) -> Result:
+    async def _commit(self, statement: Statement, arguments: str) -> Result:
         if self.session.transaction is Transaction.LOST:
             if statement.kind is Kind.COMMIT:
                 self.session.transaction = Transaction.NONE
             raise transaction_lost()
         if not self._may_have_written:
-            return _last_result(self.session.run(pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY)))
+            return _last_result(
+                await self.session.run(pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY))
+            )
         # Only the leader's writer looks a key up, and a lone COMMIT on a new session would not reach it. A step that
         # never runs takes the repeated request there.
         steps = [
@@ -181,7 +197,7 @@ class Executor:
             encode.step(encode.statement("BEGIN IMMEDIATE"), encode.NEVER),
         ]
         try:
-            answer = self.session.commit(pipeline([encode.batch(steps)], Repeat.UNDER_KEY, self._is_migration))
+            answer = await self.session.commit(pipeline([encode.batch(steps)], Repeat.UNDER_KEY, self._is_migration))
         except Error:
             # A RELEASE may have been that of an inner savepoint, after which the application expects a transaction.
             if statement.kind is Kind.RELEASE and not self.in_transaction:
@@ -191,44 +207,59 @@ class Executor:
             raise answer.error
         return Result()
 
-    def _pragma(self, statement: Statement, arguments: str) -> Result:
+    async def _pragma(self, statement: Statement, arguments: str) -> Result:
         """A PRAGMA reads, or sets a value, so repeating it does no harm."""
         request = encode.execute(statement.sql, arguments)
-        return self._run_and_read_settings(request, statement.sql, Repeat.FREELY, frozenset())
+        return await self._run_and_read_settings(request, statement.sql, Repeat.FREELY, frozenset())
 
-    def _run_and_read_settings(self, first: str, sql: str, repeat: Repeat, functions: frozenset[str]) -> Result:
-        """Asks the node for the settings that `sql` names, since a PRAGMA may have no effect, as in a transaction."""
-        names = settings_in(sql)
-        request = pipeline([first, *(encode.execute(f"PRAGMA {name}") for name in names)], repeat)
+    async def _run_and_read_settings(self, first: str, sql: str, repeat: Repeat, functions: frozenset[str]) -> Result:
+        """Asks the node for the settings that `sql` assigns, since a PRAGMA may have no effect in a transaction."""
+        assigned = settings_in(sql)
+        if self.in_transaction:
+            assigned.pop("foreign_keys", None)
+        request = pipeline([first, *(encode.execute(f"PRAGMA {name}") for name in assigned)], repeat)
         # A script may change the schema, and a PRAGMA may check the whole database.
-        request.is_slow = repeat is Repeat.NEVER or not names
+        request.is_slow = repeat is Repeat.NEVER or not assigned
         request.functions = functions
-        answer = self.session.run(request)
-        for name, setting in zip(names, answer.results[1:], strict=False):
+        answer = await self.session.run(request)
+        for name, setting in zip(assigned, answer.results[1:], strict=False):
             if setting is not None and setting.rows:
-                self.session.settings[name] = setting.rows[0][0]
+                self._remember_setting(name, assigned[name], setting.rows[0][0])
         if answer.error is not None:
             raise answer.error
         assert answer.results[0] is not None
         return answer.results[0]
+
+    def _remember_setting(self, name: str, assigned: str, value: int) -> None:
+        settings = self.session.settings
+        if name == "foreign_keys" and value:
+            if assigned in ("0", "off", "false", "no") and name not in settings:
+                # The PRAGMA had no effect. Restoring this value would make the database's default an explicit choice.
+                return
+            self.session.has_explicit_foreign_keys = True
+        if name in ("legacy_alter_table", "query_only") and not value:
+            # A new session has these off, and a node of version 0.3.0 refuses to set them.
+            settings.pop(name, None)
+        else:
+            settings[name] = value
 
     def _forget_deferral(self) -> None:
         """`defer_foreign_keys` ends with the transaction that it was set for."""
         if not self.in_transaction:
             self.session.settings.pop("defer_foreign_keys", None)
 
-    def _execute_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
+    async def _execute_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
         """Splits the rows further if the node or a proxy has a lower limit than the default."""
         try:
-            return self._send_batch(statement, rows, begin)
+            return await self._send_batch(statement, rows, begin)
         except Error as error:
             if error.code != "BODY_TOO_LARGE" or len(rows) == 1:
                 raise
         half = len(rows) // 2
-        changed = self._execute_batch(statement, rows[:half], begin)
-        return changed + self._execute_batch(statement, rows[half:], begin)
+        changed = await self._execute_batch(statement, rows[:half], begin)
+        return changed + await self._execute_batch(statement, rows[half:], begin)
 
-    def _send_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
+    async def _send_batch(self, statement: Statement, rows: list[str], begin: str | None) -> int:
         """As in `sqlite3`, the first row that fails ends the batch, and the rows before it stay."""
         commits = not self.in_transaction and begin is None
         steps = []
@@ -243,18 +274,19 @@ class Executor:
         requests = encode.with_stored_sql(statement.sql, encode.batch(steps))
         request = pipeline(requests, Repeat.UNDER_KEY if commits else Repeat.FREELY, self._is_migration)
         request.functions = statement.session_functions
-        answer = self.session.run(request)
+        answer = await self.session.run(request)
 
         results = [result for result in answer.results[first_row : first_row + len(rows)] if result is not None]
         is_unprepared = answer.error is not None and answer.error.code in _UNPREPARED_CODES and not results
         if commits or (first_row == 1 and is_unprepared):
             # A COMMIT that breaks a deferred foreign key leaves its transaction open.
             with contextlib.suppress(Error):
-                self.rollback()
+                await self.rollback()
         self._forget_deferral()
         if commits and answer.results[-1] is None and isinstance(answer.error, IntegrityError):
             # OR ROLLBACK or a deferred key has undone the whole batch. In autocommit it may undo only its own row.
-            return sum(self._execute_alone(statement, arguments).affected_rows for arguments in rows)
+            results = [await self._execute_alone(statement, arguments) for arguments in rows]
+            return sum(result.affected_rows for result in results)
         for result in results:
             self._count(statement, result, request.was_repeated)
         if answer.error is not None:

@@ -4,12 +4,13 @@ import json
 import random
 import ssl
 import time
-from typing import NamedTuple
 
-from . import decode, silence
-from .errors import Error, ProgrammingError, from_json, make_error
+from . import decode, silence, tls
+from .channel import Channel, is_silence
+from .errors import Error, from_json, make_error
 from .options import Options
-from .transport import HttpConnection, Response, is_silence
+from .transport import HttpConnection
+from .waiting import Waiter
 
 PIPELINE = "/v3/pipeline"
 CURSOR = "/v3/cursor"
@@ -49,11 +50,6 @@ class NodeFailure(Exception):
         self.may_have_run = may_have_run
 
 
-class Reply(NamedTuple):
-    answer: decode.Answer
-    receipt: str | None
-
-
 def failure_of(error: Error) -> NodeFailure | None:
     """Returns None for an error that every node would give."""
     if error.code in _TRANSIENT_CODES:
@@ -66,15 +62,17 @@ def failure_of(error: Error) -> NodeFailure | None:
 class Nodes:
     """The addresses of a connection. It stays with one node until that node fails."""
 
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, waiter: Waiter) -> None:
+        self.waiter = waiter
         self._options = options
         self._index = 0
         self._http: HttpConnection | None = None
-        self._tls = _tls_context(options)
+        self._tls = tls.context_for(options)
         self._headers = "Content-Type: application/json\r\nSyncline-Values: plain\r\n"
         if options.token:
             self._headers += f"Authorization: Bearer {options.token}\r\n"
-        if options.timeout is not None:
+        # The header also limits the wait for followers, so the session sends a timeout of 0 as a PRAGMA instead.
+        if options.timeout:
             self._headers += f"Syncline-Timeout: {max(1, round(options.timeout * 1000))}ms\r\n"
         self.has_connected = False
 
@@ -94,14 +92,23 @@ class Nodes:
             self.disconnect()
             self._index = index
 
-    def post(self, route: str, headers: str, body: bytes, timeout: float) -> Reply:
-        """Raises NodeFailure, or an Error if the node refused the whole request."""
-        http = self._connect()
+    async def post(self, route: str, headers: str, body: bytes, timeout: float) -> tuple[decode.Answer, str | None]:
+        """Returns the answer and its receipt. Raises NodeFailure, or an Error if the node refused the whole request."""
+        http = self._http
+        if http is None or not http.is_reusable():
+            http = await self._connect()
         try:
-            response = http.post(route, self._headers + headers, body, timeout)
-            if response.status != 200:
-                raise self._refusal(response)
-            answer = decode.cursor(response.body) if route == CURSOR else decode.pipeline(response.body)
+            status, response_headers = await http.post(route, self._headers + headers, body, timeout)
+            if status == 200 and route == CURSOR:
+                parser = decode.CursorLines()
+                await http.read_body(response_headers, parser.feed)
+                answer = decode.cursor(parser.lines)
+            else:
+                chunks: list[bytes] = []
+                await http.read_body(response_headers, chunks.append)
+                if status != 200:
+                    raise self._refusal(status, b"".join(chunks))
+                answer = decode.pipeline(chunks)
         except OSError as cause:
             self.disconnect()
             self._remember_silence(cause)
@@ -113,21 +120,21 @@ class Nodes:
             # After a KeyboardInterrupt, the rest of this response must not be taken for the next one.
             self.disconnect()
             raise
-        receipt = response.headers.get(b"syncline-receipt")
-        return Reply(answer, receipt.decode() if receipt else None)
+        receipt = response_headers.get(b"syncline-receipt")
+        return answer, receipt.decode() if receipt else None
 
-    def _connect(self) -> HttpConnection:
-        if self._http is not None and self._http.is_reusable():
-            return self._http
+    async def _connect(self) -> HttpConnection:
         self.disconnect()
         address = self._options.addresses[self._index]
-        # Without another node to go to, giving up early gains nothing.
-        probes = len(self._options.addresses) > 1
+        channel = Channel(self.waiter, address, self._tls, self._options.connect_timeout)
         try:
-            self._http = HttpConnection(address, self._tls, self._options.connect_timeout, probes)
+            await channel.open()
         except OSError as cause:
             self._remember_silence(cause)
             raise NodeFailure(self._unreachable("cannot be reached", cause), may_have_run=False) from cause
+        # Without another node to go to, giving up early gains nothing.
+        channel.probes = len(self._options.addresses) > 1
+        self._http = HttpConnection(channel)
         self.has_connected = True
         return self._http
 
@@ -135,17 +142,16 @@ class Nodes:
         if is_silence(cause):
             silence.remember(self._options.addresses[self._index])
 
-    def _refusal(self, response: Response) -> Exception:
-        body = b"".join(response.body)
+    def _refusal(self, status: int, body: bytes) -> Exception:
         try:
             details = json.loads(body)["error"]
             error = from_json(details)
         except (ValueError, LookupError, TypeError):
             # A proxy has answered.
-            if response.status == 413:
+            if status == 413:
                 return make_error("BODY_TOO_LARGE", "the request is too large for a proxy", "send less at once")
-            error = self._strange(f"HTTP status {response.status}")
-            return NodeFailure(error, may_have_run=True) if response.status >= 500 else error
+            error = self._strange(f"HTTP status {status}")
+            return NodeFailure(error, may_have_run=True) if status >= 500 else error
         if details.get("retry") == "unknown":
             return NodeFailure(error, may_have_run=True)
         return failure_of(error) or error
@@ -175,7 +181,7 @@ class Failover:
         self._pause = _FIRST_PAUSE
         self._has_renewed = False
 
-    def prepare_retry(self, failure: NodeFailure) -> bool:
+    async def prepare_retry(self, failure: NodeFailure) -> bool:
         """Returns False if the caller must give up."""
         # An idle session expires on a healthy node.
         if failure.error.code == "STREAM_EXPIRED" and not self._has_renewed:
@@ -191,15 +197,6 @@ class Failover:
         remaining = self._deadline - time.monotonic()
         if remaining <= 0:
             return False
-        time.sleep(min(remaining, self._pause * random.uniform(0.5, 1)))
+        await self._nodes.waiter.sleep(min(remaining, self._pause * random.uniform(0.5, 1)))
         self._pause = min(2 * self._pause, _LONGEST_PAUSE)
         return True
-
-
-def _tls_context(options: Options) -> ssl.SSLContext | None:
-    if not any(address.uses_tls for address in options.addresses):
-        return None
-    try:
-        return ssl.create_default_context(cafile=options.ca)
-    except OSError as cause:
-        raise ProgrammingError(f"cannot load certificates from {options.ca}: {cause}") from cause

@@ -40,6 +40,7 @@ class Options:
     connect_timeout: float = 5.0
     response_timeout: float = 60.0
     failover_timeout: float = 30.0
+    node_functions: frozenset[str] = frozenset()
 
 
 def parse(url: str, arguments: dict[str, Any]) -> Options:
@@ -60,15 +61,21 @@ def header_value(name: str, value: object) -> str:
     return value.strip()
 
 
+def boolean(name: str, value: object) -> bool:
+    if str(value).lower() not in _BOOLEANS:
+        raise ProgrammingError(f"{name} is {value!r}; write on or off")
+    return _BOOLEANS[str(value).lower()]
+
+
 def _check(name: str, value: Any) -> Any:
     if name in ("token", "read", "acknowledge"):
         return header_value(name, value) or None
     if name == "ca":
         return str(value) or None
     if name == "foreign_keys":
-        if str(value).lower() not in _BOOLEANS:
-            raise ProgrammingError(f"foreign_keys is {value!r}; write on or off")
-        return _BOOLEANS[str(value).lower()]
+        return boolean(name, value)
+    if name == "node_functions":
+        return frozenset(str(value).lower().replace(",", " ").split())
     if name in ("timeout", "failover_timeout"):
         return _seconds(name, value)
     if name in ("connect_timeout", "response_timeout"):

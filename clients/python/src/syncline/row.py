@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .cursor import Cursor
+    from .cursor import BaseCursor
 
 
 class Row(Sequence[Any]):
@@ -12,7 +12,7 @@ class Row(Sequence[Any]):
 
     __slots__ = ("_description", "_values")
 
-    def __init__(self, cursor: "Cursor", values: tuple[Any, ...], /) -> None:
+    def __init__(self, cursor: "BaseCursor", values: tuple[Any, ...], /) -> None:
         self._description = cursor.description or ()
         self._values = values
 

@@ -17,9 +17,11 @@ from dataclasses import dataclass
 
 from . import encode
 from .decode import Answer
-from .errors import Error, make_error
+from .errors import Error, OperationalError, make_error
 from .nodes import PIPELINE, Failover, NodeFailure, Nodes, failure_of
 from .options import Options
+from .receipts import LastWrite
+from .waiting import Waiter
 
 # A node lets a schema change run for ten minutes.
 _SCHEMA_TIMEOUT = 660.0
@@ -64,13 +66,15 @@ def pipeline(requests: list[str], repeat: Repeat, is_slow: bool = False) -> Requ
 
 
 class Session:
-    def __init__(self, options: Options) -> None:
+    def __init__(self, options: Options, waiter: Waiter) -> None:
         self._options = options
-        self._nodes = Nodes(options)
+        self._nodes = Nodes(options, waiter)
         self._baton: str | None = None
-        self._receipt: str | None = None
-        # Once a session has seen the receipt, its later reads need not name it.
-        self._has_seen_receipt = False
+        self.last_write = LastWrite()
+        # Once a session has seen a receipt, its later reads need not name it.
+        self._seen_receipt: str | None = None
+        self.is_cancelled = False
+        """Whether the running call was cancelled, and must send no further request."""
         self.transaction = Transaction.NONE
         self.read = options.read
         self.acknowledge = options.acknowledge
@@ -80,43 +84,49 @@ class Session:
         """Whether syncline_lock() fences the session's writes. The driver cannot restore that."""
         self.lost_counters: set[str] = set()
         """Functions such as last_insert_rowid() whose value went with an earlier session."""
+        self.requires_foreign_keys = False
+        """Whether to turn foreign keys on if neither `settings` nor the database's default does."""
+        self.has_explicit_foreign_keys = bool(options.foreign_keys)
+        """Whether the application has ever turned foreign keys on itself."""
+        if options.timeout == 0:
+            self.settings["busy_timeout"] = 0
         if options.foreign_keys is not None:
             self.settings["foreign_keys"] = int(options.foreign_keys)
 
     @property
     def receipt(self) -> str | None:
-        return self._receipt
+        return self.last_write.receipt
 
     @receipt.setter
     def receipt(self, receipt: str | None) -> None:
-        self._receipt = receipt
-        self._has_seen_receipt = False
+        self.last_write.assign(receipt)
+        self._seen_receipt = None
 
-    def run(self, request: Request) -> Answer:
+    async def run(self, request: Request) -> Answer:
         """Runs a request that does not commit an open transaction. An error of its SQL is part of the answer."""
         if self.transaction is Transaction.NONE:
-            return self._run_with_failover(request)
+            return await self._run_with_failover(request)
         if self.transaction is Transaction.LOST:
             raise transaction_lost()
         self._check_state(request)
         try:
-            return self._exchange(request, None)
+            return await self._exchange(request, None)
         except NodeFailure as failure:
             self.abandon()
             raise transaction_lost(failure.error) from failure.error
 
-    def commit(self, request: Request) -> Answer:
+    async def commit(self, request: Request) -> Answer:
         """Runs a request that may commit the open transaction, and finds out its outcome if the answer is lost."""
         assert self.transaction is Transaction.OPEN
         key = _new_key()
         try:
-            return self._exchange(request, key)
+            return await self._exchange(request, key)
         except NodeFailure as failure:
             first = failure
         if first.may_have_run and self._baton is not None:
             # A baton works once. If the first attempt never arrived, this one finds the transaction still open.
             with contextlib.suppress(NodeFailure, Error):
-                answer = self._exchange(request, key)
+                answer = await self._exchange(request, key)
                 if answer.error is None or answer.error.code == "SQLITE_CONSTRAINT":
                     return answer
         self.abandon()
@@ -125,7 +135,7 @@ class Session:
         if was_sent:
             request.was_repeated = True
             with contextlib.suppress(Error):
-                answer = self._run_with_failover(request, key)
+                answer = await self._run_with_failover(request, key)
                 if answer.error is None:
                     return answer
         # A node without a stored answer has not committed yet, but the first attempt may still be on its way.
@@ -138,17 +148,17 @@ class Session:
         if self._baton is not None:
             self.lost_counters = set(_COUNTERS)
         self._baton = None
-        self._has_seen_receipt = False
+        self._seen_receipt = None
         if self.transaction is Transaction.OPEN:
             self.transaction = Transaction.LOST
 
-    def close(self) -> None:
+    async def close(self) -> None:
         """Ends the session, so that the node need not wait for it to expire."""
         try:
             if self._baton is not None:
                 body = f'{{"baton":"{self._baton}","requests":[{encode.CLOSE}]}}'
                 with contextlib.suppress(NodeFailure, Error):
-                    self._nodes.post(PIPELINE, "", body.encode(), self._options.connect_timeout)
+                    await self._nodes.post(PIPELINE, "", body.encode(), self._options.connect_timeout)
         finally:
             self.disconnect()
 
@@ -156,7 +166,7 @@ class Session:
         self.abandon()
         self._nodes.disconnect()
 
-    def _run_with_failover(self, request: Request, key: str | None = None) -> Answer:
+    async def _run_with_failover(self, request: Request, key: str | None = None) -> Answer:
         if key is None and request.repeat is Repeat.UNDER_KEY:
             key = _new_key()
         if self._baton is None:
@@ -164,7 +174,7 @@ class Session:
         failover = None
         while True:
             try:
-                return self._attempt(request, key)
+                return await self._attempt(request, key)
             except NodeFailure as caught:
                 failure = caught
             except Error as error:
@@ -176,17 +186,17 @@ class Session:
                 request.was_repeated = True
             may_repeat = request.repeat is not Repeat.NEVER or not request.was_repeated
             failover = failover or Failover(self._nodes, self._options)
-            if not may_repeat or not failover.prepare_retry(failure):
+            if not may_repeat or not await failover.prepare_retry(failure):
                 if request.was_repeated:
                     raise outcome_unknown(failure.error) from failure.error
                 raise failure.error from failure.__cause__
 
-    def _attempt(self, request: Request, key: str | None) -> Answer:
+    async def _attempt(self, request: Request, key: str | None) -> Answer:
         assert self.transaction is Transaction.NONE
         self._check_state(request)
-        if self._baton is None and self.settings:
-            self._restore_settings()
-        answer = self._exchange(request, key)
+        if self._baton is None:
+            await self._restore_settings()
+        answer = await self._exchange(request, key)
         error = answer.error
         if error is not None and request.was_repeated and error.code not in _SQL_ERROR_CODES:
             if error.code == "SQLITE_BUSY":
@@ -202,28 +212,47 @@ class Session:
             message = f"the value of {function}() was lost with the connection's earlier session"
             raise make_error("STREAM_EXPIRED", message, "use the cursor's lastrowid or rowcount, or RETURNING")
 
-    def _restore_settings(self) -> None:
+    async def _restore_settings(self) -> None:
         """This takes a request of its own, because an Idempotency-Key covers only one statement."""
-        pragmas = [encode.execute(f"PRAGMA {name} = {value}") for name, value in self.settings.items()]
+        pragmas = [f"PRAGMA {name} = {value}" for name, value in self.settings.items()]
+        if self.requires_foreign_keys and "foreign_keys" not in self.settings:
+            answer = await self._send_pragmas([*pragmas, "PRAGMA foreign_keys"])
+            default = answer.results[-1]
+            if default is None or default.rows != [(1,)]:
+                await self._send_pragmas(["PRAGMA foreign_keys = ON"])
+        elif pragmas:
+            await self._send_pragmas(pragmas)
+
+    async def _send_pragmas(self, pragmas: list[str]) -> Answer:
         try:
-            answer = self._exchange(pipeline(pragmas, Repeat.FREELY), None)
+            answer = await self._exchange(pipeline([encode.execute(pragma) for pragma in pragmas], Repeat.FREELY), None)
         except NodeFailure as failure:
             raise NodeFailure(failure.error, may_have_run=False) from failure.__cause__
+        except Error:
+            # A session with only some of its settings must not be used.
+            self._baton = None
+            raise
         if answer.error is not None:
             self._baton = None
             raise answer.error
         if self._baton is None:
             raise NodeFailure(make_error("STREAM_EXPIRED", "the node has ended the new session"), may_have_run=False)
+        return answer
 
-    def _exchange(self, request: Request, key: str | None) -> Answer:
+    async def _exchange(self, request: Request, key: str | None) -> Answer:
         """Sends the request once, and takes over the state that the answer reports."""
+        if self.is_cancelled:
+            raise OperationalError("the call was cancelled")
+        previous = self.last_write.receipt
         baton = "null" if self._baton is None else f'"{self._baton}"'
         body = f'{{"baton":{baton},{request.members}}}'.encode()
         timeout = self._options.response_timeout + (self._options.timeout or 0)
         if request.is_slow:
             timeout = max(timeout, _SCHEMA_TIMEOUT)
         try:
-            answer, receipt = self._nodes.post(request.route, self._headers(request, key), body, timeout)
+            answer, receipt = await self._nodes.post(
+                request.route, self._headers(request, key, previous), body, timeout
+            )
         except (NodeFailure, Error):
             raise
         except BaseException:
@@ -232,12 +261,13 @@ class Session:
         if answer.baton is not None:
             self._baton = answer.baton
         if receipt is not None:
-            self._receipt = receipt
-            self._has_seen_receipt = True
+            self.last_write.record(receipt, previous)
+            self._seen_receipt = receipt
         if answer.error is not None:
-            self._handle_error(request, answer.error)
-        elif request.route != PIPELINE and self.transaction is Transaction.NONE:
-            self._has_seen_receipt = True
+            self._handle_error(request, answer.error, previous)
+        elif request.route != PIPELINE and self.transaction is Transaction.NONE and not self.last_write.is_shared:
+            # A shared receipt is sent every time: a follower may have forwarded this read without having that write.
+            self._seen_receipt = previous
         if answer.is_autocommit is not None:
             self.transaction = Transaction.NONE if answer.is_autocommit else Transaction.OPEN
         # A session whose transaction state is not known could leave later writes uncommitted.
@@ -245,10 +275,10 @@ class Session:
             self.abandon()
         return answer
 
-    def _handle_error(self, request: Request, error: Error) -> None:
+    def _handle_error(self, request: Request, error: Error, receipt: str | None) -> None:
         # The application learns once that its write is gone. After that the connection is usable again.
         if request.after is None and error.code in ("UNDONE", "RECEIPT_FOREIGN", "RECEIPT_INVALID"):
-            self._receipt = None
+            self.last_write.forget(receipt)
         failure = failure_of(error)
         if failure is None:
             return
@@ -257,13 +287,13 @@ class Session:
             failure.may_have_run = True
         raise failure
 
-    def _headers(self, request: Request, key: str | None) -> str:
+    def _headers(self, request: Request, key: str | None, receipt: str | None) -> str:
         headers = ""
         read = self.read
         if request.after is not None:
             read = f"after={request.after}"
-        elif self._receipt is not None and not self._has_seen_receipt:
-            read = f"{read},after={self._receipt}" if read else f"after={self._receipt}"
+        elif receipt is not None and receipt != self._seen_receipt:
+            read = f"{read},after={receipt}" if read else f"after={receipt}"
         if read:
             headers += f"Syncline-Read: {read}\r\n"
         if self.acknowledge:
@@ -280,8 +310,7 @@ def _new_key() -> str:
 
 def transaction_lost(cause: Error | None = None) -> Error:
     message = "the transaction was rolled back, because its session was lost"
-    if cause is not None:
-        message += f" ({cause.code})"
+    message += " or a statement was cancelled" if cause is None else f" ({cause.code})"
     return make_error("TRANSACTION_ROLLED_BACK", message, "call rollback(), and run the transaction again")
 
 

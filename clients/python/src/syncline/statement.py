@@ -11,7 +11,15 @@ from itertools import pairwise
 
 from .errors import NotSupportedError, ProgrammingError
 
-SETTINGS = ("foreign_keys", "recursive_triggers", "case_sensitive_like", "defer_foreign_keys")
+SETTINGS = (
+    "foreign_keys",
+    "recursive_triggers",
+    "case_sensitive_like",
+    "defer_foreign_keys",
+    "busy_timeout",
+    "legacy_alter_table",
+    "query_only",
+)
 """The PRAGMAs that a node keeps for each session."""
 
 # These follow SQLite's tokenizer, in which every character outside ASCII can be part of a name.
@@ -79,6 +87,8 @@ _KINDS = {
 class Statement:
     sql: str
     kind: Kind
+    first_word: str
+    """In lower case."""
     is_insert: bool
     parameter_names: tuple[str, ...]
     """With their prefix, such as `:name`."""
@@ -92,9 +102,18 @@ def classify(sql: str) -> Statement:
     return _classify_cached(sql) if len(sql) <= _MAX_CACHED_LENGTH else _classify(sql)
 
 
-def settings_in(sql: str) -> list[str]:
-    """The settings that a PRAGMA or a script may change. Naming one too many does no harm."""
-    return sorted({name.lower() for name in _SETTING.findall(sql)})
+def settings_in(sql: str) -> dict[str, str]:
+    """The settings that a PRAGMA or a script assigns, each with the first token of its last value."""
+    if not _SETTING.search(sql):
+        return {}
+    words = [token.lstrip().strip("'\"`[]").lower() for token in _TOKEN.findall(sql) if token]
+    assigned = {}
+    for index, word in enumerate(words):
+        if word == "pragma":
+            match words[index + 1 : index + 6]:
+                case [_, ".", name, "=" | "(", value] | [name, "=" | "(", value, *_] if name in SETTINGS:
+                    assigned[name] = value
+    return assigned
 
 
 def _classify(sql: str) -> Statement:
@@ -110,7 +129,7 @@ def _classify(sql: str) -> Statement:
         if f"syncline_{option}" in functions:
             raise NotSupportedError(f"this driver does not support syncline_{option}(); set the option {option!r}")
     names = tuple(token for token in dict.fromkeys(tokens) if len(token) > 1 and token[0] in "?$:@#")
-    return Statement(sql, kind, word in ("insert", "replace"), names, functions)
+    return Statement(sql, kind, word, word in ("insert", "replace"), names, functions)
 
 
 _classify_cached = functools.lru_cache(maxsize=512)(_classify)

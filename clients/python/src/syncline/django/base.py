@@ -67,12 +67,17 @@ class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
             "read": "writer",
             **params,
             "url": settings["NAME"],
-            "foreign_keys": self.open_schema_editors == 0,
+            "foreign_keys": False if self.open_schema_editors else params.get("foreign_keys") or None,
         }
 
     @async_unsafe
     def get_new_connection(self, conn_params: dict[str, Any]) -> syncline.Connection:
         connection = syncline.connect(**conn_params)
+        # Django needs foreign keys, but turning them on explicitly would let DROP TABLE cascade.
+        session = connection._session
+        session.requires_foreign_keys = True
+        if not self.open_schema_editors and not session.has_explicit_foreign_keys:
+            session.settings.pop("foreign_keys", None)
         try:
             for command in self.init_commands:
                 if command.strip():
@@ -81,6 +86,11 @@ class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
             connection.close()
             raise
         return connection
+
+    def enable_constraint_checking(self) -> None:
+        self.ensure_connection()
+        with self.wrap_database_errors:
+            self.connection._resume_foreign_keys()
 
     def create_cursor(self, name: str | None = None) -> Any:
         return self.connection.cursor(factory=FormatCursor)

@@ -3,26 +3,27 @@
 from typing import Any
 from urllib.parse import urlencode
 
-from sqlalchemy import URL, Connection, Pool, QueuePool
+from sqlalchemy import URL, AsyncAdaptedQueuePool, Connection, Pool, QueuePool
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.exc import ArgumentError
 
 import syncline
 
-from .migrations import MigratingConnection
-
-
-class _Connection(MigratingConnection):
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs)
-        self.requested_isolation = "SERIALIZABLE"
-        self.begin_mode = self.isolation_level or ""
-        """The driver's isolation level to return to after AUTOCOMMIT, such as IMMEDIATE."""
+from .. import options
+from ..receipts import LastWrite
+from .aio import AsyncEngineConnection, AsyncExecutionContext
+from .transactions import EngineConnection, LockingCompiler
 
 
 class SynclineDialect(SQLiteDialect_pysqlite):
     driver = "http"
     supports_statement_cache = True
+    statement_compiler = LockingCompiler
+    _connection_class = EngineConnection
+
+    @classmethod
+    def get_async_dialect_cls(cls, url: URL) -> type["SynclineDialect"]:
+        return AsyncHttpsDialect if cls.driver == "https" else AsyncDialect
 
     @classmethod
     def import_dbapi(cls) -> Any:
@@ -30,7 +31,7 @@ class SynclineDialect(SQLiteDialect_pysqlite):
 
     @classmethod
     def get_pool_class(cls, url: URL) -> type[Pool]:
-        return QueuePool
+        return AsyncAdaptedQueuePool if cls.is_async else QueuePool
 
     def create_connect_args(self, url: URL) -> tuple[list[str], dict[str, Any]]:
         """SQLAlchemy's URL has room for one host, so `?nodes=b:8080,c:8080` names the others."""
@@ -44,23 +45,44 @@ class SynclineDialect(SQLiteDialect_pysqlite):
             nodes += f":{url.port}"
         if "nodes" in query:
             nodes += f",{query.pop('nodes')}"
-        arguments: dict[str, Any] = {"token": url.password, "check_same_thread": False, "factory": _Connection}
+        arguments: dict[str, Any] = {
+            "token": url.password,
+            "check_same_thread": False,
+            "factory": self._connection_class,
+        }
         if "detect_types" in query:
             arguments["detect_types"] = int(query.pop("detect_types"))
         if "isolation_level" in query:
             arguments["isolation_level"] = query.pop("isolation_level")
-        return [f"{self.driver}://{nodes}/{url.database or ''}?{urlencode(query)}"], arguments
+        if url.get_backend_name() == "sqlite":
+            # Applications that take the database for SQLite, such as MLflow, register what SQLite usually lacks.
+            query.setdefault("node_functions", "regexp,percentile")
+        scheme = "https" if options.boolean("tls", query.pop("tls", "off")) else self.driver
+        return [f"{scheme}://{nodes}/{url.database or ''}?{urlencode(query)}"], arguments
 
     def on_connect(self) -> Any:
-        """The node has REGEXP and floor() itself."""
-        return None
+        """Makes an engine read its own writes. Unlike `sqlite3`, the node needs no REGEXP or floor() from Python."""
+        last_writes: dict[str, LastWrite] = {}
+
+        def share_last_write(connection: Any) -> None:
+            # A `do_connect` listener can choose another database for each connection.
+            database = connection._options.addresses[0].path
+            connection._session.last_write = last_writes.setdefault(database, LastWrite(is_shared=True))
+
+        return share_last_write
 
     def _get_server_version_info(self, connection: Connection) -> tuple[int, ...]:
         version = connection.exec_driver_sql("SELECT sqlite_version()").scalar_one()
         return tuple(int(part) for part in version.split("."))
 
     def get_isolation_level(self, dbapi_connection: Any) -> Any:
-        return dbapi_connection.requested_isolation
+        return dbapi_connection.requested_isolation or "SERIALIZABLE"
+
+    def reset_isolation_level(self, dbapi_connection: Any) -> None:
+        """SQLAlchemy resets a connection by setting the default level, which is not a request of the application."""
+        super().reset_isolation_level(dbapi_connection)  # type: ignore[no-untyped-call]
+        if self._on_connect_isolation_level is None:
+            dbapi_connection.requested_isolation = None
 
     def set_isolation_level(self, dbapi_connection: Any, level: str) -> None:
         """READ UNCOMMITTED changes nothing, as in SQLite without a shared cache."""
@@ -89,5 +111,23 @@ class SynclineDialect(SQLiteDialect_pysqlite):
 
 
 class SynclineHttpsDialect(SynclineDialect):
+    driver = "https"
+    supports_statement_cache = True
+
+
+class AsyncDialect(SynclineDialect):
+    is_async = True
+    has_terminate = True
+    supports_statement_cache = True
+    supports_server_side_cursors = True
+    execution_ctx_cls = AsyncExecutionContext
+    _connection_class = AsyncEngineConnection
+
+    def do_terminate(self, dbapi_connection: Any) -> None:
+        """The pool calls this after a cancellation, and from the garbage collector, where nothing can be awaited."""
+        dbapi_connection._discard()
+
+
+class AsyncHttpsDialect(AsyncDialect):
     driver = "https"
     supports_statement_cache = True

@@ -65,10 +65,14 @@ class MigratingConnection(Connection):
         else:
             self.end_migration()
 
+    def may_suspend_keys_soon(self) -> bool:
+        """Alembic inspects a table before rebuilding it. A transaction that began then would keep foreign keys on."""
+        return not self._is_migrating and "alembic" in sys.modules and _is_called_by_alembic()
+
     def end_migration(self) -> None:
         assert not self.in_transaction, "the PRAGMA would have no effect"
         if self._must_restore_keys:
-            self.execute("PRAGMA foreign_keys = ON")
+            self._resume_foreign_keys()
         self._must_restore_keys = False
         self._is_migrating = False
         self._is_copying = False

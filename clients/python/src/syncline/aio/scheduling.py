@@ -1,0 +1,145 @@
+"""Runs a connection's calls one at a time, and cleans up after a cancelled call.
+
+Only the response to a request carries the baton with which the session continues. If cancellation dropped that
+response, the driver could not roll back, and the transaction would block other writers until it expired. So each call
+runs in a task of its own, and when the caller is cancelled:
+
+1. The caller gets CancelledError at once.
+2. The request in progress finishes in the background. The call sends no further request.
+3. A transaction that is still open is rolled back, because the application cannot know what it contains.
+4. If that transaction began before the call, statements fail until the application calls rollback(). Otherwise, the
+   rest of the transaction could commit without its beginning.
+
+Later statements wait for these steps. rollback() and close() do not, so that they cannot delay a timeout.
+"""
+
+import asyncio
+import contextlib
+import os
+from dataclasses import dataclass
+
+from ..connection import BaseConnection
+from ..errors import Error
+from ..session import Transaction
+from ..waiting import Call, Waiter
+from .waiting import AsyncioWaiter
+
+# An event loop keeps only weak references to its tasks.
+_tasks: set[asyncio.Task[None]] = set()
+
+
+@dataclass
+class _Cancellation:
+    expects_transaction: bool
+    """Whether the application had a transaction before the call, and has not called rollback() since."""
+    has_rolled_back: bool = False
+
+
+class ScheduledConnection(BaseConnection):
+    """The base of `syncline.aio.Connection`, and of the connections of SQLAlchemy's async engines."""
+
+    _waiter: Waiter = AsyncioWaiter()
+
+    @property
+    def in_transaction(self) -> bool:
+        self._check_open()
+        if self._cancellation is not None:
+            return self._cancellation.expects_transaction
+        return self._executor.in_transaction
+
+    def _reset_locks(self) -> None:
+        self._turn = asyncio.Lock()
+        self._cancellation: _Cancellation | None = None
+        self._session.is_cancelled = False
+
+    async def _schedule(self, call: Call) -> None:
+        try:
+            await self._turn.acquire()
+        except BaseException:
+            call.close()
+            raise
+        had_transaction = self._executor.in_transaction
+        task = _spawn(call)
+        try:
+            # Unlike `await task`, this does not pass a cancellation on to the task.
+            await asyncio.wait([task])
+        except asyncio.CancelledError:
+            self._session.is_cancelled = True
+            self._cancellation = _Cancellation(had_transaction)
+            # The callback runs even if the event loop shuts down before the clean-up has started.
+            _spawn(self._clean_up(task, self._cancellation)).add_done_callback(self._end_cancellation)
+            raise
+        self._turn.release()
+        try:
+            task.result()
+        finally:
+            # The task holds its exception, whose traceback holds this frame.
+            del task
+
+    async def _clean_up(self, task: asyncio.Task[None], cancellation: _Cancellation) -> None:
+        try:
+            await task
+        except Exception as error:
+            # A conflict or OR ROLLBACK ends the transaction. After other errors, a COMMIT may have happened.
+            code = error.code if isinstance(error, Error) else None
+            cancellation.has_rolled_back = (code or "").startswith(("SQLITE_", "TRANSACTION_"))
+        self._session.is_cancelled = False
+        if self._executor.in_transaction:
+            cancellation.has_rolled_back = True
+            with contextlib.suppress(Error):
+                await self._executor.rollback()
+
+    def _end_cancellation(self, _: object) -> None:
+        cancellation = self._cancellation
+        assert cancellation is not None
+        if self._executor.in_transaction:
+            self._session.abandon()
+            cancellation.has_rolled_back = True
+        is_lost = cancellation.expects_transaction and cancellation.has_rolled_back
+        self._session.transaction = Transaction.LOST if is_lost else Transaction.NONE
+        self._session.is_cancelled = False
+        self._cancellation = None
+        self._turn.release()
+
+    async def _schedule_rollback(self) -> None:
+        self._check_usable()
+        if self._cancellation is not None:
+            self._cancellation.expects_transaction = False
+        else:
+            await self._schedule(self._executor.rollback())
+
+    async def _schedule_close(self) -> None:
+        self._check_thread()
+        if self._cancellation is not None or os.getpid() != self._process:
+            self._discard()
+        elif not self._is_closed:
+            await asyncio.shield(_spawn(self._close_in_turn()))
+
+    async def _close_in_turn(self) -> None:
+        async with self._turn:
+            await self._close()
+
+    def _discard(self) -> None:
+        if self._is_closed:
+            return
+        self._is_closed = True
+        is_in_use = self._executor.in_transaction or self._turn.locked()
+        if is_in_use and os.getpid() == self._process and _has_running_loop():
+            _spawn(self._close_in_turn())
+        else:
+            self._session.disconnect()
+
+
+def _spawn(call: Call) -> asyncio.Task[None]:
+    task = asyncio.create_task(call)
+    _tasks.add(task)
+    task.add_done_callback(_tasks.discard)
+    return task
+
+
+def _has_running_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True

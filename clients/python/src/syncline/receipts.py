@@ -1,0 +1,38 @@
+"""The receipt that reads must wait for."""
+
+from .process import process_lock
+
+
+class LastWrite:
+    """The latest write of one connection, or of all connections of a SQLAlchemy engine."""
+
+    def __init__(self, is_shared: bool = False) -> None:
+        self.is_shared = is_shared
+        self.receipt: str | None = None
+
+    def assign(self, receipt: str | None) -> None:
+        """Takes a receipt from the application. A shared receipt only advances, because others rely on it."""
+        if not self.is_shared:
+            self.receipt = receipt
+        elif receipt is not None:
+            self.record(receipt, None)
+
+    def record(self, receipt: str, previous: str | None) -> None:
+        """`previous` was the latest receipt when the write was sent. Overlapping writes may finish in any order."""
+        if not self.is_shared:
+            self.receipt = receipt
+            return
+        with process_lock():
+            if self.receipt is None or self.receipt == previous or _order(receipt) > _order(self.receipt):
+                self.receipt = receipt
+
+    def forget(self, receipt: str | None) -> None:
+        """Drops a receipt that a node has refused, unless a later write has replaced it."""
+        with process_lock():
+            if self.receipt == receipt:
+                self.receipt = None
+
+
+def _order(receipt: str) -> list[int]:
+    """A receipt is EPOCH.VERSION.HASH."""
+    return [int(part) for part in receipt.split(".")[:2] if part.isdecimal()]
