@@ -10,8 +10,8 @@ import { join } from "node:path";
 const PATIENCE = 60_000;
 
 /** These lie above the ports of the other tests, and below those that the system gives to outgoing connections. */
-const FIRST_PORT = 30_000;
-const PORTS = 2_700;
+const FIRST_PORT = 31_200;
+const PORTS = 1_500;
 let portsTried = process.pid * 100;
 
 /** A free port that no earlier call has returned. It stays free while its node restarts. */
