@@ -20,6 +20,7 @@ use serde_json::{Value as Json, json};
 
 #[cfg(feature = "postgres")]
 use crate::support::cutter;
+use crate::support::load::StopOnDrop;
 #[cfg(feature = "postgres")]
 use crate::support::postgres;
 use crate::support::process::{Node, execute};
@@ -85,31 +86,22 @@ fn real_data_arrives_whole_in_postgres_while_nodes_are_killed() {
         .map(|c| url.replace(&server.address().to_string(), &c.address.to_string()));
     let nodes = nodes(dir.path(), [&writers, &readers, &readers], ["memory"; 3]);
     let position =
-        arrives_whole(nodes, flights, |busy, written| cut_in_turn(&cutters, busy, written));
+        arrives_whole(nodes, flights, |stop, written| cut_in_turn(&cutters, stop, written));
     recount(&["--postgres", &url], &position);
-}
-
-/// A flag that falls when this goes.
-struct Falls<'a>(&'a AtomicBool);
-
-impl Drop for Falls<'_> {
-    fn drop(&mut self) {
-        self.0.store(false, Ordering::SeqCst);
-    }
 }
 
 /// Cuts connections after one message more each time, whenever writes have gone on since the last cut, until
 /// the load is over.
 #[cfg(feature = "postgres")]
-fn cut_in_turn(cutters: &[cutter::Cutter], busy: &AtomicBool, written: &AtomicU64) {
+fn cut_in_turn(cutters: &[cutter::Cutter], stop: &AtomicBool, written: &AtomicU64) {
     let mut turn = 0;
-    while busy.load(Ordering::SeqCst) {
+    while !stop.load(Ordering::SeqCst) {
         cutters.iter().for_each(|cutter| cutter.cut_after(turn));
         turn += 1;
         std::thread::sleep(Duration::from_millis(200));
         cutters.iter().for_each(cutter::Cutter::let_pass);
         let before = written.load(Ordering::SeqCst);
-        while busy.load(Ordering::SeqCst) && written.load(Ordering::SeqCst) < before + 2 {
+        while !stop.load(Ordering::SeqCst) && written.load(Ordering::SeqCst) < before + 2 {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -142,21 +134,20 @@ fn arrives_whole(
     nodes[1..].iter_mut().for_each(Node::wait_ready);
     let doors = nodes.each_ref().map(|node| node.listen);
 
-    let (loading, busy) = (AtomicBool::new(true), AtomicBool::new(true));
+    let (loading, stop) = (AtomicBool::new(true), AtomicBool::new(false));
     let written = AtomicU64::new(0);
     let mut chance = Random::fresh();
     std::thread::scope(|scope| {
-        scope.spawn(|| keep_changing(&doors, &busy, &written));
-        scope.spawn(|| trouble(&busy, &written));
+        scope.spawn(|| keep_changing(&doors, &stop, &written));
+        scope.spawn(|| trouble(&stop, &written));
         let load = scope.spawn(|| {
             let rows = TABLES.iter().map(|table| load_table(doors[0], table, flights)).collect();
             loading.store(false, Ordering::SeqCst);
             rows
         });
-        // What fails must still end the others: the flag falls in any case.
-        let falls = Falls(&busy);
+        let stopper = StopOnDrop(&stop);
         let kills = kill_at_random(&mut nodes, &loading, || load.is_finished(), &mut chance);
-        drop(falls);
+        drop(stopper);
         let rows: Vec<usize> = load.join().expect("the whole load is answered");
         assert_eq!(rows.last(), Some(&flights));
         assert!(
@@ -259,7 +250,7 @@ fn argument(text: &str, kind: &str) -> Json {
 
 /// Changes rows over all three nodes, in turn. A node may be down, and a write over it then has
 /// no answer; a write that is answered is counted.
-fn keep_changing(doors: &[SocketAddr], busy: &AtomicBool, written: &AtomicU64) {
+fn keep_changing(doors: &[SocketAddr], stop: &AtomicBool, written: &AtomicU64) {
     const CHANGES: [&str; 4] = [
         "INSERT INTO log (what, at) VALUES (hex(randomblob(12)), julianday('now'))",
         "UPDATE flights SET dep_delay = coalesce(dep_delay, 0) + 1 WHERE rowid = \
@@ -269,7 +260,7 @@ fn keep_changing(doors: &[SocketAddr], busy: &AtomicBool, written: &AtomicU64) {
         "DELETE FROM log WHERE n % 7 = 3",
     ];
     let mut turn = 0;
-    while busy.load(Ordering::SeqCst) {
+    while !stop.load(Ordering::SeqCst) {
         let answer = execute(doors[turn % doors.len()], CHANGES[turn % CHANGES.len()], &[]);
         written.fetch_add(answer.is_ok().into(), Ordering::SeqCst);
         turn += 1;

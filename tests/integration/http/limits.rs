@@ -12,6 +12,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::support::http::SOON;
 use crate::support::process::{Node, execute, request};
 use crate::support::socket::{Socket, execute as on_stream, taken_apart};
+use crate::support::waiting::wait_until;
 use crate::support::{http, ran_in_own_process};
 
 /// A running writer with these limits, and the folder that goes with it.
@@ -137,6 +138,13 @@ fn head(stream: &mut TcpStream) -> String {
     String::from_utf8(head).unwrap()
 }
 
+/// Whether the answer to a request for a large result is only a short error. Leaves the body unread.
+fn is_refused(stream: &mut TcpStream) -> bool {
+    let head = head(stream);
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    length.unwrap().parse::<usize>().unwrap() < 1000
+}
+
 /// Results wait in memory from their first row until the client has read their answer, all of them together up to
 /// `limits.buffers`; then large ones are refused. Many rows of little count as much as one of 8 MB.
 #[test]
@@ -156,28 +164,25 @@ fn readers_that_take_nothing_leave_room_for_small_answers() {
         );
         serves(&node);
         let before = node.memory("VmHWM");
-        let mut slow: Vec<TcpStream> = (0..40).map(|_| connect(node.listen)).collect();
-        for stream in &mut slow {
+        let ask = || {
+            let mut stream = connect(node.listen);
             // Those that are answered late come behind all others' work.
             stream.set_read_timeout(Some(6 * SOON)).unwrap();
             stream.write_all(request.as_bytes()).unwrap();
-        }
-        serves(&node);
-        let length = |head: &str| -> usize {
-            let line = head.lines().find_map(|line| line.strip_prefix("content-length: "));
-            line.unwrap().parse().unwrap()
+            stream
         };
-        let refused: usize = slow.iter_mut().map(|s| usize::from(length(&head(s)) < 1000)).sum();
-        assert!((1..40).contains(&refused), "320 MB do not fit into 32 MiB: {refused}");
+        // Results that grow at the same time can all be refused, so the one that must fit is requested alone.
+        let mut first = ask();
+        assert!(!is_refused(&mut first), "8 MB fit into 32 MiB");
+        let mut slow: Vec<TcpStream> = (0..40).map(|_| ask()).collect();
+        serves(&node);
+        let refused: usize = slow.iter_mut().map(|stream| usize::from(is_refused(stream))).sum();
+        assert!(refused > 0, "320 MB do not fit into 32 MiB");
         // Beside what is counted: what the threads at work hold of the one that they make.
         let grown = node.memory("VmHWM") - before;
         assert!(grown < 200 << 10, "{grown} KiB");
-        drop(slow);
-        let again = told(
-            &mut connect(node.listen),
-            request.replace("\r\n\r\n{", "\r\nconnection: close\r\n\r\n{").as_bytes(),
-        );
-        assert!(!again.contains("BUFFERS_FULL"), "room again: {}", &again[..again.len().min(300)]);
+        drop((first, slow));
+        wait_until("the closed connections have freed their memory", || !is_refused(&mut ask()));
     }
 }
 

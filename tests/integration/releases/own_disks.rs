@@ -51,7 +51,9 @@ fn all_versions_open(preset: &'static str, first_port: u16) {
     }
     for fixture in fixtures(preset) {
         eprintln!("{}", fixture.display());
-        opens_and_goes_on(Deployment::new(preset, ports()), &fixture);
+        // Fixtures are older than the default retention, so the first heartbeat would expire their queue records.
+        let deployment = Deployment::with_settings(preset, ports(), "log.keep_for = '10000d'");
+        opens_and_goes_on(deployment, &fixture);
     }
 }
 
