@@ -156,7 +156,7 @@ step_manual() {
 }
 
 step_clients() {
-    local clients=(javascript python rust) client place
+    local clients=(javascript python rust go) client place
     [ $# = 0 ] || clients=("$@")
     build_program || return
     for client in "${clients[@]}"; do
@@ -164,6 +164,7 @@ step_clients() {
         javascript) place=target/clients/node/installed ;;
         python) place=target/clients/python/installed-requirements.txt ;;
         rust) place=target/clients/rust/debug/examples/syncline-stock-client ;;
+        go) place=target/clients/go/suite ;;
         *) place=target/clients ;;
         esac
         if [ ! -e $place ]; then
@@ -175,7 +176,7 @@ step_clients() {
         elif ! has openssl; then
             skip "stock $client clients: openssl, which certifies their nodes, is not installed"
         else
-            [ $client != rust ] || tests/clients/install rust
+            case $client in rust | go) tests/clients/install $client ;; esac
             run_lines "stock $client clients" tests/clients/run $PROGRAM $client
         fi
     done
@@ -197,6 +198,8 @@ step_django() {
         build_program && run_lines "the Django backend" clients/python/tests/django/run $PROGRAM "$@"
     fi
 }
+
+step_applications() { build_program && run_lines applications tests/applications/run $PROGRAM "$@"; }
 
 step_console() {
     if ! has node || ! has_chromium; then

@@ -53,8 +53,10 @@ step_install() {
     if has python3; then
         tests/clients/install python hash driver
         clients/python/tests/django/install 5.2 6.1 ${SYNCLINE_LONG:+wagtail}
+        ! will_run applications || tests/applications/install
     fi
     tests/clients/install rust
+    if has go; then tests/clients/install go; fi
     tests/brokers/install
     if will_run interface && ! has cargo-semver-checks; then
         # Its own profile optimizes all libraries, which takes longer than the checks do.

@@ -94,13 +94,13 @@ def single(folder: Path, sections: str) -> Iterator[Node]:
 
 
 class Cluster:
-    """Three nodes with the database `main` under `quorum`."""
+    """Three nodes with the database `main` under `quorum`. `more` continues the section of that database."""
 
-    def __init__(self, stack: ExitStack, folder: Path, lease: str) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, lease: str, more: str = "") -> None:
         self.nodes = [Node(stack, folder, name) for name in "abc"]
         members = ", ".join(f'{node.name} = "{node.url}"' for node in self.nodes)
         for node in self.nodes:
-            node.configure(f'[cluster]\nmembers = {{ {members} }}\nlease = "{lease}"\n{QUORUM}')
+            node.configure(f'[cluster]\nmembers = {{ {members} }}\nlease = "{lease}"\n{QUORUM}{more}')
             node.start()
         self.wait_until_well()
 
