@@ -1,10 +1,22 @@
+import asyncio
 import contextlib
+import inspect
 
 import pytest
-from nodes import Node
+from nodes import PATIENCE, Node
 from proxy import Proxy
 
 import syncline
+
+
+def pytest_pyfunc_call(pyfuncitem):
+    """Runs each `async def` test in an event loop of its own."""
+    test = pyfuncitem.obj
+    if not inspect.iscoroutinefunction(test):
+        return None
+    arguments = {name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}
+    asyncio.run(asyncio.wait_for(test(**arguments), PATIENCE))
+    return True
 
 
 @pytest.fixture(autouse=True)

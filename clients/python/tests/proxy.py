@@ -20,6 +20,8 @@ class Fault(enum.Enum):
     """The node gets the request, and from then on the proxy answers nothing, not even a probe."""
     ANSWER_LATE = enum.auto()
     """The answer waits for two probes."""
+    HOLD_ANSWER = enum.auto()
+    """The proxy sets `is_holding`, and the answer waits until the test sets `may_answer`."""
 
 
 class Proxy(http.server.ThreadingHTTPServer):
@@ -34,6 +36,8 @@ class Proxy(http.server.ThreadingHTTPServer):
         """Those that are still to come."""
         self.probes = 0
         self.is_frozen = False
+        self.is_holding = threading.Event()
+        self.may_answer = threading.Event()
         self.is_closing = threading.Event()
         threading.Thread(target=self.serve_forever, args=(0.01,)).start()
 
@@ -48,6 +52,7 @@ class Proxy(http.server.ThreadingHTTPServer):
 
     def __exit__(self, *_):
         self.is_closing.set()
+        self.may_answer.set()
         self.shutdown()
         self.server_close()
 
@@ -68,7 +73,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         self.server.requests.append((self.headers, body))
         fault = Fault.STAY_SILENT if self.server.is_frozen else self.server.take_fault(body)
-        self.close_connection = fault is not None
+        self.close_connection = fault not in (None, Fault.HOLD_ANSWER)
         if fault is Fault.STAY_SILENT:
             self.server.is_closing.wait()
         if fault in (Fault.DROP_REQUEST, Fault.STAY_SILENT):
@@ -76,6 +81,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         response, answer = self.ask_node(body)
         if fault is Fault.ANSWER_LATE:
             wait_until(lambda: self.server.probes >= 2, "the client has probed twice")
+        if fault is Fault.HOLD_ANSWER:
+            self.server.is_holding.set()
+            self.server.may_answer.wait()
         if fault is Fault.FREEZE:
             self.server.is_frozen = True
             self.server.is_closing.wait()

@@ -132,6 +132,27 @@ def test_a_busy_database_is_reported_after_the_timeout(db, connect):
     assert not other.in_transaction
 
 
+def test_a_timeout_of_zero_limits_only_the_wait_for_locks(db, proxy, connect):
+    other = connect(proxy.url, timeout=0, response_timeout=30, failover_timeout=0)
+    other.execute("CREATE TABLE t (a)")
+    assert not any("Syncline-Timeout" in headers for headers, _ in proxy.requests)
+    db.execute("INSERT INTO t VALUES (1)")
+    # By default, this node would wait for longer than the response timeout.
+    with pytest.raises(syncline.OperationalError, match=r"^database is locked$") as raised:
+        other.execute("INSERT INTO t VALUES (2)")
+    assert raised.value.hint
+
+
+def test_only_listed_functions_are_replaced_by_those_of_the_node(db, connect):
+    with pytest.raises(syncline.NotSupportedError, match="node_functions=regexp"):
+        db.create_function("regexp", 2, min)
+    accepting = connect(node_functions="regexp")
+    accepting.create_function("REGEXP", 2, min, deterministic=True)
+    assert accepting.execute("SELECT 'abc' REGEXP 'b+'").fetchone() == (1,)
+    with pytest.raises(syncline.NotSupportedError):
+        accepting.create_function("lower", 1, str.lower)
+
+
 def test_levels_reach_the_node(proxy, connect):
     db = connect(f"{proxy.url}/main?read=linearizable&acknowledge=disk", acknowledge="memory")
     db.execute("CREATE TABLE t (a)")

@@ -54,6 +54,27 @@ def test_settings_are_restored(db, lose_session):
     assert value(db, "SELECT 'a' LIKE 'A'") == 0
 
 
+@pytest.mark.parametrize("name", ["busy_timeout", "legacy_alter_table", "query_only"])
+def test_further_settings_are_restored(db, impatient_node, name):
+    db.execute(f"PRAGMA {name} = 1")
+    impatient_node.restart()
+    assert value(db, f"PRAGMA {name}") == 1
+
+
+def test_foreign_keys_are_restored_as_explicit_only_if_they_were(db, impatient_node):
+    db.execute("PRAGMA foreign_keys")
+    db.executescript("BEGIN; PRAGMA foreign_keys = OFF; SELECT 'PRAGMA foreign_keys = ON'; COMMIT")
+    impatient_node.restart()
+    with pytest.raises(syncline.OperationalError) as raised:
+        db.execute("DROP TABLE parent")
+    assert raised.value.code == "DROP_REFUSED"
+
+    db.execute("PRAGMA foreign_keys = ON")
+    impatient_node.restart()
+    db.execute("DROP TABLE parent")
+    assert value(db, "SELECT count(*) FROM child") == 0
+
+
 def test_a_lost_transaction_refuses_everything_until_it_is_ended(db, lose_session):
     db.executescript("BEGIN; INSERT INTO parent VALUES (2); SAVEPOINT s")
     lose_session()

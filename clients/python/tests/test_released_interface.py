@@ -5,6 +5,7 @@ After a release, run this file as a script, and save its output as `released/VER
 
 import inspect
 import json
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ import syncline.sqlalchemy
 
 RELEASES = sorted(Path(__file__).with_name("released").glob("*.json"))
 PROTOCOL_METHODS = {"__enter__", "__exit__", "__getitem__", "__iter__", "__len__", "__next__"}
+PROTOCOL_METHODS |= {"__aenter__", "__aexit__", "__anext__"}
 
 
 def parameters(function):
@@ -39,8 +41,8 @@ def interface():
     # No node is contacted before the first statement.
     connection = syncline.connect("http://127.0.0.1:8080")
     instances = {"Connection": connection, "Cursor": connection.cursor()}
-    for name in syncline.__all__:
-        value = getattr(syncline, name)
+    for name in [*syncline.__all__, *(f"aio.{name}" for name in syncline.aio.__all__)]:
+        value = attrgetter(name)(syncline)
         found[name] = value
         if not inspect.isclass(value):
             continue

@@ -1,10 +1,14 @@
 """A node with TLS from a private authority, and tokens."""
 
+import shutil
+import ssl
 import subprocess
+from unittest import mock
 
 import pytest
 import sqlalchemy as sa
 from nodes import PROGRAM, Node
+from sqlalchemy.ext.asyncio import create_async_engine
 
 import syncline
 
@@ -63,3 +67,24 @@ def test_sqlalchemy_takes_the_token_as_the_password(guarded):
     with engine.connect() as connection:
         assert connection.scalar(sa.select(1)) == 1
     engine.dispose()
+
+
+@pytest.mark.parametrize(("scheme", "query"), [("syncline+https", ""), ("sqlite+syncline", "&tls=on")])
+async def test_an_async_engine_sends_and_receives_large_values_over_tls(guarded, scheme, query):
+    engine = create_async_engine(
+        f"{scheme}://:{guarded.tokens['read']}@127.0.0.1:{guarded.port}?ca={guarded.ca}{query}"
+    )
+    text = "x" * 5_000_000
+    async with engine.connect() as connection:
+        assert await connection.scalar(sa.select(sa.literal(text))) == text
+    await engine.dispose()
+
+
+def test_certificates_are_loaded_again_only_if_their_file_changes(guarded, tmp_path):
+    ca = shutil.copy(guarded.ca, tmp_path)
+    with mock.patch("ssl.create_default_context", wraps=ssl.create_default_context) as load:
+        for _ in range(3):
+            assert error_of(guarded.url, guarded.tokens["read"], ca=ca) is None
+    assert load.call_count == 1
+    subprocess.run(["sh", "-ec", CERTIFICATES], cwd=tmp_path, check=True, capture_output=True)
+    assert "certificate verify failed" in str(error_of(guarded.url, guarded.tokens["read"], ca=ca))

@@ -8,6 +8,7 @@ from alembic import command
 from alembic.config import Config
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
+from sqlalchemy.ext.asyncio import create_async_engine
 
 
 @pytest.fixture
@@ -39,11 +40,15 @@ def assert_rebuilt_with_children(db):
 
 
 @pytest.mark.parametrize("first", ["pass", "op.execute(\"UPDATE parent SET name = 'a'\")"], ids=["alone", "after_dml"])
-def test_an_unmodified_alembic_project_keeps_the_children(url, db, tmp_path, first):
+@pytest.mark.parametrize("template", ["generic", "async"])
+@pytest.mark.parametrize("isolation_level", [None, "SERIALIZABLE"])
+def test_an_unmodified_alembic_project_keeps_the_children(url, db, tmp_path, first, template, isolation_level):
     config = Config()
+    if isolation_level:
+        config.set_main_option("sqlalchemy.isolation_level", isolation_level)
     config.set_main_option("script_location", str(tmp_path / "migrations"))
     config.set_main_option("sqlalchemy.url", url)
-    command.init(Config(tmp_path / "alembic.ini"), str(tmp_path / "migrations"))
+    command.init(Config(tmp_path / "alembic.ini"), str(tmp_path / "migrations"), template)
     migration = f"""
         from alembic import op
 
@@ -79,6 +84,15 @@ def test_the_pool_gets_no_connection_with_foreign_keys_off(engine):
     raw = engine.raw_connection()
     assert raw.cursor().execute("PRAGMA foreign_keys").fetchone() == (1,)
     raw.close()
+
+
+def test_a_rebuild_does_not_turn_foreign_keys_on_explicitly(engine, db):
+    with engine.begin() as connection:
+        rebuild_parent(connection)
+    with pytest.raises(sa.exc.OperationalError) as raised, engine.begin() as connection:
+        connection.exec_driver_sql("DROP TABLE parent")
+    assert raised.value.orig.code == "DROP_REFUSED"
+    assert_rebuilt_with_children(db)
 
 
 def test_a_rebuild_that_would_cascade_is_refused(engine, url, db):
@@ -151,3 +165,23 @@ def test_the_url_names_further_nodes_and_options(own_node, proxy):
         assert connection.scalar(sa.select(1)) == 1
     headers, _ = proxy.requests[0]
     assert headers["Syncline-Read"] == "writer"
+
+
+def test_the_sqlite_url_accepts_the_functions_that_mlflow_registers(url):
+    engine = sa.create_engine(f"sqlite+{url}", poolclass=sa.NullPool)
+
+    @sa.event.listens_for(engine, "connect")
+    def register(connection, _):
+        connection.create_function("regexp", 2, min)
+        connection.create_aggregate("percentile", 2, object)
+
+    with engine.connect() as connection:
+        assert connection.exec_driver_sql("SELECT 'a' REGEXP 'a', percentile(id, 50) FROM parent").all() == [(1, 1)]
+
+
+async def test_an_async_engine_streams(url):
+    engine = create_async_engine(url, pool_pre_ping=True)
+    for _ in range(2):
+        async with engine.connect() as connection:
+            assert [row async for row in await connection.stream(sa.text("VALUES (1), (2)"))] == [(1,), (2,)]
+    await engine.dispose()

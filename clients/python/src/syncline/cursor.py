@@ -91,7 +91,9 @@ class BaseCursor:
 
     def _take_rows(self, result: Result) -> None:
         detect_types = self.connection._detect_types
-        names = [adapters.column_name(column["name"], detect_types) for column in result.columns]
+        names = [column["name"] for column in result.columns]
+        if detect_types:
+            names = [adapters.column_name(name, detect_types) for name in names]
         self.description = tuple([(name, None, None, None, None, None, None) for name in names])
         self._rows = iter(result.rows)
         text_factory = self.connection.text_factory

@@ -39,6 +39,8 @@ class Answer:
 
 def _decode_object(item: dict[str, Any]) -> Any:
     kind = item.get("type")
+    if kind is None:
+        return item
     if kind == "row":
         return tuple(item["row"])
     if kind == "integer":
@@ -55,11 +57,11 @@ def _decode_object(item: dict[str, Any]) -> Any:
     return item
 
 
-_parse = json.JSONDecoder(object_hook=_decode_object).decode
+_decoder = json.JSONDecoder(object_hook=_decode_object)
 
 
 def pipeline(body: Iterable[bytes]) -> Answer:
-    document = _parse(b"".join(body).decode())
+    document = _decoder.decode(b"".join(body).decode())
     answer = Answer(document["baton"])
     for entry in document["results"]:
         if entry["type"] == "error":
@@ -104,7 +106,7 @@ class CursorLines:
             self._unfinished.append(complete)
             # A newline within a value is escaped, so these lines become one array.
             text = b"".join(self._unfinished).replace(b"\n", b",").decode()
-            self.lines += _parse(f"[{text}]")
+            self.lines += _decoder.raw_decode(f"[{text}]")[0]
             self._unfinished.clear()
         self._unfinished.append(rest)
 

@@ -311,8 +311,7 @@ class Executor:
 
 
 def _cursor_request(sql: str, arguments: str) -> Request:
-    step = encode.step(encode.statement(sql, arguments))
-    return Request(CURSOR, f'"batch":{{"steps":[{step}]}}', Repeat.FREELY)
+    return Request(CURSOR, f'"batch":{{"steps":[{{"stmt":{encode.statement(sql, arguments)}}}]}}', Repeat.FREELY)
 
 
 def _functions_called(statement: Statement) -> frozenset[str]:

@@ -19,7 +19,8 @@ node: nodes.Node
 
 def start(stack: ExitStack) -> None:
     global node
-    node = stack.enter_context(nodes.single(Path.cwd(), "[databases.main]\ndefault = true\n[databases.test_main]\n"))
+    config = "[databases.main]\ndefault = true\n[databases.test_main]\n[databases.keys_off]\nforeign_keys = false\n"
+    node = stack.enter_context(nodes.single(Path.cwd(), config))
     settings.configure(
         DATABASES={"default": {"ENGINE": "syncline.django", "NAME": f"{node.url}/main"}},
         DEFAULT_AUTO_FIELD="django.db.models.BigAutoField",

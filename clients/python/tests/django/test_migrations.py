@@ -73,3 +73,19 @@ class Migrations(support.TestCase):
             cursor.execute("COMMIT")
         support.restart_node()
         self.assert_intact("varchar(10)")
+
+    def test_the_backend_does_not_let_a_lone_drop_cascade(self):
+        for prepare in (lambda: self.migrate(REBUILD), connection.close):
+            prepare()
+            with self.assertRaises(DatabaseError) as raised, connection.cursor() as cursor:
+                cursor.execute("DROP TABLE family_parent")
+            self.assertEqual(raised.exception.__cause__.code, "DROP_REFUSED")
+        self.assert_intact("varchar(20)")
+
+    def test_foreign_keys_are_on_even_if_the_database_has_them_off(self):
+        self.assertEqual(support.sql("PRAGMA foreign_keys", database="keys_off"), [(0,)])
+        other = self.connect(NAME=f"{support.node.url}/keys_off")
+        self.assertEqual(other.cursor().execute("PRAGMA foreign_keys").fetchone(), (1,))
+        with other.constraint_checks_disabled():
+            self.assertEqual(other.cursor().execute("PRAGMA foreign_keys").fetchone(), (0,))
+        self.assertEqual(other.cursor().execute("PRAGMA foreign_keys").fetchone(), (1,))

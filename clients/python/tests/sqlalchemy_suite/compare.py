@@ -1,4 +1,4 @@
-"""Runs SQLAlchemy's dialect suite on sqlite3 and on a private node.
+"""Runs SQLAlchemy's dialect suite on sqlite3 and on a private node, with the blocking and the async dialect.
 
 Each test that passes on sqlite3 must pass on the node, or be listed in exceptions.txt. Arguments go to pytest.
 """
@@ -43,23 +43,23 @@ def read_outcomes(directory):
 def run_suites():
     with tempfile.TemporaryDirectory() as temporary, Node(temporary) as node:
         work = Path(temporary)
-        node.configure().start()
+        node.configure(node.database("blocking") + node.database("async")).start()
         with (
             start_suite(work / "sqlite", "sqlite:///suite.db"),
-            start_suite(work / "syncline", f"syncline://127.0.0.1:{node.port}/main"),
+            start_suite(work / "blocking", f"syncline://127.0.0.1:{node.port}/blocking"),
+            start_suite(work / "async", f"syncline+asyncio://127.0.0.1:{node.port}/async"),
         ):
             pass
-        return read_outcomes(work / "sqlite"), read_outcomes(work / "syncline")
+        return {name: read_outcomes(work / name) for name in ("sqlite", "blocking", "async")}
 
 
-def main():
+def compare(dialect, on_sqlite, on_node):
     lines = (HERE / "exceptions.txt").read_text().splitlines()
     patterns = [line for line in lines if line and not line.startswith("#")]
-    on_sqlite, on_node = run_suites()
     expected = [name for name, problem in on_sqlite.items() if problem is None]
     missing = {name: on_node.get(name, "not run") for name in expected if on_node.get(name, "not run") is not None}
 
-    suite = f"SQLAlchemy {sqlalchemy.__version__}"
+    suite = f"SQLAlchemy {sqlalchemy.__version__}, {dialect}"
     failures = []
     for name, problem in missing.items():
         if not any(re.search(pattern, name) for pattern in patterns):
@@ -80,6 +80,11 @@ def main():
             f"ok   {suite}: {len(expected)} tests pass on sqlite3, {passed} of them on a node, and the rest is listed"
         )
     return 1 if failures else 0
+
+
+def main():
+    outcomes = run_suites()
+    return max(compare(dialect, outcomes["sqlite"], outcomes[dialect]) for dialect in ("blocking", "async"))
 
 
 if __name__ == "__main__":

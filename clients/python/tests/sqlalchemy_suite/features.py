@@ -27,7 +27,7 @@ SQLITE_HAS = """
 SQLITE_LACKS = """
     has_temp_table implicitly_named_constraints independent_connections parens_in_union_contained_select_w_limit_offset
     parens_in_union_contained_select_wo_limit_offset temp_table_names temp_table_reflect_indexes temp_table_reflection
-    temporary_views
+    temporary_views server_side_cursors
 """
 # TEMP objects and attached databases.
 A_NODE_LACKS = "create_temp_table_as schemas temporary_tables"
