@@ -104,15 +104,82 @@ const PATCHES: &[(&str, &str)] = &[
         "      }while(  ((rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, (u64)v,\n",
         "        v = synclineKey(db, pC, SYNCLINE_RANDOM_KEY, v);\n",
     ),
+    // The catalogue filter: its functions, loops over sqlite_schema, count(*), table_list and database_list.
+    (
+        "/*\n** Return the current time for a statement.",
+        include_str!("src/store/sqlite/catalogue_filter.c"),
+    ),
+    (
+        "  /* Variable initialization */\n  db = pParse->db;\n",
+        "  synclineUseNames(pParse, pTabList);\n",
+    ),
+    (
+        "  /* Insert code to test every subexpression that can be completely\n",
+        "  synclineSkipHidden(pParse, pTabItem, addrCont);\n",
+    ),
+    (
+        "(pTab = isSimpleCount(p, pAggInfo))!=0",
+        "(pTabList->nSrc!=1 || !synclineIsFiltered(pParse, pTabList->a[0].pSTab)) && ",
+    ),
+    (
+        "        if( zRight && sqlite3_stricmp(zRight, pTab->zName)!=0 ) continue;\n",
+        "        if( synclineFilter(pParse) && synclineFilter(pParse)->xIsHidden(pTab->zName) ) continue;\n",
+    ),
+    (
+        "      sqlite3VdbeMultiLoad(v, 1, \"iss\",\n         i,\n",
+        "      if( synclineFilter(pParse) ){ sqlite3VdbeMultiLoad(v, 1, \"iss\", 0, \"main\", \"\"); break; }\n",
+    ),
+    // The hook that `ACCESS_CALLS` report to.
+    ("  DbClientData *pDbData; ", "  struct SynclineAccessHook *pAccessHook;\n"),
+    ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/access_hook.c")),
 ];
 
-/// Writes a copy of `original` with [`PATCHES`], and returns its path.
+/// More patches: a call of `access_hook.c` in each opcode that searches or changes a b-tree, made only while the hook is
+/// set. OP_Clear needs none, because SQLite deletes row by row for the preupdate hook.
+const ACCESS_CALLS: &[(&str, &str)] = &[
+    // OP_SeekRowid and OP_NotExists.
+    ("  rc = sqlite3BtreeTableMoveto(pCrsr, iKey, 0, &res);\n", "synclineAccess(p, pC, SYNCLINE_LOOKUP, iKey)"),
+    // OP_DeferredSeek.
+    ("      pTabCur->movetoTarget = rowid;\n", "synclineAccess(p, pTabCur, SYNCLINE_LOOKUP, rowid)"),
+    // OP_SeekGE and its relatives, in a table.
+    ("    iKey = sqlite3VdbeIntValue(pIn3); /* Get the integer key value */\n", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    // The same in an index.
+    ("    if( eqOnly && r.eqSeen==0 ){\n", "synclineSearch(p, pC, r.aMem, eqOnly ? nField : 0, 0)"),
+    // OP_Found, OP_NotFound, OP_NoConflict and OP_IfNoHope.
+    ("  alreadyExists = (pC->seekResult==0);\n", "synclineSearch(p, pC, r.aMem, pOp->p4.i, pOp->opcode==OP_NoConflict)"),
+    // OP_Rewind.
+    ("  if( isSorter(pC) ){\n    rc = sqlite3VdbeSorterRewind(", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    // OP_Last.
+    ("  rc = sqlite3BtreeLast(pCrsr, &res);\n", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    // OP_Count.
+    ("    rc = sqlite3BtreeCount(db, pCrsr, &nEntry);\n", "synclineAccess(p, p->apCsr[pOp->p1], SYNCLINE_SCAN, 0)"),
+    // OP_IfEmpty, which skips a join's searches if one of its tables is empty.
+    ("  rc = sqlite3BtreeIsEmpty(pCrsr, &res);\n", "if( sqlite3BtreeIsEmpty(pCrsr, &res) || res ) synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    // OP_VFilter.
+    ("  rc = pModule->xFilter(pVCur, iQuery, pOp->p4.z, nArg, apArg);\n", "synclineSearchVirtual(db, pVtab)"),
+    // OP_Insert.
+    ("  x.nData = pData->n;\n", "synclineAccess(p, pC, SYNCLINE_CHANGE, x.nKey)"),
+    // OP_Delete.
+    ("  rc = sqlite3BtreeDelete(pC->uc.pCursor, pOp->p5);\n", "synclineDelete(p, pC)"),
+    // OP_IdxInsert.
+    ("  x.nMem = (u16)pOp->p4.i;\n", "synclineChangeEntry(p, pC, x.aMem, pOp->p4.i)"),
+    // OP_IdxDelete.
+    ("  rc = sqlite3BtreeDelete(pCrsr, BTREE_AUXDELETE);\n", "synclineChangeEntry(p, pC, r.aMem, r.nField)"),
+];
+
+/// Writes a copy of `original` with [`PATCHES`] and [`ACCESS_CALLS`], and returns its path.
 fn patch(original: &Path) -> PathBuf {
     let mut source = fs::read_to_string(original).expect("libsqlite3-sys has SQLite's source");
-    for (place, code) in PATCHES {
+    let mut insert = |place: &str, code: &str| {
         let found: Vec<usize> = source.match_indices(place).map(|(at, _)| at).collect();
         assert!(found.len() == 1, "sqlite3.c has {place:?} {} times: adapt PATCHES", found.len());
         source.insert_str(found[0], code);
+    };
+    for (place, code) in PATCHES {
+        insert(place, code);
+    }
+    for (place, call) in ACCESS_CALLS {
+        insert(place, &format!("  if( db->pAccessHook ){{ {call}; }}\n"));
     }
     let copy = Path::new(&env::var_os("OUT_DIR").expect("cargo sets it")).join("sqlite3.c");
     fs::write(&copy, source).expect("OUT_DIR is writable");

@@ -11,12 +11,12 @@ use crate::engine::options::TransactionMode;
 use crate::engine::sql::journal::{AnswerHasher, Entry, Recorded};
 use crate::engine::sql::program::{ClassifiedProgram, StepOutcome, misplaced, write_in_readonly};
 use crate::engine::sql::rights::Rights;
-use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::sql::stream::{Settings, Stream, TransactionKind};
 use crate::engine::state::Shared;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::text::{Begin, Control, StatementKind};
 use crate::store::sqlite::{
-    Budget, Chance, Draws, ReadConnection, ResultQuota, Statement, StatementResult,
+    Budget, Chance, Draws, ReadConnection, ResultQuota, Statement, StatementResult, Tick, Ticks,
 };
 
 /// A program on its way through a read connection.
@@ -42,10 +42,7 @@ impl ReadRun<'_> {
         self.stream.enter(&context, &self.shared.options.node, position);
         self.reader.db.set_last_insert_rowid(self.stream.last_insert_rowid);
         self.room.takes_infinities = self.stream.takes_infinities;
-        let special = self.stream.settings != self.stream.defaults;
-        if special {
-            self.stream.settings.apply(self.reader.db, &mut self.reader.client)?;
-        }
+        self.change_settings(self.stream.defaults, self.stream.settings)?;
         let mut outcomes = Vec::with_capacity(program.steps.len());
         for (step, kind) in program.iter() {
             let ran = step.runs(&outcomes, self.open.is_none()).then(|| {
@@ -63,10 +60,16 @@ impl ReadRun<'_> {
             }
             outcomes.push(outcome);
         }
-        if special {
-            self.stream.defaults.apply(self.reader.db, &mut self.reader.client)?;
-        }
+        self.change_settings(self.stream.settings, self.stream.defaults)?;
         Ok(outcomes)
+    }
+
+    fn change_settings(&mut self, old: Settings, new: Settings) -> Result<()> {
+        if old == new {
+            return Ok(());
+        }
+        new.apply(self.reader.db, &mut self.reader.client)?;
+        self.reader.set_foreign_keys(new.foreign_keys)
     }
 
     fn step(
@@ -81,7 +84,8 @@ impl ReadRun<'_> {
         let opened =
             if self.open.is_some() { TransactionKind::Reading } else { TransactionKind::Nothing };
         let settings = self.stream.settings;
-        if let Some(answer) = self.stream.pragma(kind, opened) {
+        if let Some(answer) = self.stream.answer_pragma(kind, opened, &self.shared.options.limits) {
+            self.change_settings(settings, self.stream.settings)?;
             // The writer would repeat the earlier reads under the new settings.
             if let Some(open) = self.open.as_mut().filter(|_| settings != self.stream.settings) {
                 open.journal.give_up();
@@ -144,6 +148,7 @@ impl ReadRun<'_> {
         let mut hasher = AnswerHasher::default();
         let mut chance = Chance::default();
         let steps_before = self.reader.client.steps;
+        let first_tick = Tick::upcoming();
         let ran = chance.run(self.reader.db, || self.run(index, statement, Some(&mut hasher)));
 
         let journal = &mut self.open.as_mut().expect("a transaction is open").journal;
@@ -152,11 +157,15 @@ impl ReadRun<'_> {
             journal.give_up();
         } else if let Some(answer) = hasher.finish(ran.as_ref()) {
             journal.steps += self.reader.client.steps - steps_before;
+            let ticks = chance.has_time().then(|| Ticks::since(first_tick));
+            if ticks.is_some() && journal.is_concurrent && journal.clock_reader.is_none() {
+                journal.clock_reader = Some(self.shared.contention.register_clock_reader());
+            }
             journal.push(Entry::Statement(Box::new(Recorded {
                 statement: statement.clone(),
                 is_read: true,
                 position: self.reader.context.stream().position,
-                draws: Draws { chance, ..Draws::default() },
+                draws: Draws { chance, ticks, ..Draws::default() },
                 answer,
             })));
         }
@@ -172,7 +181,7 @@ impl ReadRun<'_> {
 
     fn control(&mut self, control: &Control) -> Result<StatementResult> {
         match (control, &mut self.open) {
-            (Control::Begin(Begin::Immediate), None) if self.stream.rights == Rights::Read => {
+            (_, None) if control.takes_writer() && self.stream.rights == Rights::Read => {
                 return Err(self.denied(Rights::Write.missing()));
             }
             (Control::Begin(begin), None) => self.open = Some(self.begin(*begin)),

@@ -1,5 +1,6 @@
 //! What an open transaction has run, and what its client was told. The writer repeats this to resume the transaction.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_128;
@@ -127,6 +128,10 @@ pub(crate) struct Journal {
     /// The stream's, before the first entry.
     pub counters: Counters,
     pub is_concurrent: bool,
+    /// The transaction was concurrent until too many others were open.
+    pub has_become_serial: bool,
+    /// Makes the writer track its commits, which could overtake a time that the transaction has read on the read pool.
+    pub clock_reader: Option<Arc<()>>,
     /// If it is of a kind that often conflicts: how long it keeps the writer for its next request.
     pub patience: Option<Duration>,
     pub is_readonly: bool,
@@ -178,6 +183,11 @@ impl Journal {
         })
     }
 
+    /// Whether other transactions may have committed since this one generated a key or read the clock.
+    pub fn can_be_overtaken(&self) -> bool {
+        self.is_concurrent || self.has_become_serial
+    }
+
     pub fn has_written(&self) -> bool {
         self.statements().any(|recorded| !recorded.is_read)
     }
@@ -204,7 +214,7 @@ pub(crate) fn conflict() -> Error {
     Error::new(
         Kind::Conflict,
         codes::SQLITE_BUSY,
-        "SQLITE_BUSY_SNAPSHOT: another transaction has changed what this one has seen",
+        "SQLITE_BUSY_SNAPSHOT: database is locked: another transaction has changed what this one has seen",
     )
     .with_extended(BUSY_SNAPSHOT)
     .hint("roll back, and run the whole transaction again")

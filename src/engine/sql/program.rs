@@ -4,8 +4,8 @@ use crate::buffers::Share;
 use crate::change::Position;
 use crate::codes;
 use crate::error::Error;
-use crate::store::sqlite::text::{Begin, Control, StatementKind};
-use crate::store::sqlite::{Statement, StatementResult};
+use crate::store::sqlite::text::{self, Begin, Control, StatementKind};
+use crate::store::sqlite::{Arguments, Statement, StatementResult};
 
 /// When a step of a program runs.
 #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -45,6 +45,15 @@ impl Program {
     pub fn single(statement: Statement) -> Self {
         Program { steps: vec![Step { statement, condition: None }] }
     }
+
+    /// The statements of a text. Each runs only if the previous one has succeeded.
+    pub(crate) fn sequence(sql: &str) -> Self {
+        let steps = text::split(sql).into_iter().enumerate().map(|(i, sql)| Step {
+            condition: i.checked_sub(1).map(Condition::Ok),
+            statement: Statement { sql: sql.into(), arguments: Arguments::None, want_rows: false },
+        });
+        Program { steps: steps.collect() }
+    }
 }
 
 /// A program with the kind of each statement. The session classifies it once, and no later stage reads the text.
@@ -71,7 +80,7 @@ impl ClassifiedProgram {
     pub fn seems_to_read(&self) -> bool {
         use StatementKind::{Empty, Pragma, Query, UnparsedPragma};
         self.kinds.iter().all(|kind| match kind {
-            StatementKind::Control(control) => *control != Control::Begin(Begin::Immediate),
+            StatementKind::Control(control) => !control.takes_writer(),
             _ => matches!(kind, Empty | Query | Pragma { .. } | UnparsedPragma),
         })
     }
@@ -86,6 +95,10 @@ impl ClassifiedProgram {
 
     pub fn begins_concurrent(&self) -> bool {
         self.has_control(|control| *control == Control::Begin(Begin::Concurrent))
+    }
+
+    pub fn begins_exclusive(&self) -> bool {
+        self.has_control(|control| *control == Control::Begin(Begin::Exclusive))
     }
 
     pub fn may_commit(&self) -> bool {

@@ -8,7 +8,7 @@
 //! was slower. The patience then doubles, or faster clients would starve it.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -37,14 +37,26 @@ impl Score {
     }
 }
 
-/// The scores above zero, by the hash of the text.
 #[derive(Default)]
-pub(crate) struct Contention(Mutex<HashMap<u64, Score>>);
+pub(crate) struct Contention {
+    /// The scores above zero, by the hash of the text.
+    scores: Mutex<HashMap<u64, Score>>,
+    clock_readers: Arc<()>,
+}
 
 impl Contention {
+    /// Tells the writer that a concurrent transaction has read the clock on the read pool, until the result is dropped.
+    pub fn register_clock_reader(&self) -> Arc<()> {
+        self.clock_readers.clone()
+    }
+
+    pub fn has_clock_readers(&self) -> bool {
+        Arc::strong_count(&self.clock_readers) > 1
+    }
+
     /// None unless the kind is hot.
     pub fn patience(&self, first_sql: &str, now: Instant) -> Option<Duration> {
-        let scores = lock(&self.0);
+        let scores = lock(&self.scores);
         if scores.is_empty() {
             return None;
         }
@@ -54,7 +66,7 @@ impl Contention {
 
     /// `had` is the patience that the transaction had, if it was hot.
     pub fn record_conflict(&self, first_sql: &str, had: Option<Duration>, now: Instant) {
-        let mut scores = lock(&self.0);
+        let mut scores = lock(&self.scores);
         if scores.len() >= MAX_KINDS {
             scores.retain(|_, score| score.is_hot(now));
         }
@@ -76,7 +88,7 @@ impl Contention {
     }
 
     pub fn record_success(&self, first_sql: &str, now: Instant) {
-        let mut scores = lock(&self.0);
+        let mut scores = lock(&self.scores);
         if scores.is_empty() {
             return;
         }
@@ -127,7 +139,7 @@ mod tests {
         for id in 0..10 * MAX_KINDS {
             contention.record_conflict(&format!("SELECT {id}"), None, now);
         }
-        assert!(lock(&contention.0).len() <= MAX_KINDS);
+        assert!(lock(&contention.scores).len() <= MAX_KINDS);
         assert_eq!(contention.patience("hot", now), Some(PROMPT));
     }
 }

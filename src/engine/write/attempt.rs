@@ -1,6 +1,6 @@
 //! One run of a job. It changes nothing of the job but its draws, so the job can run again.
 
-use super::job::{JobResult, TransactionAfter, WriteJob};
+use super::job::{CommitWait, JobResult, TransactionAfter, WriteJob};
 use super::leader::Leader;
 use super::run::{GroupAbort, RunMode, Runner, Stop, WriteTransaction};
 use crate::engine::sql::program::Outcome;
@@ -22,6 +22,7 @@ pub(super) struct Attempt {
     pub transaction: Option<WriteTransaction>,
     /// It has ended no transaction, and each outcome tells what its statement did.
     pub can_be_recorded: bool,
+    pub has_committed: bool,
     /// The steps of SQLite's virtual machine that the program itself took.
     pub steps: u64,
     /// Of a transaction that is not open.
@@ -42,8 +43,10 @@ pub(super) fn run(
     let request = job.options.request.as_ref();
     let mut runner = Runner::new(leader, &mut stream, &mut transaction, mode, level, request);
     runner.time_limit = job.time_limit;
+    runner.may_wait = std::mem::take(&mut job.may_wait);
+    runner.has_waited = matches!(job.commit_wait, CommitWait::Until(_));
 
-    let resumed = suspended.map_or(Ok(()), |journal| runner.resume(journal));
+    let resumed = suspended.map_or(Ok(()), |journal| runner.resume(journal, job.footprint.take()));
     let steps_before = runner.leader.store().client.steps;
     let ran = match resumed {
         Ok(()) => runner
@@ -62,5 +65,8 @@ pub(super) fn run(
         let outcome = Outcome { steps, receipt, share: room.into_share() };
         JobResult { outcome, stream, transaction: after }
     });
-    (Attempt { transaction, can_be_recorded, steps, after }, result)
+    (
+        Attempt { transaction, can_be_recorded, has_committed: receipt.is_some(), steps, after },
+        result,
+    )
 }

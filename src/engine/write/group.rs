@@ -351,6 +351,8 @@ impl Commit<'_> {
         }
         // Some of its transactions may stand. Alone, each gets its own end.
         job.must_run_alone = true;
+        // The job now commits after members with later keys.
+        job.abandon_wait();
         self.intake.queue.push_front(job);
     }
 

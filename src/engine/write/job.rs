@@ -13,7 +13,7 @@ use crate::engine::sql::stream::Stream;
 use crate::engine::state::task::Task;
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::sqlite::{Draws, ReadConnection};
+use crate::store::sqlite::{Draws, Footprint, ReadConnection};
 
 /// When a [`SystemWrite`] runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -41,6 +41,14 @@ pub(crate) struct JobOptions {
     pub request: Option<IdempotentRequest>,
     /// If it has not begun by then, it is refused.
     pub deadline: Instant,
+    /// From then on, it is refused whenever another transaction has the write lock.
+    pub lock_deadline: Instant,
+}
+
+impl JobOptions {
+    pub fn waits_until(&self, is_locked: bool) -> Instant {
+        if is_locked { self.deadline.min(self.lock_deadline) } else { self.deadline }
+    }
 }
 
 /// A program that ran.
@@ -94,6 +102,16 @@ pub(crate) enum Continues {
     Reading(Box<Journal>),
 }
 
+/// Where a job stands in its [wait for earlier transactions](super::commit_wait).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CommitWait {
+    NotBegun,
+    /// The job may wait until then. Others may have committed since it got its keys and times.
+    Until(Instant),
+    /// The job has given up its keys and times, and does not wait again.
+    Abandoned,
+}
+
 /// A program, with the channel for its result.
 pub(crate) struct WriteJob {
     pub program: ClassifiedProgram,
@@ -105,6 +123,11 @@ pub(crate) struct WriteJob {
     pub journal: Option<Box<Journal>>,
     /// For each step that has run, so that a group that runs again comes out the same.
     pub draws: Vec<Draws>,
+    /// The footprint of its suspended transaction, for the next run.
+    pub footprint: Option<Footprint>,
+    /// Whether the next run may stop before its commit, to wait for earlier transactions.
+    pub may_wait: bool,
+    pub commit_wait: CommitWait,
     /// It continues a transaction or leaves one open, as far as its text tells.
     pub is_interactive: bool,
     /// It cannot share SQLite's transaction with others.
@@ -134,6 +157,9 @@ impl WriteJob {
             transaction: None,
             journal: None,
             draws: Vec::new(),
+            footprint: None,
+            may_wait: false,
+            commit_wait: CommitWait::NotBegun,
             is_interactive,
             must_run_alone,
             time_limit: Duration::MAX,
@@ -145,6 +171,12 @@ impl WriteJob {
             Continues::Reading(journal) => job.journal = Some(journal),
         }
         (job, answer)
+    }
+
+    /// Makes the next run generate new keys and times, and commit without waiting.
+    pub fn abandon_wait(&mut self) {
+        self.draws.clear();
+        self.commit_wait = CommitWait::Abandoned;
     }
 
     pub fn is_urgent(&self) -> bool {

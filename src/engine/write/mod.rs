@@ -6,13 +6,14 @@
 //! ```
 //!
 //! `group` has the programs that wait for the next sync, and `transactions` those that are open. `brief` spares
-//! their short statements the way to the writer's thread.
+//! their short statements the way to the writer's thread. `commit_wait` delays a commit for transactions with earlier keys.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
 //! write rows, and `recounter` checks the stored rows in the background.
 //! `locks` and `prepared` are the tables behind locks and spanning transactions. `format` switches a database to format 2.
 
 mod attempt;
 mod brief;
+mod commit_wait;
 pub(super) mod format;
 mod group;
 pub(super) mod idempotency;

@@ -8,13 +8,14 @@ use std::time::{Duration, Instant};
 use super::attempt::Attempt;
 use super::job::WriteJob;
 use super::run::{GroupAbort, Runner, Stop, WriteTransaction};
+use super::transactions::is_heavy;
 use crate::engine::sql::journal::{
     Answer, AnswerHasher, Counters, Entry, Journal, Recorded, conflict, is_from_sql,
 };
 use crate::engine::sql::program::StepOutcome;
 use crate::engine::sql::snapshot::ReadSnapshot;
 use crate::store::sqlite::text::{Control, StatementKind};
-use crate::store::sqlite::{Row, SqliteStore};
+use crate::store::sqlite::{Footprint, Row, SqliteStore};
 
 /// Adds what a job has run to the journal of its transaction, which is still open.
 pub(super) fn record(
@@ -58,9 +59,19 @@ pub(super) fn record(
     }
 }
 
+/// Whether to repeat reads only to learn their footprint. That must not slow serial transactions down, nor bring long
+/// reads from the read pool to the writer.
+fn is_worth_rereading(journal: &Journal) -> bool {
+    journal.is_concurrent && !journal.is_partial && (journal.has_written() || !is_heavy(journal))
+}
+
 impl Runner<'_> {
     /// Opens the journal's transaction, and repeats it. After an error of a step, nothing of it is left.
-    pub(super) fn resume(&mut self, journal: &mut Journal) -> Result<(), Stop> {
+    pub(super) fn resume(
+        &mut self,
+        journal: &mut Journal,
+        footprint: Option<Footprint>,
+    ) -> Result<(), Stop> {
         assert!(self.transaction.is_none(), "it is suspended");
         let are_reads_current = journal.seen.is_current(self.leader.store());
         if journal.is_partial && !are_reads_current {
@@ -70,11 +81,24 @@ impl Runner<'_> {
             self.check_fences()?;
         }
         self.begin_unit(true)?;
-        *self.transaction =
-            Some(WriteTransaction::new(journal.is_readonly, journal.is_opened_by_savepoint));
+        let mut transaction =
+            WriteTransaction::new(journal.is_readonly, journal.is_opened_by_savepoint);
+        transaction.can_be_overtaken = journal.can_be_overtaken();
+        *self.transaction = Some(transaction);
+
+        // Reads whose answers cannot have changed are skipped, but the footprint must still account for them.
+        let mut skips_reads = are_reads_current;
+        let order = &mut self.leader.store().key_order;
+        if let Some(footprint) = footprint {
+            order.restore_footprint(footprint);
+        } else if is_worth_rereading(journal) {
+            skips_reads = false;
+        } else if skips_reads && journal.seen.position.is_some() {
+            order.assume_everything_read();
+        }
 
         let latest = Counters::of(self.stream);
-        let repeated = self.repeat_all(journal, are_reads_current);
+        let repeated = self.repeat_all(journal, are_reads_current, skips_reads);
         self.stream.last_insert_rowid = latest.last_insert_rowid;
         match repeated {
             Ok(()) => {
@@ -88,7 +112,12 @@ impl Runner<'_> {
         }
     }
 
-    fn repeat_all(&mut self, journal: &mut Journal, are_reads_current: bool) -> Result<(), Stop> {
+    fn repeat_all(
+        &mut self,
+        journal: &mut Journal,
+        are_reads_current: bool,
+        skips_reads: bool,
+    ) -> Result<(), Stop> {
         let context = self.leader.store().context.clone();
         let position = self.leader.store().position();
         self.stream.enter(&context, &self.leader.shared().options.node, position);
@@ -102,11 +131,21 @@ impl Runner<'_> {
             let is_same = match entry {
                 Entry::Savepoint(control) => self.control(control).map(|_| true)?,
                 Entry::BrokenKey => self.leader.store().db().has_broken_keys(),
-                Entry::Statement(recorded) if recorded.is_read && are_reads_current => true,
+                Entry::Statement(recorded) if recorded.is_read && skips_reads => {
+                    self.leader.store().key_order.add_ticks(recorded.draws.ticks);
+                    true
+                }
                 Entry::Statement(recorded) => {
                     self.leader.shared().meters.repeated_statements.increment(1);
                     context.stream().position = recorded.position;
                     match recorded.is_read {
+                        true if are_reads_current => {
+                            // The answer is known to hold. This run only records the footprint, and may be cut short.
+                            if !self.repeat_read(recorded, &mut time_for_reads)? {
+                                self.leader.store().key_order.assume_everything_read();
+                            }
+                            true
+                        }
                         true => self.repeat_read(recorded, &mut time_for_reads)?,
                         false => self.repeat_write(recorded)?,
                     }
@@ -128,6 +167,7 @@ impl Runner<'_> {
         time_left: &mut Duration,
     ) -> Result<bool, Stop> {
         if time_left.is_zero() {
+            self.leader.store().key_order.add_ticks(recorded.draws.ticks);
             return Ok(false);
         }
         let began = Instant::now();
@@ -141,9 +181,10 @@ impl Runner<'_> {
         db.set_last_insert_rowid(self.stream.last_insert_rowid);
         store.context.stream().changed_before = db.total_changes();
         let mut hasher = AnswerHasher::default();
-        let ran = recorded.draws.chance.run(db, || {
+        let ran = store.track_statement(&mut recorded.draws, |store, draws| {
             let each = &mut |row: &Row<'_>| hasher.row(row);
-            store.client.run_each(&recorded.statement, time, &store.deadline, each)
+            let run = || store.client.run_each(&recorded.statement, time, &store.deadline, each);
+            draws.chance.run(db, run)
         });
         *time_left = time_left.saturating_sub(began.elapsed());
         let answer = hasher.finish(ran.as_ref());

@@ -17,6 +17,7 @@ use super::locks;
 use crate::change::{Position, Timestamp, quoted};
 use crate::codes;
 use crate::engine::replica::Replica;
+use crate::engine::sql::pragmas::write_in_query_only;
 use crate::engine::sql::program::{
     ClassifiedProgram, Step, StepOutcome, misplaced, no_savepoint, transaction_aborted,
     write_in_readonly,
@@ -25,18 +26,23 @@ use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
-use crate::store::sqlite::text::{Begin, Control, StatementKind, begins_with, is_plain_vacuum};
+use crate::store::sqlite::text::{
+    Begin, Control, StatementKind, begins_with, dropped_table, is_plain_vacuum,
+};
 use crate::store::sqlite::{
-    Budget, Draws, Point, ResultQuota, Statement, StatementFailure, StatementResult, broken_key,
-    check_name,
+    Budget, Draws, Footprint, Point, ResultQuota, Statement, StatementFailure, StatementResult,
+    broken_key, check_name,
 };
 
 /// On a full disk, a file with so many free pages takes writes.
 const SPARE_PAGES: i64 = 64;
 
 /// Why a program could not go on in its group.
-#[derive(Debug)]
 pub(crate) enum GroupAbort {
+    /// The unit has built on keys or times that are later than its own, and was rolled back.
+    Overtaken,
+    /// The unit's commit would overtake the transaction `blocker`, so the unit was rolled back.
+    Blocked { blocker: u64, footprint: Box<Footprint> },
     /// SQLite ended the transaction of the whole group at this member.
     Lost(Error),
     /// Something must be undone that only a savepoint could undo: run the group with savepoints.
@@ -62,6 +68,10 @@ pub(crate) struct WriteTransaction {
     pub readonly: bool,
     /// It has changed the schema, so it is a migration and gets `limits.schema_statement`.
     pub is_migration: bool,
+    /// Other transactions may have committed since it generated a key or read the clock.
+    pub can_be_overtaken: bool,
+    /// Syncline has opened it around a table rebuild. The client has asked for no transaction.
+    is_implicit: bool,
 }
 
 impl WriteTransaction {
@@ -94,6 +104,10 @@ pub(crate) struct Runner<'a> {
     pub draws: Draws,
     /// Shortens each statement's time.
     pub time_limit: Duration,
+    /// The program's first commit may end the run with [`GroupAbort::Blocked`].
+    pub may_wait: bool,
+    /// An earlier run has ended that way, and this run reuses its keys and times.
+    pub has_waited: bool,
 }
 
 pub(super) type Stepped = Result<StatementResult, Stop>;
@@ -140,6 +154,8 @@ impl<'a> Runner<'a> {
             has_hidden_effect: false,
             draws: Draws::default(),
             time_limit: Duration::MAX,
+            may_wait: false,
+            has_waited: false,
         }
     }
 
@@ -189,6 +205,9 @@ impl<'a> Runner<'a> {
                 self.end_rebuild(&mut outcomes[rebuild.clone()])?;
             }
         }
+        if self.transaction.is_some() {
+            self.check_not_overtaken()?;
+        }
         Ok(outcomes)
     }
 
@@ -198,7 +217,10 @@ impl<'a> Runner<'a> {
             return Ok(false);
         }
         match self.control(&Control::Begin(Begin::Immediate)) {
-            Ok(_) => Ok(true),
+            Ok(_) => {
+                self.open_transaction().is_implicit = true;
+                Ok(true)
+            }
             // The first statement meets the same refusal.
             Err(Stop::Step(_)) => Ok(false),
             Err(Stop::Group(abort)) => Err(abort),
@@ -294,12 +316,34 @@ impl<'a> Runner<'a> {
         } else {
             TransactionKind::Nothing
         };
-        if let Some(answer) = self.stream.pragma(kind, opened) {
+        let limits = &self.leader.shared().options.limits;
+        if let Some(answer) = self.stream.answer_pragma(kind, opened, limits) {
+            // Otherwise the next transaction applies the settings when it begins.
+            if self.transaction.is_some() {
+                self.leader.replica().set_stream(self.stream.settings)?;
+            }
             return Ok(answer);
         }
         self.leader.replica().deferred_keys |=
             matches!(kind, StatementKind::Pragma { name, .. } if name == "defer_foreign_keys");
+        if *kind == StatementKind::Schema
+            && self.transaction.is_some()
+            && let Some(parent) = self.leader.store().begin_parent_change(&statement.sql)?
+        {
+            let ran = self.run_in_sqlite(statement, kind);
+            self.leader.store().end_parent_change(ran.is_ok().then_some(parent))?;
+            return ran;
+        }
+        self.run_in_sqlite(statement, kind)
+    }
+
+    fn run_in_sqlite(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
         let is_schema = self.authorize(statement)?;
+        if self.stream.statement_settings.query_only
+            && !self.leader.store().client.prepared(&statement.sql)?.readonly
+        {
+            return Err(write_in_query_only().into());
+        }
         self.check_space(statement, kind)?;
         let ran = match self.transaction {
             Some(_) => self.in_transaction(statement, kind),
@@ -321,6 +365,9 @@ impl<'a> Runner<'a> {
                 "cannot VACUUM from within a transaction",
             )
             .into());
+        }
+        if self.stream.statement_settings.query_only {
+            return Err(write_in_query_only().into());
         }
         assert_eq!(self.mode, RunMode::Alone, "no group is open");
         self.check_fences()?;
@@ -413,7 +460,16 @@ impl<'a> Runner<'a> {
         // Between statements the log's own rows are inserted.
         let db = self.leader.store().db();
         db.set_last_insert_rowid(self.stream.last_insert_rowid);
-        let ran = self.leader.store().run_with(statement, budget, &mut self.draws);
+        let is_legacy_alter = self.stream.statement_settings.is_legacy_alter(&statement.sql);
+        if is_legacy_alter {
+            db.set_legacy_alter_table(true).map_err(StatementFailure::Statement)?;
+        }
+        let ran = self.leader.store().track_statement(&mut self.draws, |store, draws| {
+            store.run_with(statement, budget, draws)
+        });
+        if is_legacy_alter {
+            db.set_legacy_alter_table(false).map_err(StatementFailure::Unit)?;
+        }
         self.stream.last_insert_rowid = db.last_insert_rowid();
         ran
     }
@@ -428,6 +484,7 @@ impl<'a> Runner<'a> {
             self.leader.replica().set_stream(self.stream.settings)?;
             self.leader.begin(self.level)?;
         }
+        let needs_savepoint = needs_savepoint || self.may_wait || self.has_waited;
         let savepoints =
             matches!(self.mode, RunMode::Grouped { savepoints } if savepoints || needs_savepoint);
         // `stamp_unit` may have to undo it.
@@ -454,6 +511,8 @@ impl<'a> Runner<'a> {
 
     /// Commits the unit; a deferred key that is broken fails it, with the unit still open.
     fn close(&mut self, last: &StatementResult) -> Result<(), Stop> {
+        self.check_not_overtaken().map_err(Stop::Group)?;
+        self.check_not_blocked().map_err(Stop::Group)?;
         let at = self.admit_commit()?;
         let response = self.request.map(|_| self.answers.ending_with(last));
         let request = self.request.map(|request| &request.id).zip(response.as_deref());
@@ -478,6 +537,38 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
+    fn check_not_overtaken(&mut self) -> Result<(), GroupAbort> {
+        let can_be_overtaken =
+            self.has_waited || self.transaction.as_ref().is_some_and(|open| open.can_be_overtaken);
+        let order = &mut self.leader.store().key_order;
+        if !can_be_overtaken || !order.is_overtaken() {
+            return Ok(());
+        }
+        order.mark_contested(Instant::now());
+        Err(self.abort_run(GroupAbort::Overtaken))
+    }
+
+    fn check_not_blocked(&mut self) -> Result<(), GroupAbort> {
+        // A program that waits runs again from its start, so it must not have ended a transaction.
+        if !self.may_wait || self.units > 0 {
+            return Ok(());
+        }
+        let order = &mut self.leader.store().key_order;
+        let Some(blocker) = order.blocker_of_unit(Instant::now()) else { return Ok(()) };
+        let footprint = Box::new(order.take_footprint().expect("a blocked unit is tracked"));
+        Err(self.abort_run(GroupAbort::Blocked { blocker, footprint }))
+    }
+
+    /// Undoes the unit, and returns `reason` unless that fails.
+    fn abort_run(&mut self, reason: GroupAbort) -> GroupAbort {
+        *self.transaction = None;
+        match self.abort() {
+            Ok(()) => reason,
+            Err(Stop::Step(error)) => GroupAbort::Stop(error),
+            Err(Stop::Group(abort)) => abort,
+        }
+    }
+
     /// Undoes the unit.
     fn abort(&mut self) -> Result<(), Stop> {
         self.units += 1;
@@ -496,7 +587,10 @@ impl<'a> Runner<'a> {
             *kind == StatementKind::Schema && self.leader.shared().write_rules.needs_savepoints(),
         )?;
         match self.bounded(statement, kind) {
-            Ok(result) => self.close_or_undo(&result).map(|()| result),
+            Ok(result) => match self.check_lone_drop(statement, kind) {
+                Ok(()) => self.close_or_undo(&result).map(|()| result),
+                Err(error) => self.undo_for(error.into()),
+            },
             // SQLite goes on counting the broken deferred keys of rows that it undid: only a savepoint takes the count
             // back, and it would refuse the whole group.
             Err(StatementFailure::Statement(error))
@@ -524,6 +618,22 @@ impl<'a> Runner<'a> {
             Err(StatementFailure::Unit(error)) => self.undo_for(error.into()),
             Err(StatementFailure::Transaction(error)) => self.lost(error),
         }
+    }
+
+    /// Whether the session or the configuration has chosen the setting, rather than Syncline's default.
+    fn has_explicit_foreign_keys(&self) -> bool {
+        self.stream.has_set_foreign_keys || self.leader.shared().options.explicit_foreign_keys
+    }
+
+    /// A tool that expects SQLite's default, which is off, must not lose child rows to ours.
+    fn check_lone_drop(&mut self, statement: &Statement, kind: &StatementKind) -> Result<()> {
+        if *kind == StatementKind::Schema
+            && !self.has_explicit_foreign_keys()
+            && let Some(table) = dropped_table(&statement.sql)
+        {
+            return self.leader.store().check_drop_has_not_cascaded(&table);
+        }
+        Ok(())
     }
 
     /// Commits what a statement did alone, or undoes all of it.
@@ -573,19 +683,23 @@ impl<'a> Runner<'a> {
                 self.open_transaction().is_migration |= *kind == StatementKind::Schema;
                 Ok(result)
             }
-            Err(StatementFailure::Statement(error)) => Err(error.into()),
-            Err(StatementFailure::Unit(error)) => {
+            Err(failure) => self.fail_in_transaction(failure),
+        }
+    }
+
+    fn fail_in_transaction(&mut self, failure: StatementFailure) -> Stepped {
+        match failure {
+            StatementFailure::Statement(error) => Err(error.into()),
+            StatementFailure::Unit(error) => {
                 *self.transaction = None;
                 self.is_aborted = true;
                 self.undo_for(error.into())
             }
             // OR ROLLBACK and RAISE(ROLLBACK): the client's own SQL has ended the transaction.
-            Err(StatementFailure::Transaction(error))
-                if error.code() == codes::SQLITE_CONSTRAINT =>
-            {
+            StatementFailure::Transaction(error) if error.code() == codes::SQLITE_CONSTRAINT => {
                 self.lost(error)
             }
-            Err(StatementFailure::Transaction(error)) => {
+            StatementFailure::Transaction(error) => {
                 self.is_aborted = true;
                 self.lost(with_rollback_named(error))
             }
@@ -619,7 +733,27 @@ impl<'a> Runner<'a> {
         }
     }
 
+    /// Runs the foreign-key actions and checks that DROP TABLE has deferred.
+    fn finish_drops(&mut self) -> Result<(), StatementFailure> {
+        if self.leader.store().dropped_parents().is_empty() {
+            return Ok(());
+        }
+        let is_accidental =
+            self.open_transaction().is_implicit || self.leader.store().has_rebuilt_after_rename();
+        let may_cascade = !is_accidental || self.has_explicit_foreign_keys();
+        let time = self.leader.shared().options.limits.schema_statement.min(self.time_limit);
+        let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
+        self.leader.replica().deferred_keys = true;
+        self.leader.store().finish_drops(may_cascade, budget)
+    }
+
     fn commit_transaction(&mut self) -> Stepped {
+        if let Err(failure) = self.finish_drops() {
+            let failed = self.fail_in_transaction(failure);
+            // If the transaction was rolled back, this COMMIT has ended it for the client too.
+            self.is_aborted = false;
+            return failed;
+        }
         self.close(&StatementResult::default())?;
         *self.transaction = None;
         Ok(StatementResult::default())

@@ -7,11 +7,12 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use super::attempt::{self, Attempt, Interruption};
+use super::commit_wait::WaitingCommit;
 use super::format::FormatSwitch;
 use super::group::{Group, MAX_MEMBERS};
 use super::idempotency::answered_before;
 use super::intake::Intake;
-use super::job::{JobEnd, JobResult, TransactionAfter, WriteJob, WriterMessage};
+use super::job::{CommitWait, JobEnd, JobResult, TransactionAfter, WriteJob, WriterMessage};
 use super::leader::Leader;
 use super::prepared::is_prepared;
 use super::resume::record;
@@ -19,7 +20,7 @@ use super::run::{GroupAbort, RunMode};
 use super::transactions::Transactions;
 use crate::codes;
 use crate::engine::options::TransactionMode;
-use crate::engine::sql::journal::{Counters, Journal, is_conflict};
+use crate::engine::sql::journal::{Counters, Journal, conflict, is_conflict};
 use crate::engine::sql::program::{Outcome, StepOutcome};
 use crate::engine::sql::stream::{Settings, Stream};
 use crate::engine::state::brief::BriefRuns;
@@ -36,6 +37,8 @@ pub(super) struct Scheduler {
     pub intake: Intake,
     pub group: Group,
     pub transactions: Transactions,
+    /// Jobs whose commits wait for earlier transactions.
+    pub waiting: Vec<WaitingCommit>,
     format_switch: FormatSwitch,
     /// How many groups with members have ended.
     pub groups_ended: u64,
@@ -49,10 +52,16 @@ impl Scheduler {
             leader,
             intake,
             group: Group::new(),
+            waiting: Vec::new(),
             format_switch: FormatSwitch::default(),
             groups_ended: 0,
             brief_runs: BriefRuns::default(),
         }
+    }
+
+    /// Whether a job of any client can run now.
+    pub fn is_free(&self) -> bool {
+        self.transactions.holder().is_none() && !self.intake.is_prepared
     }
 
     /// Runs a job. If another transaction holds the writer, the job must wait instead.
@@ -89,13 +98,19 @@ impl Scheduler {
         !self.group.is_empty() && job.program.steps.iter().any(|step| asks(&step.statement.sql))
     }
 
+    /// Whether writes have to wait for the end of a transaction, and not just for their turn.
+    pub fn is_locked(&self) -> bool {
+        self.intake.is_prepared || self.transactions.has_lasting_hold()
+    }
+
     pub fn journal_of<'a>(&'a self, job: &'a WriteJob) -> Option<&'a Journal> {
         job.journal.as_deref().or_else(|| self.transactions.journal(job.transaction?))
     }
 
-    fn is_concurrent(&self, job: &WriteJob) -> bool {
+    pub fn is_concurrent(&self, job: &WriteJob) -> bool {
         match self.journal_of(job) {
             Some(journal) => journal.is_concurrent,
+            None if job.program.begins_exclusive() => false,
             None => {
                 self.leader.shared().options.transactions == TransactionMode::Concurrent
                     || job.program.begins_concurrent()
@@ -120,7 +135,7 @@ impl Scheduler {
         has_room && !job.must_run_alone && !changes_more_than_rows && may_see_members
     }
 
-    fn run_in_group(&mut self, mut job: Box<WriteJob>, arrivals: Arrivals<'_>) {
+    pub fn run_in_group(&mut self, mut job: Box<WriteJob>, arrivals: Arrivals<'_>) {
         if !self.transactions.is_resident(&job)
             && let Err(end) = self.make_room(&mut job, arrivals)
         {
@@ -129,12 +144,21 @@ impl Scheduler {
         if let Some(end) = answered_before(self.leader.as_mut(), &job) {
             return self.intake.answer(job, end);
         }
+        let may_wait = self.may_wait(&job);
+        if may_wait && let Some(blocker) = self.known_blocker(&job) {
+            return self.wait_for(blocker, job, None);
+        }
+        job.may_wait = may_wait;
         self.group.expect_member();
         let (attempt, ran) = self.attempt(&mut job, self.group.mode());
         match ran {
             Ok(result) if attempt.transaction.is_none() => {
                 self.end_transaction(&job, None);
                 self.group.add(job, Some(result));
+            }
+            // A batch's COMMIT has failed after a wait. Its transaction must not go on with the keys from before the wait.
+            Ok(_) if job.is_plain() && job.commit_wait != CommitWait::NotBegun => {
+                self.run_after_group(job, arrivals);
             }
             Ok(result) if attempt.can_be_recorded && self.is_repeatable(&job) => {
                 self.keep_open(job, attempt, result, true);
@@ -188,6 +212,12 @@ impl Scheduler {
                 self.group.undo(false);
                 self.end_group(arrivals);
             }
+            Interruption::Abort(GroupAbort::Overtaken) => {
+                self.retry_or_fail(job, attempt, arrivals)
+            }
+            Interruption::Abort(GroupAbort::Blocked { blocker, footprint }) => {
+                self.wait_for(blocker, job, Some(*footprint));
+            }
             // One statement, and it failed: that is its answer.
             Interruption::Abort(GroupAbort::Lost(error)) if job.program.steps.len() == 1 => {
                 self.end_transaction(&job, None);
@@ -213,7 +243,7 @@ impl Scheduler {
         }
     }
 
-    fn fail_after_sync(&mut self, job: Box<WriteJob>, error: Error) {
+    pub fn fail_after_sync(&mut self, job: Box<WriteJob>, error: Error) {
         self.end_transaction(&job, Some(&error));
         let end = job.failure(error);
         self.group.answer_after_sync(&self.intake, job, end);
@@ -221,7 +251,7 @@ impl Scheduler {
 
     /// Commits the group without what the job has done, and runs the job again alone: there each of its transactions gets
     /// its own end.
-    fn run_after_group(&mut self, job: Box<WriteJob>, arrivals: Arrivals<'_>) {
+    pub fn run_after_group(&mut self, job: Box<WriteJob>, arrivals: Arrivals<'_>) {
         self.group.undo(false);
         self.end_group(arrivals);
         self.run_alone(job, false, arrivals);
@@ -229,6 +259,10 @@ impl Scheduler {
 
     /// If the job leaves its transaction open, that holds the writer. It keeps a journal only if it `is_repeatable`.
     fn run_alone(&mut self, mut job: Box<WriteJob>, is_repeatable: bool, arrivals: Arrivals<'_>) {
+        // What a job commits alone cannot be undone if the job then turns out to be overtaken.
+        if job.commit_wait != CommitWait::NotBegun {
+            job.abandon_wait();
+        }
         if !self.transactions.is_resident(&job) || !self.group.is_empty() {
             self.end_group(arrivals);
             if let Err(end) = self.transactions.admit(&mut job) {
@@ -255,6 +289,10 @@ impl Scheduler {
             Err(Interruption::NotResumed(error)) => {
                 self.after_alone();
                 self.fail_after_sync(job, error);
+            }
+            Err(Interruption::Abort(GroupAbort::Overtaken)) => {
+                self.after_alone();
+                self.fail_after_sync(job, conflict());
             }
             Err(Interruption::Abort(GroupAbort::Stop(error))) => {
                 let error = self.stop(&error);
@@ -344,7 +382,7 @@ impl Scheduler {
         }
     }
 
-    fn suspend(&mut self) {
+    pub fn suspend(&mut self) {
         if let Err(error) = self.transactions.suspend(self.leader.store()) {
             self.stop(&error);
         }
@@ -374,6 +412,7 @@ impl Scheduler {
         job: &mut WriteJob,
         mode: RunMode,
     ) -> (Attempt, Result<JobResult, Interruption>) {
+        self.update_tracking(Some(job));
         let resident = self.transactions.lend(job, self.leader.store());
         attempt::run(self.leader.as_mut(), job, resident, mode, self.group.level())
     }

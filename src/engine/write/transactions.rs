@@ -30,6 +30,10 @@ use crate::store::sqlite::{ReadConnection, SqliteStore};
 /// Numbers transactions across all writers of the process, for a stream can outlive the writer that it began with.
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
+pub(super) fn next_id() -> u64 {
+    NEXT_ID.fetch_add(1, Ordering::Relaxed)
+}
+
 /// Beyond so many open transactions, or so many bytes in their journals, a concurrent one becomes serial.
 const MAX_OPEN: usize = 1024;
 const MAX_JOURNAL_BYTES: usize = 64 << 20;
@@ -45,6 +49,8 @@ struct OpenTransaction {
     began: Instant,
     /// Lies in the future while a request of it waits in the queue.
     idle_since: Instant,
+    /// Its commit waits for another transaction, so no group needs to wait for its client.
+    is_blocked: bool,
     /// None if it cannot be repeated, and while its job runs.
     journal: Option<Box<Journal>>,
     /// The answer to its next request, if it has left the writer.
@@ -83,6 +89,11 @@ impl Transactions {
         self.hold.as_ref().map(|hold| hold.transaction)
     }
 
+    /// Whether a transaction holds the writer until it ends.
+    pub fn has_lasting_hold(&self) -> bool {
+        self.hold.as_ref().is_some_and(|hold| hold.lapses.is_none())
+    }
+
     pub fn resident(&self) -> Option<u64> {
         self.resident.as_ref().map(|(id, _)| *id)
     }
@@ -98,6 +109,18 @@ impl Transactions {
     /// Whether a transaction other than `id` may have changed the connection's schema.
     pub fn is_another_alone(&self, id: u64) -> bool {
         self.resident().is_some_and(|other| other != id && self.journal(other).is_none())
+    }
+
+    pub fn can_any_be_overtaken(&self) -> bool {
+        self.open.values().filter_map(|open| open.journal.as_deref()).any(Journal::can_be_overtaken)
+    }
+
+    /// Frees the writer for the transaction that this one's commit waits for.
+    pub fn begin_commit_wait(&mut self, id: u64) {
+        self.release(id);
+        if let Some(open) = self.open.get_mut(&id) {
+            open.is_blocked = true;
+        }
     }
 
     /// Notes that a client is at work. False if its transaction is over.
@@ -117,6 +140,7 @@ impl Transactions {
             return Err(Box::new(end));
         }
         open.idle_since = job.options.deadline;
+        open.is_blocked = false;
         job.options.level = open.level;
         Ok(())
     }
@@ -131,7 +155,7 @@ impl Transactions {
         if let Some(journal) = self.open.get_mut(&id).and_then(|open| open.journal.take()) {
             job.journal = Some(journal);
         }
-        store.reservations.release(id);
+        job.footprint = store.release_suspended(id);
         self.resident.take_if(|(resident, _)| *resident == id).map(|(_, transaction)| transaction)
     }
 
@@ -152,7 +176,7 @@ impl Transactions {
     ) -> u64 {
         assert!(self.resident.is_none(), "a job runs only after the others are suspended");
         let now = Instant::now();
-        let id = job.transaction.unwrap_or_else(|| NEXT_ID.fetch_add(1, Ordering::Relaxed));
+        let id = job.transaction.unwrap_or_else(next_id);
         let others = self.open.values().filter_map(|open| open.journal.as_deref());
         let has_room = self.open.len() < MAX_OPEN
             && others.map(Journal::bytes).sum::<usize>() < MAX_JOURNAL_BYTES;
@@ -161,12 +185,14 @@ impl Transactions {
             level: job.options.level,
             began: now,
             idle_since: now,
+            is_blocked: false,
             journal: None,
             end: None,
         });
         open.idle_since = now;
         open.journal = journal;
         if let Some(journal) = &mut open.journal {
+            journal.has_become_serial |= journal.is_concurrent && !has_room;
             journal.is_concurrent &= has_room;
             if job.transaction.is_none() {
                 let contention = &self.shared.contention;
@@ -222,13 +248,16 @@ impl Transactions {
         let journal = self.journal(id).expect("a transaction without a journal holds the writer");
         assert!(store.has_savepoint(), "a transaction without a savepoint holds the writer");
         store.reservations.reserve(id, journal.keys());
+        if let Some(footprint) = store.key_order.take_footprint() {
+            store.key_order.suspend(id, footprint);
+        }
         store.rollback_unit()
     }
 
     /// Rolls a transaction back for good. Unless it `shares_group`, SQLite's transaction is its own.
     pub fn discard(&mut self, id: u64, store: &mut SqliteStore, shares_group: bool) -> Result<()> {
         let was_resident = self.resident.take_if(|(resident, _)| *resident == id).is_some();
-        store.reservations.release(id);
+        store.release_suspended(id);
         self.forget(id);
         match was_resident {
             false => Ok(()),
@@ -242,7 +271,7 @@ impl Transactions {
         for id in self.ids() {
             let seen = self.journal(id).and_then(|journal| journal.seen.position);
             if seen.is_some_and(|seen| seen.version > durable) {
-                store.reservations.release(id);
+                store.release_suspended(id);
                 self.leave(id, |_| JobEnd::TransactionFailed(saw_failed_write(cause)));
             }
         }
@@ -264,7 +293,7 @@ impl Transactions {
 
     /// Gives a suspended transaction that has not written a snapshot, so that later writes cannot make it fail. All that
     /// it has seen must be committed. If that fails, the transaction stays here, and its answers are compared.
-    pub fn return_to_readers(&mut self, id: u64, store: &SqliteStore) {
+    pub fn return_to_readers(&mut self, id: u64, store: &mut SqliteStore) {
         let is_returned = |open: &&OpenTransaction| matches!(open.end, Some(JobEnd::Returned(_)));
         let is_current = self.journal(id).is_some_and(|journal| journal.seen.is_current(store));
         if !is_current || self.open.values().filter(is_returned).count() >= MAX_SNAPSHOTS {
@@ -275,6 +304,7 @@ impl Transactions {
         };
         let position = reader.db.execute_batch("BEGIN").and_then(|()| reader.position());
         if position.is_ok_and(|position| position.chain == store.position().chain) {
+            store.release_suspended(id);
             let returned = |journal| ReturnedTransaction { generation, reader, journal };
             self.leave(id, |journal| JobEnd::Returned(Box::new(returned(journal))));
         }
@@ -284,7 +314,9 @@ impl Transactions {
     pub fn last_answered(&self) -> Option<Instant> {
         match self.holder() {
             Some(id) => self.open.get(&id).map(|open| open.idle_since),
-            None => self.open.values().map(|open| open.idle_since).max(),
+            None => {
+                self.open.values().filter(|open| !open.is_blocked).map(|open| open.idle_since).max()
+            }
         }
     }
 

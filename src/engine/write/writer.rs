@@ -78,6 +78,7 @@ impl Writer {
 
     pub fn end(&mut self, receiver: &Receiver<WriterMessage>) {
         let scheduler = &mut self.scheduler;
+        scheduler.requeue_waiting(|_| true);
         for id in scheduler.transactions.ids() {
             scheduler.discard(id);
         }
@@ -122,7 +123,10 @@ impl Writer {
     }
 
     /// When the writer has to act even if no message arrives.
-    pub fn next_deadline(&self) -> Instant {
+    pub fn next_deadline(&mut self) -> Instant {
+        if self.scheduler.is_free() && self.scheduler.find_unblocked().is_some() {
+            return Instant::now();
+        }
         let Scheduler { intake, group, transactions, .. } = &self.scheduler;
         let is_free = transactions.holder().is_none();
         let has_work = intake.is_contended() || (group.is_empty() && intake.has_tasks());
@@ -135,8 +139,11 @@ impl Writer {
         } else if is_free {
             deadline = Some(deadline.map_or(self.chores_due(), |at| at.min(self.chores_due())));
         }
-        let refusals = intake.queue.iter().map(|job| job.options.deadline);
-        refusals.fold(deadline.expect("a holder expires"), Instant::min)
+        let is_locked = self.scheduler.is_locked();
+        let refusals = intake.queue.iter().map(|job| job.options.waits_until(is_locked));
+        refusals
+            .chain(self.scheduler.wait_deadline())
+            .fold(deadline.expect("a holder expires"), Instant::min)
     }
 
     /// Works until it has to wait, a group has committed, or time limits should be looked at again.
@@ -186,11 +193,10 @@ impl Writer {
     }
 
     fn next_job(&mut self) -> Option<Box<WriteJob>> {
-        let Scheduler { intake, transactions, .. } = &mut self.scheduler;
-        if transactions.holder().is_some() || intake.is_prepared {
+        if !self.scheduler.is_free() {
             return None;
         }
-        intake.queue.pop_front()
+        self.scheduler.next_unblocked().or_else(|| self.scheduler.intake.queue.pop_front())
     }
 
     /// Nothing can run now. Returns false if the thread should sleep.
@@ -270,7 +276,11 @@ impl Writer {
             scheduler.end_group(arrivals);
             scheduler.transactions.return_to_readers(id, scheduler.leader.store());
         }
-        scheduler.intake.refuse_late(now);
+        if !scheduler.is_free() {
+            scheduler.requeue_waiting(|until| until <= now);
+        }
+        let is_locked = scheduler.is_locked();
+        scheduler.intake.refuse_late(now, is_locked);
     }
 
     /// When the lease has to be renewed, or something flushed.
@@ -299,6 +309,7 @@ impl Writer {
         }
         let scheduler = &mut self.scheduler;
         scheduler.end_group(arrivals);
+        scheduler.update_tracking(None);
         for task in scheduler.intake.take_tasks() {
             task(scheduler.leader.as_mut());
         }

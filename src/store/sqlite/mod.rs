@@ -79,6 +79,7 @@ pub(crate) use checkpoint::{Checkpointer, WalLength};
 pub(crate) use client::authorizer::{check_name, only_reads};
 pub(crate) use client::chance::Chance;
 pub(crate) use client::functions::Context;
+pub(crate) use client::pragmas::PragmaRule;
 pub(crate) use client::quota::ResultQuota;
 pub(crate) use client::reader::ReadConnection;
 pub(crate) use client::{Budget, Deadline, Prepared, StatementRunner, text};
@@ -92,6 +93,7 @@ pub(crate) use schema::layout::layout_columns;
 pub(crate) use vacuum::CHECKPOINT_TRIES;
 pub(crate) use write::generated_keys::GeneratedKeys;
 pub(crate) use write::group::{Point, broken_key};
+pub(crate) use write::key_order::{Footprint, Tick, Ticks};
 pub(crate) use write::run::{Draws, StatementFailure};
 pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};
 
@@ -148,6 +150,7 @@ pub struct SqliteStore {
     db: Db,
     connection: Connection,
     capture: Box<Capture>,
+    pub(crate) key_order: write::key_order::KeyOrder,
     pub(crate) deadline: Box<Deadline>,
     wal_length: Box<WalLength>,
     pub(crate) context: Context,

@@ -86,6 +86,7 @@ impl SqliteStore {
             new_functions_obstacle: None,
             rows: Default::default(),
             writer_share: None,
+            key_order: super::write::key_order::KeyOrder::new(),
             reservations: Default::default(),
             group: None,
             unit: None,

@@ -53,6 +53,7 @@ impl SqliteStore {
 
     /// No transaction may be open. After an error the file has its old pages.
     pub(crate) fn vacuum(&mut self) -> Result<()> {
+        self.key_order.rows_moved();
         assert!(self.db.is_autocommit(), "a vacuum is a transaction of its own");
         self.is_vacuum_due = false;
         self.ensure_room_for_vacuum()?;
@@ -172,7 +173,7 @@ fn replace_pages(
     Err(Error::new(
         Kind::Conflict,
         codes::SQLITE_BUSY,
-        "another process wrote to the file during VACUUM",
+        "database is locked: another process wrote to the file during VACUUM",
     )
     .hint("nothing was changed; try again"))
 }

@@ -19,6 +19,11 @@ pub(crate) struct Chance {
 }
 
 impl Chance {
+    /// Whether the statement has read the clock.
+    pub fn has_time(&self) -> bool {
+        self.now != 0
+    }
+
     /// Runs a statement whose `'now'`, `random()` and `randomblob()` come from here.
     pub fn run<T>(&mut self, db: Db, statement: impl FnOnce() -> Result<T>) -> Result<T> {
         #[cfg(feature = "planted")]

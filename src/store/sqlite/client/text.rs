@@ -1,4 +1,4 @@
-//! Classifies and rewrites statements by their tokens.
+//! Classifies statements by their tokens.
 //!
 //! It covers what must be known before SQLite sees a statement. The authorizer reports what a statement does.
 
@@ -71,6 +71,37 @@ pub(crate) fn is_drop_table(sql: &str) -> bool {
     words.take("DROP") && words.take("TABLE")
 }
 
+/// The table of `main` that a DROP TABLE names.
+pub(crate) fn dropped_table(sql: &str) -> Option<String> {
+    let words = words_after(sql, ["DROP", "TABLE"])?;
+    if let [.., schema, dot, _] = &words[..]
+        && dot.text == "."
+        && !schema.unquoted()?.eq_ignore_ascii_case("main")
+    {
+        return None;
+    }
+    Some(words.last()?.unquoted()?.into_owned())
+}
+
+/// The old and the new name in `ALTER TABLE … RENAME TO`.
+pub(crate) fn renamed_table(sql: &str) -> Option<(String, String)> {
+    match &words_after(sql, ["ALTER", "TABLE"])?[..] {
+        [old, rename, to, new] | [_, SqlToken { text: ".", .. }, old, rename, to, new]
+            if rename.is("RENAME") && to.is("TO") =>
+        {
+            Some((old.unquoted()?.into_owned(), new.unquoted()?.into_owned()))
+        }
+        _ => None,
+    }
+}
+
+/// Up to eight further tokens of a statement that begins with `phrase`.
+fn words_after<'a>(sql: &'a str, phrase: [&str; 2]) -> Option<Vec<SqlToken<'a>>> {
+    let mut words = tokens(sql).filter(|token| token.text != ";");
+    let matches = phrase.iter().all(|word| words.next().is_some_and(|token| token.is(word)));
+    matches.then(|| words.take(8).collect())
+}
+
 /// Shorthand for a caller that only needs [`StatementKind::Control`].
 pub(crate) fn control(sql: &str) -> Option<Control> {
     let StatementKind::Control(control) = StatementKind::of(sql) else { return None };
@@ -90,12 +121,20 @@ pub(crate) enum Control {
     RollbackTo(String),
 }
 
+impl Control {
+    pub fn takes_writer(&self) -> bool {
+        matches!(self, Control::Begin(Begin::Immediate | Begin::Exclusive))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Begin {
     /// Takes the writer at its first write.
     Deferred,
-    /// Takes it at once (IMMEDIATE or EXCLUSIVE).
+    /// Takes it at once, unless the database's transactions are concurrent.
     Immediate,
+    /// Takes it at once in either mode.
+    Exclusive,
     /// Does not keep it between requests.
     Concurrent,
     /// Never writes: BEGIN TRANSACTION READONLY of the JavaScript client.
@@ -157,12 +196,14 @@ impl Words<'_> {
     }
 
     fn begin(&mut self) -> Begin {
-        let immediate = self.take("IMMEDIATE") || self.take("EXCLUSIVE");
+        let exclusive = self.take("EXCLUSIVE");
+        let immediate = exclusive || self.take("IMMEDIATE");
         // libSQL adds READONLY and CONCURRENT.
         let readonly = !immediate && self.take("READONLY");
         let concurrent = !self.take("DEFERRED") && self.take("CONCURRENT");
         let name = self.transaction();
         match (immediate, readonly || name.is_some_and(|n| n.eq_ignore_ascii_case("READONLY"))) {
+            (true, _) if exclusive => Begin::Exclusive,
             (true, _) => Begin::Immediate,
             (false, true) => Begin::ReadOnly,
             (false, false) if concurrent => Begin::Concurrent,
@@ -393,50 +434,11 @@ fn parse_pragma(sql: &str) -> Option<StatementKind> {
     Some(StatementKind::Pragma { name, value: (!value.is_empty()).then_some(value) })
 }
 
-/// What clients read instead of a catalogue that shows our own tables.
-const VIEWS: [(&str, &str); 6] = [
-    ("sqlite_temp_master", "syncline_temp_schema"),
-    ("sqlite_temp_schema", "syncline_temp_schema"),
-    ("sqlite_master", "syncline_schema"),
-    ("sqlite_schema", "syncline_schema"),
-    ("pragma_table_list", "syncline_table_list"),
-    ("pragma_database_list", "syncline_database_list"),
-];
-
-/// Makes a statement read the catalogue through views that leave Syncline's own tables out: an ORM
-/// that saw them would propose to drop them.
-pub(crate) fn hide_internals(sql: &str) -> Cow<'_, str> {
-    let lower = sql.to_ascii_lowercase();
-    // What is created is stored as it was written, and must mean the same everywhere.
-    // `ANALYZE sqlite_schema` shows nothing.
-    if begins_with(sql, &["CREATE", "ANALYZE"]) {
-        return Cow::Borrowed(sql);
-    }
-    if !VIEWS.iter().any(|(name, _)| lower.contains(name)) && !lower.contains("table_list") {
-        return Cow::Borrowed(sql);
-    }
-    if matches!(StatementKind::of(sql), StatementKind::Pragma { name, value: None } if name == "table_list")
-    {
-        return Cow::Borrowed("SELECT * FROM syncline_table_list");
-    }
-    let all: Vec<SqlToken<'_>> = tokens(sql).collect();
-    let mut out = String::with_capacity(sql.len() + 16);
-    let mut copied = 0;
-    for (i, token) in all.iter().enumerate() {
-        let name = token.name().unwrap_or_default();
-        let Some((_, view)) = VIEWS.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)) else {
-            continue;
-        };
-        let qualified = i >= 2
-            && all[i - 1].text == "."
-            && all[i - 2].name().is_some_and(|n| n.eq_ignore_ascii_case("main"));
-        let from = if qualified { all[i - 2].start } else { token.start };
-        out.push_str(&sql[copied..from]);
-        out.push_str(view);
-        copied = token.end();
-    }
-    out.push_str(&sql[copied..]);
-    Cow::Owned(out)
+/// Whether it is `EXPLAIN PRAGMA …` or `EXPLAIN QUERY PLAN PRAGMA …`.
+pub(crate) fn explains_pragma(sql: &str) -> bool {
+    let mut words = tokens(sql).filter(|it| it.text != ";" && !it.is("QUERY") && !it.is("PLAN"));
+    words.next().is_some_and(|it| it.is("EXPLAIN"))
+        && words.next().is_some_and(|it| it.is("PRAGMA"))
 }
 
 /// Whether a name begins with `prefix`, ignoring case.
@@ -485,7 +487,7 @@ mod tests {
             ("SAVEPOINT c", Some(Savepoint("c".into()))),
             ("RELEASE SAVEPOINT c", Some(Release("c".into()))),
             ("BEGIN CONCURRENT", Some(Begin(super::Begin::Concurrent))),
-            ("BEGIN EXCLUSIVE TRANSACTION", Some(Begin(super::Begin::Immediate))),
+            ("BEGIN EXCLUSIVE TRANSACTION", Some(Begin(super::Begin::Exclusive))),
             ("ROLLBACK TRANSACTION x TO y", Some(RollbackTo("y".into()))),
             ("; COMMIT TRANSACTION x ; ;", Some(Commit)),
             ("SELECT 'BEGIN'", None),
@@ -511,17 +513,6 @@ mod tests {
         let expected = vec!["SELECT ';' -- ; \n", trigger, "SELECT [a;b], \"c;\""];
         assert_eq!(split(&sql), expected);
         assert!(split(" ; -- nothing\n").is_empty());
-    }
-
-    #[test]
-    fn the_catalogue_is_read_through_views() {
-        let sql = "SELECT m.name, 'sqlite_master' FROM main.sqlite_master m, \"SQLITE_SCHEMA\" s";
-        assert_eq!(
-            hide_internals(sql),
-            "SELECT m.name, 'sqlite_master' FROM syncline_schema m, syncline_schema s"
-        );
-        assert_eq!(hide_internals("PRAGMA table_list"), "SELECT * FROM syncline_table_list");
-        assert!(matches!(hide_internals("SELECT 1"), Cow::Borrowed(_)));
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub(crate) struct GeneratedKeys {
     runs: Vec<KeyRun>,
     /// When it was repeated, another row had one of its keys.
     pub has_lost_key: bool,
+    /// The latest run generated a key that the run before did not have.
+    pub has_new_key: bool,
 }
 
 impl GeneratedKeys {
@@ -203,6 +205,7 @@ impl Hook<'_> {
             return Some(key);
         }
 
+        self.keys.has_new_key = true;
         let mut key = candidate;
         if proposal != Proposal::Random {
             key = self.rules.reservations.first_free(table, key)?;

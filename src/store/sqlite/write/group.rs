@@ -10,8 +10,9 @@
 //! A savepoint copies every page that the unit touches, so a single statement runs without one: SQLite itself undoes a
 //! failed statement. If the unit must be undone after all, the engine reruns the group with savepoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::orphans::DroppedParent;
 use crate::change::{
     Commit, DeclaredTable, Header, LineageEntry, Position, RequestId, Tag, Timestamp, ValueRef,
     Version,
@@ -56,6 +57,10 @@ pub(crate) struct OpenUnit {
     pub is_barrier: bool,
     /// The AUTOINCREMENT counters of the tables that merging has dropped.
     pub dropped_counters: BTreeMap<String, i64>,
+    /// The dropped tables whose foreign-key actions wait for COMMIT, oldest first.
+    pub dropped_parents: Vec<DroppedParent>,
+    /// The old and the new name of each table that the transaction has tried to rename, even if that was undone.
+    pub renames: Vec<(String, String)>,
 }
 
 /// What has to be compared before and after a unit, because no hook reports it.
@@ -73,6 +78,7 @@ pub(crate) struct UnhookedChanges {
 pub(crate) struct Point {
     mark: CaptureMark,
     ledger: usize,
+    dropped_parents: usize,
 }
 
 impl Point {
@@ -105,6 +111,7 @@ impl SqliteStore {
             }
         };
         let ledger = self.ledger.mark();
+        self.key_order.begin_group();
         self.group = Some(OpenGroup {
             head,
             commits: Vec::new(),
@@ -157,6 +164,7 @@ impl SqliteStore {
         if self.sequences.is_none() {
             self.sequences = Some(self.read_sequences()?);
         }
+        self.key_order.begin_unit(self.db);
         self.unit = Some(OpenUnit {
             ledger: self.ledger.mark(),
             savepoint,
@@ -166,6 +174,8 @@ impl SqliteStore {
             schema_changed: false,
             is_barrier: false,
             dropped_counters: BTreeMap::new(),
+            dropped_parents: Vec::new(),
+            renames: Vec::new(),
         });
         Ok(())
     }
@@ -196,6 +206,13 @@ impl SqliteStore {
         !self.capture.spool.is_empty()
     }
 
+    /// The tables that the unit has written, created, altered or dropped.
+    pub(super) fn changed_tables(&mut self) -> BTreeSet<String> {
+        self.capture.flush_digests(&mut self.ledger);
+        let start = self.unit().ledger;
+        self.ledger.changed_since(start).into_iter().map(String::from).collect()
+    }
+
     pub(crate) fn unit_bytes(&self) -> usize {
         self.capture.spool.len() as usize
     }
@@ -215,7 +232,8 @@ impl SqliteStore {
     }
 
     pub(crate) fn point(&self) -> Point {
-        Point { mark: self.capture.mark(), ledger: self.ledger.mark() }
+        let dropped_parents = self.dropped_parents().len();
+        Point { mark: self.capture.mark(), ledger: self.ledger.mark(), dropped_parents }
     }
 
     /// Whether rows or schema steps were captured since `point`.
@@ -227,6 +245,7 @@ impl SqliteStore {
     pub(crate) fn went_back_to(&mut self, point: &Point) -> Result<()> {
         self.capture.roll_back_to(&point.mark)?;
         self.ledger.undo_to(point.ledger);
+        self.unit().dropped_parents.truncate(point.dropped_parents);
         if self.unit().schema_changed {
             self.reload_schema()?;
         }
@@ -258,7 +277,8 @@ impl SqliteStore {
     /// Fails if SQLite's count of foreign-key violations is negative, as after dropping a table whose rows referenced a
     /// missing table. SQLite would report it only at COMMIT, failing the whole group.
     pub(crate) fn check_key_count(&mut self) -> Result<()> {
-        if !self.db.enforces_keys() || self.db.has_broken_keys() {
+        let is_reset_at_commit = !self.dropped_parents().is_empty();
+        if is_reset_at_commit || !self.db.enforces_keys() || self.db.has_broken_keys() {
             return Ok(());
         }
         self.db.execute_batch("INSERT INTO temp._syncline_probe (parent) VALUES (0)")?;
@@ -293,6 +313,8 @@ impl SqliteStore {
         if self.has_savepoint() {
             self.statements.release.execute(&[])?;
         }
+        let has_changed_schema = self.unit().schema_changed;
+        self.key_order.commit_unit(self.db, has_changed_schema);
         self.unit = None;
         self.capture.mode = CaptureMode::Off;
         let Some(commit) = commit else { return Ok(None) };
@@ -403,6 +425,7 @@ impl SqliteStore {
     /// Undoes the unit. It must have a savepoint, or have done nothing that SQLite did not undo.
     pub(crate) fn rollback_unit(&mut self) -> Result<()> {
         let Some(unit) = self.unit.take() else { return Ok(()) };
+        self.key_order.end_unit(self.db);
         self.capture.mode = CaptureMode::Off;
         self.capture.clear();
         if unit.has_read_sequences || !unit.savepoint || unit.schema_changed {
@@ -431,6 +454,7 @@ impl SqliteStore {
             self.statements.commit.execute(&[])?;
             self.group = None;
             self.ledger.settle();
+            self.key_order.commit_group();
             return Ok(head);
         }
         self.prepare_commit()?;
@@ -452,6 +476,7 @@ impl SqliteStore {
         self.statements.commit.execute(&[])?;
         let group = self.group.take().expect("a group is open");
         self.ledger.settle();
+        self.key_order.commit_group();
         self.position = group.head;
         Ok(group.head)
     }
@@ -502,6 +527,7 @@ impl SqliteStore {
             false => self.statements.rollback.execute(&[]),
         };
         let Some(group) = self.group.take() else { return ended };
+        self.key_order.roll_back_group(self.db);
         self.ledger.undo_to(group.ledger);
         if group.schema_changed {
             self.reload_schema()?;

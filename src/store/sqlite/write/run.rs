@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::generated_keys::{GeneratedKeys, KeyRules, KeySpace};
 use super::group::{Point, UnhookedChanges};
+use super::key_order::Ticks;
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -29,11 +30,20 @@ pub(crate) enum StatementFailure {
     Transaction(Error),
 }
 
+impl StatementFailure {
+    pub(super) fn into_error(self) -> Error {
+        let (Self::Statement(error) | Self::Unit(error) | Self::Transaction(error)) = self;
+        error
+    }
+}
+
 /// What a statement has drawn: the time, random numbers and keys. Run again with these, it draws the same.
 #[derive(Clone, Default)]
 pub(crate) struct Draws {
     pub chance: Chance,
     pub keys: GeneratedKeys,
+    /// None if the statement has neither generated a key nor read the clock.
+    pub ticks: Option<Ticks>,
 }
 
 impl SqliteStore {
@@ -68,7 +78,7 @@ impl SqliteStore {
         &mut self,
         statement: &Statement,
         budget: Budget<'_>,
-        Draws { chance, keys }: &mut Draws,
+        Draws { chance, keys, .. }: &mut Draws,
     ) -> Result<StatementResult, StatementFailure> {
         let prepared = self.client.prepared(&statement.sql).map_err(StatementFailure::Statement)?;
         let (facts, readonly) = (prepared.facts, prepared.readonly);
