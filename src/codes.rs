@@ -376,6 +376,9 @@ codes! {
     DROP_PENDING, retry: Unknown,
         "the drop is recorded, but nodes that do not answer may still serve the database",
         "they stop when they reach the cluster; the name is free then, or once they are removed";
+    DROP_REFUSED, retry: No,
+        "a DROP TABLE outside a transaction, or of a table that a rebuild has renamed, would delete or change rows of another table, and foreign keys are on only by default",
+        "to keep those rows, rebuild the table in one transaction without renaming it first, or configure `foreign_keys = false`; to cascade, run `PRAGMA foreign_keys = ON` in the same session first";
     DURATION_INVALID, retry: No,
         "the text is not a duration",
         "write a number and a unit: 500ms, 2s, 5m, 1h or 7d";

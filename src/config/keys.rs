@@ -176,7 +176,7 @@ declare_keys! {
         [.acknowledge] key("template.acknowledge", Acknowledge, Some("quorum"), "The acknowledge level of a \
             database that is created at run time. With one copy it is at most `disk`."),
         [.transactions] key("template.transactions", Choice(&["serial", "concurrent"]), Some("serial"), "Like the key of the same name in `[databases.NAME]`."),
-        [.foreign_keys] key("template.foreign_keys", Bool, Some("true"), "Like the key of the same name in `[databases.NAME]`."),
+        [.foreign_keys TEMPLATE_FOREIGN_KEYS] key("template.foreign_keys", Bool, Some("true"), "Like the key of the same name in `[databases.NAME]`."),
         [.read_connections] key("template.read_connections", Count, Some("4"), "Like the key of the same name in `[databases.NAME]`."),
         [.close_after] key("template.close_after", Duration, Some("1m"), "How long a database may be \
             idle before its copies are closed. The next request reopens them."),
@@ -221,8 +221,9 @@ declare_keys! {
         [MERGE] key("databases.*.merge", Choice(&["refuse", "last-writer", "versions", "rule"]), Some("refuse"), "MERGE: how conflicting writes are resolved."),
         [.transactions] key("databases.*.transactions", Choice(&["serial", "concurrent"]), Some("serial"),
             "Whether interactive write transactions run one at a time, or side by side as after `BEGIN CONCURRENT`. Concurrent ones may need a retry."),
-        [.foreign_keys] key("databases.*.foreign_keys", Bool, Some("true"),
-            "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. The same on every node."),
+        [.foreign_keys FOREIGN_KEYS] key("databases.*.foreign_keys", Bool, Some("true"),
+            "Whether a new session enforces foreign keys, until its own `PRAGMA foreign_keys`. SQLite's default is `false`. \
+            If you write `true` yourself, [`DROP TABLE` may cascade](../sql.md#dropping-or-rebuilding-a-table) outside a transaction. The same on every node."),
         [.flush_every] key("databases.*.flush_every", Duration, Some("100ms"), "Under `memory`: how long a commit may wait for its sync."),
         [.on_restore] key("databases.*.on_restore", Choice(&["stop", "adopt"]), Some("stop"), "What to do when the backing \
             database was restored to an older state: stop writing until you run `syncline resolve`, or \

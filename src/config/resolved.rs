@@ -63,6 +63,7 @@ impl Config {
             acknowledge: template.acknowledge,
             transactions: template.transactions,
             foreign_keys: template.foreign_keys,
+            explicit_foreign_keys: self.written.is_explicit(keys::TEMPLATE_FOREIGN_KEYS),
             readers: template.read_connections,
             log_keep_for: template.keep_for,
             log_keep_size: template.keep_size,
@@ -150,6 +151,9 @@ impl Database {
             format_upgrade: self.format_upgrade,
             transactions: self.transactions,
             foreign_keys: self.foreign_keys,
+            explicit_foreign_keys: config
+                .written
+                .is_explicit(&keys::FOREIGN_KEYS.replace('*', &self.name)),
             readers: self.read_connections,
             peers: config.peers.clone(),
             limits: config.limits.engine.clone(),

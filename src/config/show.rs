@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::keys::{KEYS, Key, Kind, MERGE, expand};
+use super::keys::{FOREIGN_KEYS, KEYS, Key, Kind, MERGE, TEMPLATE_FOREIGN_KEYS, expand};
 use super::raw::{Raw, RawConfig, Setting};
 use super::typed::split_list;
 use crate::net::discreet;
@@ -20,7 +20,11 @@ impl RawConfig {
         let is_section = key.path == MERGE && self.get(&format!("{path}.default")).is_some();
         let setting = self.get(path).filter(|_| !is_section)?;
         let (section, name) = path.rsplit_once('.')?;
-        let assignment = format!("{name} = {}", shown(key, &setting.raw));
+        let mut assignment = format!("{name} = {}", shown(key, &setting.raw));
+        // Loading this default from a file would make it explicit, which lets DROP TABLE cascade.
+        if [FOREIGN_KEYS, TEMPLATE_FOREIGN_KEYS].contains(&key.path) && !self.is_explicit(path) {
+            assignment.insert_str(0, "# ");
+        }
         Some((section.into(), assignment, setting.clone()))
     }
 }

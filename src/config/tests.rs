@@ -172,6 +172,21 @@ fn what_is_shown_can_be_used_again() {
 }
 
 #[test]
+fn foreign_keys_are_explicit_only_where_they_are_written() {
+    for (file, expected) in [
+        ("", [false, false]),
+        ("[databases.main]\nforeign_keys = true", [true, false]),
+        ("[databases.main]\n[template]\nforeign_keys = true", [false, true]),
+    ] {
+        for config in [load(file), load(&load(file).written.show())] {
+            let configured = config.databases[0].options(&config, "", false);
+            let placed = config.placed_options("").template;
+            assert_eq!([configured.explicit_foreign_keys, placed.explicit_foreign_keys], expected);
+        }
+    }
+}
+
+#[test]
 fn secrets_come_from_files_and_are_never_shown() {
     let mut from = sources("[auth]\njwt_key_file = '/run/key'");
     from.read = &|path| {

@@ -310,6 +310,9 @@ pub struct DatabaseOptions {
     pub transactions: TransactionMode,
     /// Whether a new session enforces foreign keys.
     pub foreign_keys: bool,
+    /// Whether you have chosen `foreign_keys` yourself. If not, a DROP TABLE outside a transaction may change rows of
+    /// other tables only after the session has run `PRAGMA foreign_keys = ON`.
+    pub explicit_foreign_keys: bool,
     /// Under `memory`: how long a commit may wait for its sync.
     pub flush_every: Duration,
     /// How often a reader polls the backing database when nothing wakes it.
@@ -371,6 +374,7 @@ impl DatabaseOptions {
             acknowledge: Level::Disk,
             transactions: TransactionMode::Serial,
             foreign_keys: true,
+            explicit_foreign_keys: false,
             flush_every: Duration::from_millis(100),
             check_every: Duration::from_secs(40),
             full_every: Duration::from_secs(300),

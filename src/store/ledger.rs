@@ -63,6 +63,10 @@ impl Ledger {
 
     /// The tables changed so far.
     pub fn changed(&self) -> BTreeSet<&str> {
-        self.journal.iter().map(|(name, _)| name.as_str()).collect()
+        self.changed_since(0)
+    }
+
+    pub fn changed_since(&self, mark: usize) -> BTreeSet<&str> {
+        self.journal[mark..].iter().map(|(name, _)| name.as_str()).collect()
     }
 }

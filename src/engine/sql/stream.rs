@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::fence::Fence;
+use super::pragmas::StatementSettings;
 use super::read_options::ReadOptions;
 use super::rights::{Caller, Rights};
 use crate::change::{Position, Value};
@@ -68,6 +69,7 @@ pub(crate) struct Stream {
     pub settings: Settings,
     /// The settings of its database, which connections have between programs.
     pub defaults: Settings,
+    pub statement_settings: StatementSettings,
     /// Whether its rows may hold infinite numbers; set anew with each request.
     pub takes_infinities: bool,
     /// What its caller may do; set anew with each request.
@@ -77,6 +79,8 @@ pub(crate) struct Stream {
     pub audit: AuditEvents,
     /// `PRAGMA defer_foreign_keys` counts for the transaction that begins, or writes, next.
     pub defer_next: bool,
+    /// The client has set `PRAGMA foreign_keys`, so DROP TABLE may cascade outside a transaction.
+    pub has_set_foreign_keys: bool,
     pub last_insert_rowid: i64,
     /// Rows of its last INSERT, UPDATE or DELETE.
     pub changes: u64,
@@ -96,29 +100,10 @@ pub(crate) struct Stream {
     pub request_fence: Option<Box<Fence>>,
 }
 
-/// PRAGMAs that clients set out of habit. Their values are fixed.
-const FIXED_PRAGMAS: [(&str, &str); 5] = [
-    ("journal_mode", "wal"),
-    ("synchronous", "2"),
-    ("busy_timeout", "5000"),
-    ("cache_size", "-32000"),
-    ("read_uncommitted", "0"),
-];
-
-fn one(name: &str, value: Value) -> StatementResult {
+pub(super) fn one(name: &str, value: Value) -> StatementResult {
     StatementResult {
         columns: vec![ResultColumn { name: name.to_owned(), decltype: None }],
         rows: vec![vec![value]],
-        ..StatementResult::default()
-    }
-}
-
-/// `PRAGMA database_list`, without the file's path.
-fn database_list() -> StatementResult {
-    let column = |name: &str| ResultColumn { name: name.to_owned(), decltype: None };
-    StatementResult {
-        columns: ["seq", "name", "file"].map(column).into(),
-        rows: vec![vec![Value::Integer(0), Value::Text("main".into()), Value::Text("".into())]],
         ..StatementResult::default()
     }
 }
@@ -137,22 +122,15 @@ impl Stream {
         Stream { settings: defaults, defaults, ..Stream::default() }
     }
 
-    /// Answers a PRAGMA that concerns the stream alone; none if SQLite has to.
-    pub fn pragma(
+    /// Answers a PRAGMA for one of the [`Settings`] or for deferred keys. Returns `None` for any other statement.
+    pub(super) fn pragma(
         &mut self,
         kind: &StatementKind,
         opened: TransactionKind,
     ) -> Option<StatementResult> {
         let StatementKind::Pragma { name, value } = kind else { return None };
-        if let Some((name, settled)) = FIXED_PRAGMAS.iter().find(|(n, _)| *n == name) {
-            let settled = settled.parse().map_or(Value::Text((*settled).into()), Value::Integer);
-            return Some(one(name, settled));
-        }
-        if name == "legacy_alter_table" && value.as_deref().is_some_and(is_off) {
-            return Some(StatementResult::default());
-        }
-        if name == "database_list" {
-            return Some(database_list());
+        if name == "foreign_keys" && value.is_some() && opened == TransactionKind::Nothing {
+            self.has_set_foreign_keys = true;
         }
         if name == "defer_foreign_keys" && opened != TransactionKind::Writing {
             return Some(match value {
@@ -226,12 +204,9 @@ impl Stream {
     }
 }
 
-fn is_off(value: &str) -> bool {
-    matches!(value, "0" | "off" | "false" | "no")
-}
-
-fn is_on(value: &str) -> bool {
-    matches!(value, "1" | "on" | "true" | "yes")
+/// Reads a flag as SQLite does: any positive number is true.
+pub(super) fn is_on(value: &str) -> bool {
+    matches!(value, "on" | "true" | "yes") || value.parse::<f64>().is_ok_and(|number| number >= 1.0)
 }
 
 #[cfg(test)]
@@ -263,7 +238,11 @@ mod tests {
     fn settled_pragmas_answer_what_is() {
         let mut stream = Stream::default();
         let answer = stream
-            .pragma(&StatementKind::of("PRAGMA journal_mode = DELETE"), TransactionKind::Nothing)
+            .answer_pragma(
+                &StatementKind::of("PRAGMA journal_mode = DELETE"),
+                TransactionKind::Nothing,
+                &Default::default(),
+            )
             .unwrap();
         assert_eq!(answer.rows, [[Value::Text("wal".into())]]);
         assert!(

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::fence::Fence;
+use super::pragmas::StatementSettings;
 use super::stream::{Settings, Stream};
 use crate::error::Result;
 
@@ -14,7 +15,11 @@ use crate::error::Result;
 pub struct StreamState {
     #[serde(flatten)]
     settings: Settings,
+    /// Nodes of 0.3.0 neither read nor send these.
+    statement_settings: Option<StatementSettings>,
     defer_foreign_keys: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_set_foreign_keys: bool,
     last_insert_rowid: i64,
     changes: u64,
     #[serde(default)]
@@ -31,7 +36,9 @@ impl StreamState {
         StreamState {
             lock: stream.fence.clone(),
             settings: stream.settings,
+            statement_settings: Some(stream.statement_settings),
             defer_foreign_keys: stream.defer_next,
+            has_set_foreign_keys: stream.has_set_foreign_keys,
             last_insert_rowid: stream.last_insert_rowid,
             changes: stream.changes,
             total_changes: stream.total_changes,
@@ -46,8 +53,10 @@ impl StreamState {
         stream.read = self.read.as_deref().map(str::parse).transpose()?;
         stream.acknowledge = self.acknowledge.as_deref().map(str::parse).transpose()?;
         stream.settings = self.settings;
+        stream.statement_settings = self.statement_settings.unwrap_or(stream.statement_settings);
         stream.fence.clone_from(&self.lock);
         stream.defer_next = self.defer_foreign_keys;
+        stream.has_set_foreign_keys = self.has_set_foreign_keys;
         stream.last_insert_rowid = self.last_insert_rowid;
         stream.changes = self.changes;
         stream.total_changes = self.total_changes;
@@ -70,7 +79,13 @@ mod tests {
                 recursive_triggers: true,
                 case_sensitive_like: true,
             },
+            statement_settings: StatementSettings {
+                busy_timeout_ms: Some(0),
+                legacy_alter_table: true,
+                query_only: true,
+            },
             defer_next: true,
+            has_set_foreign_keys: true,
             last_insert_rowid: -9,
             changes: 3,
             total_changes: 40,

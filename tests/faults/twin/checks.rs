@@ -30,6 +30,7 @@ impl Trial {
             server.difference(&catalogue, &here)?;
         }
         self.plain.take_if(|plain| plain.draws_rowids.load(Ordering::Relaxed));
+        self.plain.take_if(|plain| plain.has_dropped_parent);
         let Some(plain) = &mut self.plain else { return Ok(()) };
         let Ok(there) = Contents::new(&readings, plain.ask_as_new_stream(&questions)) else {
             // After PRAGMA case_sensitive_like, SQLite cannot read a schema that has LIKE in it.

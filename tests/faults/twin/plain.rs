@@ -51,6 +51,9 @@ pub struct Plain {
     settings: Settings,
     /// Once a table has the largest rowid, SQLite draws the next ones at random.
     pub draws_rowids: Arc<AtomicBool>,
+    /// A transaction has dropped a table that has child rows. Syncline differs there on purpose: see `sql::drop_table`
+    /// among the integration tests.
+    pub has_dropped_parent: bool,
 }
 
 impl Plain {
@@ -62,13 +65,47 @@ impl Plain {
             seen.fetch_or(rowid == i64::MAX, Ordering::Relaxed);
         };
         db.update_hook(Some(note_largest)).expect("the connection is ours");
-        let mut plain = Plain { db, settings: Settings::default(), draws_rowids };
+        let mut plain =
+            Plain { db, settings: Settings::default(), draws_rowids, has_dropped_parent: false };
         plain.run("PRAGMA foreign_keys = ON").expect("it is known");
         before.iter().for_each(|sql| plain.run(sql).expect("what comes before is valid"));
         plain
     }
 
     pub fn run(&mut self, sql: &str) -> Result<(), String> {
+        if !sql.starts_with("DROP TABLE")
+            || !self.is_in_transaction()
+            || !self.settings.foreign_keys
+        {
+            return self.execute(sql);
+        }
+        let parents = self.parents_of_rows();
+        let dropped = self.execute(sql);
+        let exists = |name: &String| self.db.table_exists(None, name.as_str()).unwrap_or(false);
+        self.has_dropped_parent |= !parents.iter().all(exists);
+        dropped
+    }
+
+    /// The tables that another table, which is not empty, refers to.
+    fn parents_of_rows(&self) -> Vec<String> {
+        let keys = "SELECT p.name, format('SELECT 1 FROM \"%w\"', c.name)
+            FROM sqlite_schema c, pragma_foreign_key_list(c.name) k, sqlite_schema p
+            WHERE c.type = 'table' AND p.type = 'table' AND p.name = k.[table] COLLATE NOCASE AND p.name <> c.name";
+        let read = || -> rusqlite::Result<Vec<String>> {
+            let mut parents = Vec::new();
+            for key in self.db.prepare(keys)?.query_map([], |row| row.try_into())? {
+                let (parent, child_rows): (String, String) = key?;
+                if self.db.prepare(&child_rows)?.exists([])? {
+                    parents.push(parent);
+                }
+            }
+            Ok(parents)
+        };
+        // If SQLite cannot read its schema, the DROP fails too.
+        read().unwrap_or_default()
+    }
+
+    fn execute(&mut self, sql: &str) -> Result<(), String> {
         let run = || {
             let mut statement = self.db.prepare(sql)?;
             let mut rows = statement.query([])?;

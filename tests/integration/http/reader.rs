@@ -206,7 +206,7 @@ async fn a_stream_reads_what_it_wrote_before_its_reader_has_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_s_settings_go_with_it_to_the_writer() {
     // An ORM rebuilds a parent table with foreign_keys off. Were the setting lost on the way, the
-    // DROP would delete every child by cascade.
+    // COMMIT would delete the child, whose parent has a new key.
     let pair = Pair::start().await;
     for sql in [
         "CREATE TABLE p(id INTEGER PRIMARY KEY, a)",
@@ -225,7 +225,7 @@ async fn a_stream_s_settings_go_with_it_to_the_writer() {
         "steps": [
             {"stmt": {"sql": "BEGIN"}},
             {"stmt": {"sql": "CREATE TABLE q(id INTEGER PRIMARY KEY, a, b)"}},
-            {"stmt": {"sql": "INSERT INTO q(id, a) SELECT id, a FROM p"}},
+            {"stmt": {"sql": "INSERT INTO q(id, a) SELECT id + 1, a FROM p"}},
             {"stmt": {"sql": "DROP TABLE p"}},
             {"stmt": {"sql": "ALTER TABLE q RENAME TO p"}},
             {"stmt": {"sql": "COMMIT"}},

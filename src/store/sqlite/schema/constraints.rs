@@ -13,6 +13,10 @@ pub(crate) struct ForeignKey<'a> {
     /// None if there is no such table.
     pub parent: Option<&'a TableShape>,
     pub to: Vec<String>,
+    /// If false, the key refers to the parent's primary key.
+    pub names_parent_columns: bool,
+    /// The action as SQL spells it, such as `SET NULL`.
+    pub on_delete: String,
 }
 
 /// The places of columns in a [`Layout`](crate::change::layout::Layout). None if one of them is not stored.
@@ -25,7 +29,7 @@ pub(crate) fn places(shape: &TableShape, columns: &[String]) -> Option<Vec<usize
 }
 
 pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>>> {
-    let sql = "SELECT t.name, k.seq, k.\"table\", k.\"from\", k.\"to\" FROM main.sqlite_schema AS t, pragma_foreign_key_list(t.name, 'main') AS k \
+    let sql = "SELECT t.name, k.seq, k.\"table\", k.\"from\", k.\"to\", k.on_delete FROM main.sqlite_schema AS t, pragma_foreign_key_list(t.name, 'main') AS k \
         WHERE t.type = 'table' AND instr(upper(t.sql), 'REFERENCES') ORDER BY t.name, k.id, k.seq";
     let mut keys: Vec<ForeignKey<'_>> = Vec::new();
     db.query(sql, &[], |row| {
@@ -36,12 +40,16 @@ pub(crate) fn foreign_keys(db: Db, schema: &Schema) -> Result<Vec<ForeignKey<'_>
         };
         let parent_name = parent.to_owned();
         let parent = schema.shapes.values().find(|shape| shape.name.eq_ignore_ascii_case(parent));
+        let names_parent_columns = !row.text(4)?.is_empty();
+        let on_delete = row.text(5)?.to_owned();
         keys.extend((place == 0).then(|| ForeignKey {
             child,
             from: Vec::new(),
             parent_name,
             parent,
             to: Vec::new(),
+            names_parent_columns,
+            on_delete,
         }));
         let implied = || {
             Some(

@@ -1,0 +1,366 @@
+//! DROP TABLE of a table that others refer to: a rebuild keeps the child rows, and no commit leaves an orphan.
+
+use rusqlite::Connection;
+use syncline::change::Value;
+use syncline::engine::{Database, DatabaseOptions, Session, TransactionMode};
+
+use super::answer;
+use crate::support::engine::{
+    assert_equal, count, number, ok, one_by_one, options, reader_options, run, select,
+};
+use crate::support::peers::{Site, equal};
+use crate::support::writers::{A, B, Writers};
+use crate::support::{Random, sized};
+
+const VIOLATION: [&str; 1] = ["SQLITE_CONSTRAINT_FOREIGNKEY"];
+const ACTIONS: [&str; 5] = ["CASCADE", "SET NULL", "SET DEFAULT", "RESTRICT", "NO ACTION"];
+const DEFERRED: &str = "DEFERRABLE INITIALLY DEFERRED";
+
+/// Statements end with "; ". Those inside a trigger end with ";" alone.
+fn split(script: &str) -> Vec<&str> {
+    script.split("; ").collect()
+}
+
+fn script(session: &mut Session, script: &str) {
+    one_by_one(session, &split(script));
+}
+
+fn blog(action: &str) -> String {
+    format!(
+        "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT); \
+         CREATE TABLE posts (id INTEGER PRIMARY KEY, author INTEGER REFERENCES users ON DELETE {action}); \
+         INSERT INTO users VALUES (1, 'ada'), (2, 'bob'); INSERT INTO posts VALUES (1, 1), (2, 1), (3, 2)"
+    )
+}
+
+/// GORM's statements, for the rows that satisfy `kept`.
+fn rebuild(kept: &str) -> String {
+    format!(
+        "CREATE TABLE `users__temp` (`id` integer PRIMARY KEY AUTOINCREMENT,`name` text NOT NULL); \
+         INSERT INTO `users__temp`(`id`,`name`) SELECT `id`,`name` FROM `users` WHERE {kept}; \
+         DROP TABLE `users`; ALTER TABLE `users__temp` RENAME TO `users`"
+    )
+}
+
+/// Runs `test` in both transaction modes, and checks that a reader gets the same rows.
+fn with_schema(schema: &str, mut test: impl FnMut(&mut Session)) {
+    for transactions in [TransactionMode::Serial, TransactionMode::Concurrent] {
+        let dir = tempfile::tempdir().unwrap();
+        let writer =
+            Database::open(DatabaseOptions { transactions, ..options(dir.path()) }).unwrap();
+        let reader = Database::open(reader_options(dir.path(), "b")).unwrap();
+        script(&mut writer.session(), schema);
+        test(&mut writer.session());
+        assert_equal(&writer, &reader);
+    }
+}
+
+#[test]
+fn migration_tools_keep_the_children_at_a_leader_and_through_a_follower() {
+    let site = Site::new();
+    let [a, b, c] = site.three();
+    assert_eq!(a.send(&split(&blog("CASCADE")), "").code, "");
+    for node in [&a, &b] {
+        equal(&[&a, &b, &c]);
+        // GORM sends its PRAGMA in a different session.
+        node.sql("PRAGMA foreign_keys = OFF");
+        assert_eq!(node.send(&split(&format!("BEGIN; {}; COMMIT", rebuild("1"))), "").code, "");
+        assert_eq!(answer(&a, "SELECT count(*) FROM posts"), "3");
+
+        // drizzle-kit push opens a session for each statement.
+        node.sql("PRAGMA foreign_keys=OFF;");
+        node.sql("CREATE TABLE `__new_users` (`id` integer PRIMARY KEY NOT NULL, `name` text);");
+        node.sql(r#"INSERT INTO `__new_users`("id", "name") SELECT "id", "name" FROM `users`;"#);
+        assert_eq!(node.send(&["DROP TABLE `users`;"], "").code, "DROP_REFUSED");
+        node.sql("DROP TABLE `__new_users`");
+
+        // Neither reading the setting nor a PRAGMA that is ignored makes it explicit.
+        let drop =
+            "PRAGMA foreign_keys; BEGIN; PRAGMA foreign_keys = ON; COMMIT; DROP TABLE \"users\"";
+        assert_eq!(node.send(&split(drop), "").code, "DROP_REFUSED");
+        assert_eq!(answer(&a, "SELECT count(*) FROM posts, users"), "6");
+    }
+    assert_eq!(b.send(&["PRAGMA foreign_keys = ON", "DROP TABLE users"], "").code, "");
+    assert_eq!(answer(&a, "SELECT count(*) FROM posts"), "0");
+    equal(&[&a, &b, &c]);
+}
+
+#[test]
+fn a_configuration_that_turns_foreign_keys_on_lets_a_lone_drop_cascade() {
+    let site = Site::new();
+    let node = site.start("a", "foreign_keys = true");
+    let rebuilt = format!("{}; BEGIN; {}; COMMIT", blog("CASCADE"), rebuild("1"));
+    assert_eq!(node.send(&split(&rebuilt), "").code, "");
+    assert_eq!(answer(&node, "SELECT count(*) FROM posts"), "3");
+    node.sql("DROP TABLE users");
+    assert_eq!(answer(&node, "SELECT count(*) FROM posts"), "0");
+}
+
+#[test]
+fn a_lone_drop_is_refused_only_if_it_changes_another_table() {
+    for action in &ACTIONS[..3] {
+        with_schema(&blog(action), |session| {
+            let batch = "INSERT INTO users VALUES (3, 'cy'); DROP TABLE IF EXISTS main.[USERS]; \
+                INSERT INTO posts VALUES (4, 3)";
+            assert_eq!(run(session, &split(batch)), ["DROP_REFUSED"]);
+            assert_eq!(count(session, "posts JOIN users ON users.id = author"), 4);
+            ok(session, &["UPDATE posts SET author = NULL", "DROP TABLE users"]);
+            script(
+                session,
+                "CREATE TABLE tree (id INTEGER PRIMARY KEY, up REFERENCES tree ON DELETE CASCADE); \
+                 INSERT INTO tree VALUES (1, NULL), (2, 1); DROP TABLE tree",
+            );
+        });
+    }
+}
+
+/// pandas creates the new table without any key.
+#[test]
+fn a_replacement_without_the_parent_key_deletes_no_children() {
+    with_schema(&blog("CASCADE"), |session| {
+        script(session, "BEGIN; DROP TABLE users; CREATE TABLE users (other)");
+        assert_eq!(run(session, &["COMMIT"]), VIOLATION);
+        script(
+            session,
+            "ROLLBACK; BEGIN; DROP TABLE \"users\"; CREATE TABLE \"users\" (\"id\" INTEGER, \"name\" TEXT); \
+             INSERT INTO users VALUES (1, 'ada')",
+        );
+        assert_eq!(run(session, &["COMMIT"]), ["SQLITE_ERROR"]);
+        script(session, "INSERT INTO users VALUES (2, 'bob'); COMMIT");
+        assert_eq!(count(session, "posts"), 3);
+    });
+}
+
+#[test]
+fn a_rebuild_that_renames_the_old_table_first_is_refused() {
+    with_schema(&blog("CASCADE"), |session| {
+        script(
+            session,
+            "BEGIN; ALTER TABLE users RENAME TO old; CREATE TABLE users (id INTEGER PRIMARY KEY); \
+             INSERT INTO users SELECT id FROM old; DROP TABLE old",
+        );
+        assert_eq!(run(session, &["COMMIT"]), ["DROP_REFUSED"]);
+        assert_eq!(count(session, "posts"), 3);
+        script(session, "DROP TABLE users; COMMIT");
+        assert_eq!(count(session, "posts"), 0);
+    });
+}
+
+#[test]
+fn a_failed_commit_undoes_the_actions_and_can_be_repeated() {
+    let likes = "CREATE TABLE likes (post REFERENCES posts); INSERT INTO likes VALUES (1)";
+    with_schema(&format!("{}; {likes}", blog("CASCADE")), |session| {
+        script(session, &format!("BEGIN; {}", rebuild("0")));
+        for _ in 0..2 {
+            assert_eq!(run(session, &["COMMIT"]), VIOLATION);
+            assert_eq!(count(session, "posts"), 3);
+        }
+        assert_eq!(run(session, &["INSERT INTO likes VALUES (9)"]), VIOLATION);
+        script(session, "INSERT INTO users VALUES (1, 'ada'); COMMIT");
+        assert_eq!(count(session, "posts"), 2);
+    });
+}
+
+#[test]
+fn the_actions_follow_savepoints_and_renames() {
+    let orphan = "PRAGMA foreign_keys = OFF; INSERT INTO posts VALUES (4, 9); \
+        CREATE TABLE unrelated (x REFERENCES nowhere); INSERT INTO unrelated VALUES (1)";
+    with_schema(&format!("{}; {orphan}", blog("CASCADE")), |session| {
+        script(session, "BEGIN; SAVEPOINT s; DROP TABLE users; ROLLBACK TO s; COMMIT");
+        script(session, "BEGIN; DROP TABLE IF EXISTS temp.users; COMMIT");
+        assert_eq!(count(session, "posts"), 4);
+
+        script(session, &format!("SAVEPOINT s; SAVEPOINT t; {}; RELEASE t", rebuild("id = 1")));
+        script(session, "ALTER TABLE main.Users RENAME TO 'the \"folk\"'");
+        script(
+            session,
+            "ALTER TABLE posts RENAME TO notes; ALTER TABLE notes RENAME author TO owner",
+        );
+        assert_eq!(count(session, "notes"), 4);
+        script(session, "RELEASE s");
+        assert_eq!(count(session, "notes"), 2);
+    });
+}
+
+#[test]
+fn a_drop_neither_hides_a_deferred_violation_nor_keeps_one_that_is_gone() {
+    let likes = format!("CREATE TABLE likes (post REFERENCES posts {DEFERRED})");
+    with_schema(&format!("{}; {likes}", blog(&format!("CASCADE {DEFERRED}"))), |session| {
+        for violation in [
+            "INSERT INTO posts VALUES (4, 9)",
+            // The second insert brings SQLite's counter back to zero.
+            "INSERT INTO likes VALUES (9); INSERT INTO users VALUES (2, 'bob')",
+        ] {
+            script(session, &format!("BEGIN; {}; {violation}", rebuild("id = 1")));
+            assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION, "{violation}");
+        }
+        script(session, "BEGIN; INSERT INTO posts VALUES (4, 9); DROP TABLE posts; COMMIT");
+    });
+}
+
+#[test]
+fn triggers_run_at_commit_even_if_they_use_the_dropped_table() {
+    let triggers = "CREATE TABLE log (id INTEGER PRIMARY KEY AUTOINCREMENT); CREATE VIRTUAL TABLE words USING fts4; \
+        CREATE TRIGGER logs AFTER DELETE ON posts BEGIN UPDATE users SET name = '' WHERE id = old.author;\
+        INSERT INTO log VALUES (NULL);INSERT INTO words VALUES ('gone');END";
+    with_schema(&format!("{}; {triggers}", blog("CASCADE")), |session| {
+        for raise in ["IGNORE", "ABORT, 'no'", "FAIL, 'no'", "ROLLBACK, 'no'"] {
+            let guard = format!(
+                "CREATE TRIGGER guard BEFORE DELETE ON posts WHEN old.id = 3 BEGIN SELECT RAISE({raise});END"
+            );
+            script(session, &format!("BEGIN; {guard}; DROP TABLE users"));
+            assert_eq!(run(session, &["COMMIT"]).len(), 1, "{raise}");
+            assert_eq!([count(session, "posts"), count(session, "log")], [3, 0], "{raise}");
+            assert_eq!(session.is_autocommit(), raise.starts_with("ROLLBACK"));
+            run(session, &["ROLLBACK"]);
+        }
+        script(session, "BEGIN; DROP TABLE users; COMMIT");
+        assert_eq!(["posts", "log", "words"].map(|table| count(session, table)), [0, 3, 3]);
+        assert_eq!(count(session, "sqlite_schema WHERE name = 'users'"), 0);
+        assert_eq!(number(session, "SELECT last_insert_rowid()"), 0);
+    });
+}
+
+#[test]
+fn both_parents_of_a_table_can_be_dropped() {
+    let likes = "CREATE TABLE likes (fan REFERENCES users ON DELETE SET NULL, post REFERENCES posts ON DELETE CASCADE); \
+        INSERT INTO likes VALUES (1, 1), (2, NULL)";
+    with_schema(&format!("{}; {likes}", blog("RESTRICT")), |session| {
+        script(session, "BEGIN; DROP TABLE users; DROP TABLE posts; COMMIT");
+        assert_eq!(select(session, "SELECT fan FROM likes"), [Value::Null]);
+    });
+}
+
+#[test]
+fn many_writers_keep_the_children_with_and_without_a_transaction() {
+    let writers = Writers::start();
+    writers[A].sql(&blog("CASCADE"));
+    writers[A].sql(&rebuild("1"));
+    assert!(writers.refusal(A, &rebuild("id = 1")).contains("DROP_REFUSED"));
+    writers[A].sql(&format!("BEGIN; {}; COMMIT", rebuild("id = 1")));
+    writers.wait_merged();
+    assert_eq!(writers.text(B, "SELECT * FROM posts"), "1 1, 2 1");
+}
+
+#[test]
+fn affinity_and_collation_decide_as_in_foreign_key_check() {
+    const PARENTS: [&str; 6] = [
+        "k INTEGER PRIMARY KEY",
+        "k REAL PRIMARY KEY",
+        "k TEXT PRIMARY KEY",
+        "k PRIMARY KEY",
+        "k TEXT COLLATE RTRIM PRIMARY KEY",
+        "k TEXT, PRIMARY KEY (k COLLATE NOCASE)",
+    ];
+    with_schema("SELECT 1", |session| {
+        for parent in PARENTS {
+            for child in ["INT", "REAL", "TEXT COLLATE NOCASE", ""] {
+                let change = format!(
+                    "CREATE TABLE p (k PRIMARY KEY); CREATE TABLE c (k {child} REFERENCES p ON DELETE CASCADE); \
+                     PRAGMA foreign_keys = OFF; \
+                     INSERT INTO c VALUES (2), (2.0), ('2'), ('2.0'), ('2 '), (x'32'), ('3e0'), ('3E0'), (NULL); \
+                     PRAGMA foreign_keys = ON; BEGIN; DROP TABLE p; CREATE TABLE p ({parent}); \
+                     INSERT INTO p VALUES (2), ('3e0')"
+                );
+                script(session, &change);
+                let orphans = count(session, "pragma_foreign_key_check('c')");
+                ok(session, &["COMMIT"]);
+                assert_eq!(count(session, "c"), 9 - orphans, "{parent}, {child}");
+                assert_eq!(count(session, "pragma_foreign_key_check('c')"), 0);
+                ok(session, &["DROP TABLE c", "DROP TABLE p"]);
+            }
+        }
+    });
+}
+
+/// The columns of a table with a random foreign key to `parent`.
+fn random_columns(random: &mut Random, parent: &str) -> String {
+    let key = match random.below(3) {
+        0 => format!("(x) REFERENCES {parent}"),
+        1 => format!("(y) REFERENCES {parent} (code)"),
+        _ => format!("(y, x) REFERENCES {parent} (code, id)"),
+    };
+    let actions = if random.percent(60) { &ACTIONS[..3] } else { &ACTIONS[..] };
+    format!(
+        "(id INTEGER PRIMARY KEY, code TEXT COLLATE NOCASE UNIQUE, x INT DEFAULT 1, y TEXT DEFAULT {}, \
+         UNIQUE (id, code), FOREIGN KEY {key} ON DELETE {} {}) {}",
+        random.pick(&["k1", "[k1]", "'k1'", "('k' || 1)", "NULL"]),
+        random.pick(actions),
+        random.pick(&["", DEFERRED]),
+        random.pick(&["", "WITHOUT ROWID"]),
+    )
+}
+
+/// Tables that refer to themselves or to an earlier one. Also returns the columns of each.
+fn random_schema(random: &mut Random) -> (String, Vec<String>) {
+    let mut statements = vec!["BEGIN".to_owned()];
+    let mut columns = Vec::new();
+    for table in 0..4_usize {
+        let parent = format!("t{}", random.below(table.max(1)));
+        columns.push(random_columns(random, &parent));
+        statements.push(format!("CREATE TABLE t{table} {}", columns[table]));
+        for id in 1..6 {
+            let reference = match random.below(id) {
+                0 => "NULL, NULL".to_owned(),
+                parent => format!("{parent}, 'K{parent}'"),
+            };
+            statements.push(format!("INSERT INTO t{table} VALUES ({id}, 'k{id}', {reference})"));
+        }
+    }
+    (statements.join("; ") + "; COMMIT", columns)
+}
+
+/// A rebuild that omits rows must have the same effect as deleting those rows in plain SQLite.
+fn compare_with_sqlite(session: &mut Session, random: &mut Random) -> bool {
+    let (schema, columns) = random_schema(random);
+    let table: usize = random.below(3);
+    let lost = format!("id IN ({}, {})", random.below(8), random.below(8));
+    let mut ours = format!("DROP TABLE t{table}");
+    let mut theirs = ours.clone();
+    if random.percent(75) {
+        ours = format!(
+            "CREATE TABLE next {}; INSERT INTO next SELECT * FROM t{table} WHERE NOT {lost}; {ours}; \
+             ALTER TABLE next RENAME TO t{table}",
+            columns[table]
+        );
+        theirs = format!("DELETE FROM t{table} WHERE {lost}");
+    }
+    let plain = Connection::open_in_memory().unwrap();
+    plain.execute_batch(&format!("PRAGMA foreign_keys = ON; {schema}")).unwrap();
+    plain.execute_batch(&format!("BEGIN; PRAGMA defer_foreign_keys = ON; {theirs}")).unwrap();
+    let commits = !plain.prepare("PRAGMA foreign_key_check").unwrap().exists([]).unwrap();
+    if !commits {
+        plain.execute_batch("ROLLBACK").unwrap();
+    }
+
+    ok(session, &split(&schema));
+    let undone = format!("SAVEPOINT s; DROP TABLE t{}; ROLLBACK TO s", random.below(4));
+    let ours =
+        format!("BEGIN; {undone}; {ours}; COMMIT{}", if commits { "" } else { "; ROLLBACK" });
+    let statements = split(&ours);
+    let requests = statements.chunks(random.pick(&[1, statements.len()]));
+    let failures: Vec<_> = requests.flat_map(|request| run(session, request)).collect();
+    assert_eq!(failures, VIOLATION[..usize::from(!commits)], "{schema}; {ours}");
+    assert_eq!(count(session, "pragma_foreign_key_check"), 0, "{schema}; {ours}");
+    for table in 0..4 {
+        let rows =
+            format!("SELECT json_group_array(json_array(id, x, y) ORDER BY id) FROM t{table}");
+        match plain.query_row(&rows, [], |row| row.get::<_, String>(0)) {
+            Ok(json) => assert_eq!(select(session, &rows), [Value::Text(json)], "{schema}; {ours}"),
+            Err(_) => assert_eq!(run(session, &[&rows]), ["SQLITE_ERROR"]),
+        }
+    }
+    let drops = [0, 1, 2, 3].map(|table| format!("DROP TABLE IF EXISTS t{table}")).join("; ");
+    ok(session, &split(&format!("BEGIN; {drops}; COMMIT")));
+    commits
+}
+
+#[test]
+fn random_rebuilds_and_drops_equal_plain_sqlite() {
+    let mut random = Random::fresh();
+    with_schema("SELECT 1", |session| {
+        let rounds = sized(60, 600, 6_000);
+        let commits = (0..rounds).filter(|_| compare_with_sqlite(session, &mut random)).count();
+        assert!(0 < commits && commits < rounds, "{commits} of {rounds} have committed");
+    });
+}
