@@ -27,18 +27,18 @@ use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
 use crate::engine::sql::journal::is_conflict;
 use crate::engine::sql::program::{
-    ClassifiedProgram, Condition, Outcome, Program, Step, StepOutcome, transaction_aborted,
+    ClassifiedProgram, Outcome, Program, StepOutcome, transaction_aborted,
 };
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
-use crate::engine::sql::stream::Stream;
+use crate::engine::sql::stream::{Stream, TransactionKind};
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::write::job::SystemWrite;
 use crate::engine::write::transactions::transaction_gone;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{self, Begin, Control, StatementKind};
-use crate::store::sqlite::{Arguments, Description, Statement};
+use crate::store::sqlite::{Description, Statement};
 
 /// Options of one request, from headers or from SQL functions.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -406,11 +406,7 @@ impl Session {
 
     /// Runs a text of several statements, stopping at the first that fails.
     pub async fn sequence(&mut self, sql: &str, options: &RequestOptions) -> Result<Outcome> {
-        let steps = text::split(sql).into_iter().enumerate().map(|(i, sql)| Step {
-            condition: i.checked_sub(1).map(Condition::Ok),
-            statement: Statement { sql: sql.into(), arguments: Arguments::None, want_rows: false },
-        });
-        self.run(Program { steps: steps.collect() }, options).await
+        self.run(Program::sequence(sql), options).await
     }
 
     /// What is known of a statement without running it, as the stream's open transaction sees it.
@@ -418,6 +414,17 @@ impl Session {
         // Carried out by the engine: SQLite is never asked to prepare these.
         if text::control(sql).is_some() {
             return Ok(Description { is_readonly: true, ..Description::default() });
+        }
+        let kind = StatementKind::of(sql);
+        let limits = &self.database.options().limits;
+        if let Some(answer) =
+            Stream::default().answer_pragma(&kind, TransactionKind::Nothing, limits)
+        {
+            return Ok(Description {
+                columns: answer.columns,
+                is_readonly: true,
+                ..Description::default()
+            });
         }
         let sql: Arc<str> = sql.into();
         if let Some(SessionTransaction::Writing(id)) = self.open {
@@ -461,6 +468,19 @@ impl Session {
     /// Continues with the state that another node sent.
     pub fn recall(&mut self, remembered: &StreamState) -> Result<()> {
         remembered.recall(&mut self.stream)
+    }
+
+    /// Continues with the state of a lost session, without what applied only to its transaction.
+    pub(crate) fn recall_after_rollback(&mut self, remembered: &StreamState) -> Result<()> {
+        self.recall(remembered)?;
+        self.stream.defer_next = false;
+        Ok(())
+    }
+
+    /// Lets a new session accept the ROLLBACK of a transaction that was lost with an earlier session.
+    pub(crate) fn expect_rollback(&mut self) {
+        assert!(self.open.is_none(), "a new session has no transaction");
+        self.open = Some(SessionTransaction::Lost(transaction_aborted));
     }
 
     /// Whether the stream is in no transaction.

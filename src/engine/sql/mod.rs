@@ -7,11 +7,13 @@
 //! | `journal`, `snapshot` | what an open transaction has run, and the state that it has seen |
 //! | `stream` | a client's settings and counters, apart from any connection |
 //! | `stream_state` | the same, serialized for forwarding |
+//! | `pragmas` | the PRAGMAs that the engine answers itself |
 //! | `read_options` | the consistency that a read asks for |
 //! | `rights` | what a caller's SQL may do |
 
 pub(super) mod fence;
 pub(super) mod journal;
+pub(super) mod pragmas;
 pub(super) mod program;
 pub(super) mod read_options;
 mod rebuilds;

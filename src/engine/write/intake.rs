@@ -172,8 +172,8 @@ impl Intake {
     }
 
     /// Refuses what has waited for too long.
-    pub fn refuse_late(&mut self, now: Instant) {
-        let late = |job: &WriteJob| job.options.deadline <= now;
+    pub fn refuse_late(&mut self, now: Instant, is_locked: bool) {
+        let late = |job: &WriteJob| job.options.waits_until(is_locked) <= now;
         if !self.queue.iter().any(|job| late(job)) {
             return;
         }
@@ -200,10 +200,13 @@ pub(crate) fn busy(is_prepared: bool) -> Error {
     if is_prepared {
         return Error::retry(
             codes::SQLITE_BUSY,
-            "the database waits for the decision of a spanning transaction",
+            "database is locked: it waits for the decision of a spanning transaction",
         )
         .hint("try again; `syncline status` shows the transaction");
     }
-    Error::retry(codes::SQLITE_BUSY, "the writer was busy for the whole time this write could wait")
-        .hint("try again; keep transactions short, or raise limits.busy_timeout")
+    Error::retry(
+        codes::SQLITE_BUSY,
+        "database is locked: the writer was busy for the whole time this write could wait",
+    )
+    .hint("try again; keep transactions short, or raise PRAGMA busy_timeout or limits.busy_timeout")
 }

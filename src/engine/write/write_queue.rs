@@ -64,8 +64,11 @@ impl WriteQueue {
         let others = self.waiting.programs.fetch_add(1, Ordering::Relaxed);
         if others >= self.limit {
             self.waiting.program_answered();
-            return Err(Error::retry(codes::WRITER_BUSY, "too many writes are waiting")
-                .hint("send fewer at once, or raise limits.queue"));
+            return Err(Error::retry(
+                codes::WRITER_BUSY,
+                "database is locked: too many writes are waiting",
+            )
+            .hint("send fewer at once, or raise limits.queue"));
         }
         if job.is_interactive
             && let Ok(mut writer) = self.writer.try_lock()

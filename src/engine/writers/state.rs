@@ -114,7 +114,7 @@ impl MergeState {
         };
         Err(Error::retry(
             codes::SQLITE_BUSY,
-            format!("writes to {table} are paused, because another writer is about to rebuild it"),
+            format!("database is locked: writes to {table} are paused, because another writer is about to rebuild it"),
         )
         .hint("try again; the pause ends with the rebuild, or after 10 s"))
     }

@@ -38,8 +38,11 @@ fn copy_all(from: &Connection, to: &mut Connection) -> Result<()> {
     if step.map_err(from_rusqlite)? == StepResult::Done {
         return Ok(());
     }
-    Err(Error::retry(codes::SQLITE_BUSY, "another program holds the write lock of the copy")
-        .hint("let other programs open it read-only"))
+    Err(Error::retry(
+        codes::SQLITE_BUSY,
+        "database is locked: another program holds the write lock of the copy",
+    )
+    .hint("let other programs open it read-only"))
 }
 
 /// Whether the file is certainly no store. It changes nothing, and ignores the WAL, which may be another file's.

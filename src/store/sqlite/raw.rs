@@ -117,6 +117,10 @@ impl Db {
         if rc == ffi::SQLITE_OK { Ok(()) } else { Err(self.error(rc)) }
     }
 
+    pub fn set_legacy_alter_table(self, on: bool) -> Result<()> {
+        self.configure(ffi::SQLITE_DBCONFIG_LEGACY_ALTER_TABLE, on)
+    }
+
     pub fn is_configured(self, option: c_int) -> bool {
         let mut is_on: c_int = 0;
         // SAFETY: as in `configure`. A negative value changes nothing.

@@ -185,7 +185,6 @@ async fn no_statement_changes_anything_however_it_is_dressed() {
         ("PRAGMA user_version = 7", "SQLITE_READONLY"),
         ("COMMIT", "SQLITE_READONLY"),
         ("ROLLBACK; DELETE FROM t", "SQL_MANY_STATEMENTS"),
-        ("PRAGMA query_only = OFF", "BLOCKED"),
         ("PRAGMA writable_schema = ON", "BLOCKED"),
         ("ATTACH 'other.db' AS other", "BLOCKED"),
         ("VACUUM", "BLOCKED"),
@@ -206,6 +205,8 @@ async fn no_statement_changes_anything_however_it_is_dressed() {
         "SAVEPOINT s",
         "PRAGMA journal_mode = DELETE",
         "PRAGMA foreign_keys = OFF",
+        "PRAGMA query_only = OFF",
+        "DELETE FROM t",
         "PRAGMA optimize",
         "EXPLAIN DELETE FROM t",
     ] {

@@ -174,6 +174,4 @@ fn the_temporary_schema_is_empty_for_clients() {
     let site = Site::new();
     let node = site.start("a", "");
     assert_eq!(answer(&node, "SELECT count(*) FROM sqlite_temp_master"), "0");
-    assert_eq!(node.send(&["PRAGMA legacy_alter_table = OFF"], "").code, "");
-    assert_eq!(node.send(&["PRAGMA legacy_alter_table = ON"], "").code, "BLOCKED");
 }

@@ -52,7 +52,6 @@ impl Session {
         let request =
             options.request.as_ref().map(|id| IdempotentRequest::of(id, caller, &program.steps));
         let continues = self.continues()?;
-        let deadline = options.timeout.unwrap_or(self.database.options().limits.busy_timeout);
         let by_header = options.acknowledge;
         let asked = by_header.or(self.stream.acknowledge);
         let level = asked.unwrap_or_else(|| self.database.policy());
@@ -73,12 +72,9 @@ impl Session {
             self.began_at = asked;
         }
         let may_repeat_barrier = has_barrier && request.is_some();
-        let options = JobOptions {
-            system: self.system.take(),
-            level,
-            request,
-            deadline: Instant::now() + deadline,
-        };
+        let (deadline, lock_deadline) = self.deadlines(options);
+        let options =
+            JobOptions { system: self.system.take(), level, request, deadline, lock_deadline };
         let stream = self.stream.clone();
         let (job, answer) = WriteJob::new(program, stream, options, continues);
         let sent = if self.may_block { queue.run_here(job) } else { queue.run(job) };
@@ -124,6 +120,17 @@ impl Session {
             confirmed.map_err(|error| self.unless_stepping_down(error, is_repeatable))?;
         }
         Ok(Routed::Done(outcome))
+    }
+
+    /// Until when a write waits for its turn, and until when for another transaction's lock. A short
+    /// `PRAGMA busy_timeout` limits only the second, because every write spends some time in the queue.
+    fn deadlines(&self, options: &RequestOptions) -> (Instant, Instant) {
+        let limits = &self.database.options().limits;
+        let for_lock = self.stream.statement_settings.busy_timeout(limits);
+        let for_turn =
+            options.timeout.unwrap_or(limits.busy_timeout.max(for_lock.unwrap_or_default()));
+        let now = Instant::now();
+        (now + for_turn, now + for_lock.unwrap_or(for_turn))
     }
 
     fn continues(&mut self) -> Result<Continues> {

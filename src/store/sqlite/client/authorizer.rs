@@ -8,12 +8,15 @@ use std::sync::{Arc, Mutex};
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
+use super::catalogue_filter::CatalogueFilter;
+use super::pragmas::PragmaRule;
 use super::text::has_prefix;
 use crate::change::layout::is_system_table;
 use crate::change::{Object, ObjectKind};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::sqlite::codes::from_rusqlite;
+use crate::store::sqlite::raw::Db;
 
 /// What a statement does, as seen by the authorizer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,57 +50,6 @@ impl StatementEffects {
         self.inserts && !self.is_schema() && !self.maintains
     }
 }
-
-/// PRAGMAs that read, and those that set something of the stream or of the database header.
-const PRAGMAS: &[&str] = &[
-    "application_id",
-    "collation_list",
-    "compile_options",
-    "data_version",
-    "defer_foreign_keys",
-    "encoding",
-    "foreign_key_check",
-    "foreign_key_list",
-    "foreign_keys",
-    "freelist_count",
-    "function_list",
-    "index_info",
-    "index_list",
-    "index_xinfo",
-    "integrity_check",
-    "journal_mode",
-    "module_list",
-    "optimize",
-    "page_count",
-    "page_size",
-    "pragma_list",
-    "quick_check",
-    "read_uncommitted",
-    "recursive_triggers",
-    "schema_version",
-    "synchronous",
-    "table_info",
-    "table_list",
-    "table_xinfo",
-    "user_version",
-    "busy_timeout",
-    "cache_size",
-    "legacy_alter_table",
-];
-
-/// … and those among them that may be read but not set, or would change other streams.
-const READ_ONLY_PRAGMAS: &[&str] = &[
-    "encoding",
-    "schema_version",
-    "synchronous",
-    "page_size",
-    "data_version",
-    "freelist_count",
-    "page_count",
-    "legacy_alter_table",
-    "cache_size",
-    "journal_mode",
-];
 
 /// The modules of which clients may make virtual tables: each keeps its content in ordinary tables, or
 /// shows another's. (sqlite_dbpage and dbstat would show pages of ours.)
@@ -155,6 +107,8 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
 struct AuthorizerState {
     /// The statement being prepared is a client's.
     client: bool,
+    /// Active while `client` is set.
+    catalogue_filter: Arc<CatalogueFilter>,
     /// True during the first prepare, false while the statement runs and virtual tables prepare their own statements.
     preparing: bool,
     facts: StatementEffects,
@@ -172,6 +126,7 @@ impl Authorizer {
     /// Installs it; it lets everything pass until [`check`](Self::check).
     pub fn install(connection: &mut Connection) -> Result<Authorizer> {
         let authorizer = Authorizer::default();
+        authorizer.lock().catalogue_filter.clone().install(Db::of(connection))?;
         let state = authorizer.0.clone();
         let authorize = move |context: AuthContext<'_>| {
             let mut state = state.lock().unwrap_or_else(|e| e.into_inner());
@@ -317,11 +272,13 @@ fn forbidden(context: &AuthContext<'_>) -> Option<(String, &'static str)> {
 impl AuthorizerState {
     fn begin(&mut self, preparing: bool) {
         (self.client, self.preparing) = (true, preparing);
+        self.catalogue_filter.set_active(true);
         (self.facts, self.refusal) = (StatementEffects::default(), None);
     }
 
     fn end(&mut self) -> (StatementEffects, Option<Error>) {
         self.client = false;
+        self.catalogue_filter.set_active(false);
         (self.facts, self.refusal.take())
     }
 
@@ -438,7 +395,6 @@ impl AuthorizerState {
         self.facts.pragma = true;
         let is_optimize = name.eq_ignore_ascii_case("optimize");
         self.facts.optimizes |= is_optimize && self.preparing;
-        let listed = |list: &[&str]| is_listed(list, name);
         // Also from within `pragma_table_info('…')` and its like.
         let about = value.unwrap_or_default().to_ascii_lowercase();
         if about.starts_with("_syncline_") || about.starts_with("sqlite_autoindex__syncline_") {
@@ -449,20 +405,27 @@ impl AuthorizerState {
             return self
                 .refuse("PRAGMA optimize is a statement of its own", "send PRAGMA optimize");
         }
-        if !listed(PRAGMAS) {
-            return self.refuse(
-                format!("PRAGMA {name} is not open to clients"),
-                &format!("these are: {}", PRAGMAS.join(", ")),
-            );
-        }
-        // Many libraries set WAL mode, which is already on.
-        let kept = name.eq_ignore_ascii_case("journal_mode") && about == "wal";
-        if value.is_some() && !kept && listed(READ_ONLY_PRAGMAS) {
-            return self.refuse(
-                format!("PRAGMA {name} can be read but not set"),
-                "the node sets it for every stream",
-            );
-        }
-        Authorization::Allow
+        self.apply_pragma_rule(&name.to_ascii_lowercase(), value)
+    }
+
+    /// The engine has answered the settings that it accepts. None may change the connection here.
+    fn apply_pragma_rule(&mut self, name: &str, value: Option<&str>) -> Authorization {
+        use PragmaRule::*;
+        let Some(rule) = PragmaRule::of(name) else { return Authorization::Ignore };
+        let reason = match (rule, value) {
+            // Without the catalogue filter, the answer would contain the file's path.
+            (Run, _) if name == "database_list" && !self.client => "it names the node's files",
+            // Every read connection has it on, whatever the session has set.
+            (Session, None) if name == "query_only" => "it has no table-valued form here",
+            (Refused(reason), _) | (Fixed { reason, .. } | ReadOnly(reason), Some(_)) => reason,
+            (Maintenance, _) => "the node maintains the file",
+            (Run, _) | (_, None) => return Authorization::Allow,
+            (Session, Some(_)) => return Authorization::Ignore,
+            (_, Some(mode)) if name == "journal_mode" && mode.eq_ignore_ascii_case("wal") => {
+                return Authorization::Allow;
+            }
+            (File | Tuning(_) | EchoedTuning(_), Some(_)) => "the node sets it for all sessions",
+        };
+        self.refuse(format!("PRAGMA {name} is refused: {reason}"), "leave this PRAGMA out")
     }
 }

@@ -11,19 +11,10 @@ use crate::error::Result;
 use crate::store::sqlite::codes::from_rusqlite;
 use crate::store::sqlite::raw::Db;
 
-/// Views of the catalogue without internal tables, and of the copy's state.
+pub(super) const VIEW_NAMES: [&str; 2] = ["syncline_tables", "syncline_held"];
+
+/// Views of the copy's state.
 pub(crate) const VIEWS: &str = r"
-CREATE TEMP VIEW syncline_schema AS
-    SELECT type, name, tbl_name, rootpage, sql FROM main.sqlite_schema
-    WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\'
-      AND tbl_name NOT LIKE '\_syncline\_%' ESCAPE '\' AND tbl_name NOT IN {system};
-CREATE TEMP VIEW syncline_temp_schema AS
-    SELECT * FROM syncline_schema WHERE 0;
-CREATE TEMP VIEW syncline_table_list AS
-    SELECT * FROM pragma_table_list
-    WHERE name NOT LIKE '\_syncline\_%' ESCAPE '\' AND name NOT LIKE 'syncline\_%' ESCAPE '\';
-CREATE TEMP VIEW syncline_database_list AS
-    SELECT 0 AS seq, 'main' AS name, '' AS file;
 CREATE TEMP VIEW syncline_tables AS
     SELECT name, rows, lower(hex(digest)) AS digest FROM main._syncline_state
     WHERE rows IS NOT NULL AND name <> '_syncline_position' AND name NOT IN {system};

@@ -5,6 +5,8 @@
 //! | [`statement`] | statements, arguments and results |
 //! | [`text`] | classifies and splits SQL text |
 //! | [`authorizer`] | what a statement may do, and what it does |
+//! | [`pragmas`] | how each PRAGMA is treated |
+//! | [`catalogue_filter`] | hides Syncline's own tables |
 //! | [`functions`], [`like`] | Syncline's SQL functions and views |
 //! | [`chance`] | keeps a statement's time and random numbers |
 //! | [`quota`] | limits the size of results |
@@ -13,9 +15,11 @@
 //! A statement's text is inspected only when it is prepared. [`Prepared`] caches the findings.
 
 pub(super) mod authorizer;
+mod catalogue_filter;
 pub(super) mod chance;
 pub(super) mod functions;
 pub(super) mod like;
+pub(super) mod pragmas;
 pub(super) mod quota;
 pub(super) mod reader;
 pub(super) mod statement;
@@ -398,9 +402,13 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     if is_setting && text::split(sql).len() > 1 {
         return Err(many_statements());
     }
-    let visible = text::hide_internals(sql);
+    if text::explains_pragma(sql) {
+        let message = "EXPLAIN would apply the PRAGMA to a connection that sessions share";
+        return Err(Error::new(Kind::Forbidden, codes::BLOCKED, message)
+            .hint("send the PRAGMA without EXPLAIN"));
+    }
     let ((stmt, tail), facts) = authorizer.check(|| {
-        RawStatement::prepare(db, &visible, true).map_err(|error| match error.code() {
+        RawStatement::prepare(db, sql, true).map_err(|error| match error.code() {
             codes::SQLITE_ERROR => Error::invalid(codes::SQL_PARSE_ERROR, error.message())
                 .with_extended(codes::SQLITE_ERROR)
                 .hint(workaround_hint(sql)),
@@ -410,7 +418,7 @@ fn prepare(db: Db, authorizer: &Authorizer, sql: &str) -> Result<Prepared> {
     let Some(stmt) = stmt else {
         return Err(Error::invalid(codes::SQL_NO_STATEMENT, "the SQL holds no statement"));
     };
-    if !text::is_empty(&visible[tail..]) {
+    if !text::is_empty(&sql[tail..]) {
         return Err(many_statements());
     }
     Ok(Prepared { reads: authorizer.take_reads(), ..Prepared::new(stmt, facts, sql) })

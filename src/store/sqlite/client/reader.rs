@@ -64,6 +64,11 @@ impl ReadConnection {
         self.client.query(sql, arguments, each)
     }
 
+    /// Sets what `pragma_foreign_keys` reports. Unlike the PRAGMA, this also works while a snapshot is open.
+    pub fn set_foreign_keys(&self, on: bool) -> Result<()> {
+        self.db.configure(rusqlite::ffi::SQLITE_DBCONFIG_ENABLE_FKEY, on)
+    }
+
     pub fn held_count(&self) -> Result<u64> {
         held::count(self.db)
     }

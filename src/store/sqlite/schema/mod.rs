@@ -27,7 +27,7 @@ pub(super) mod sequences;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use self::keys::key_kind;
-use super::client::text::{has_prefix, has_word, names};
+use super::client::text::{count_phrase, has_prefix, has_word, names};
 use super::raw::Db;
 use crate::change::layout::{ROWIDS_TABLE, is_system_table};
 use crate::change::{Column, KeyKind, Object, ObjectKind, SchemaStep, TableShape, ValueRef};
@@ -292,8 +292,8 @@ pub(crate) fn shape(db: Db, table: &Object, replicates_rowids: bool) -> Result<T
     let flags = db.query_row(sql, &[name], |row| Ok((row.i64(0) != 0, row.i64(1) != 0)))?;
     let (without_rowid, strict) = flags.unwrap_or_default();
     let key = key_kind(db, &table.name, &columns, without_rowid)?;
-    let autoincrement = matches!(key, KeyKind::Alias(_))
-        && table.sql.to_ascii_uppercase().contains("AUTOINCREMENT");
+    let autoincrement =
+        matches!(key, KeyKind::Alias(_)) && count_phrase(&table.sql, &["AUTOINCREMENT"]) > 0;
     let mut shape =
         TableShape { name: table.name.clone(), columns, without_rowid, strict, key, autoincrement };
     if replicates_rowids && is_keyed_anew(&shape) {
@@ -323,4 +323,24 @@ pub(crate) const SETTINGS: [&str; 2] = ["user_version", "application_id"];
 pub(crate) fn settings(db: Db) -> Result<[i64; 2]> {
     let read = |name: &str| db.query_i64(&format!("PRAGMA main.{name}"), &[]);
     Ok([read(SETTINGS[0])?.unwrap_or(0), read(SETTINGS[1])?.unwrap_or(0)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_keyword_declares_autoincrement() {
+        for (rest, expected) in [
+            ("autoincrement", true),
+            ("/* no AUTOINCREMENT */", false),
+            (", a DEFAULT 'AUTOINCREMENT'", false),
+            (", \"autoincrement\", is_autoincrement", false),
+        ] {
+            let connection = rusqlite::Connection::open_in_memory().unwrap();
+            let db = Db::of(&connection);
+            db.execute_batch(&format!("CREATE TABLE t (id INTEGER PRIMARY KEY {rest})")).unwrap();
+            assert_eq!(Schema::load(db).unwrap().shapes["t"].autoincrement, expected, "{rest}");
+        }
+    }
 }

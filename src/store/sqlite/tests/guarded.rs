@@ -102,7 +102,7 @@ fn the_connection_and_the_schema_stay_ours() {
             "CREATE TEMP TRIGGER x AFTER INSERT ON t BEGIN SELECT 1; END",
             "CREATE TRIGGER x INSTEAD OF DELETE ON syncline_tables BEGIN SELECT 1; END",
             "DROP VIEW syncline_tables",
-            "DROP VIEW temp.syncline_schema",
+            "DROP VIEW temp.syncline_held",
             "CREATE VIRTUAL TABLE x USING sqlite_dbpage",
             "CREATE VIRTUAL TABLE x USING dbstat",
             "SELECT * FROM sqlite_dbpage",
