@@ -58,6 +58,8 @@ struct WriterPipeline<'a> {
     baton: Option<Text<'a>>,
     /// Set when the writer hands the stream back.
     remembered: Option<StreamState>,
+    /// Set when the writer keeps the stream.
+    session: Option<Box<StreamState>>,
     /// The stored SQL of a stream that is handed back.
     #[serde(default)]
     stored: Vec<(i32, String)>,
@@ -90,7 +92,7 @@ impl RemainingRequests<'_> {
             // The write must be reported. A text that this node has no room for fails when it is next used.
             let _ = stream.texts.store(*id, sql);
         }
-        stream.place = self.place(url, answer.baton, answer.remembered)?;
+        stream.place = self.place(url, answer)?;
         Ok(ForwardOutcome::Done(
             self.await_receipt(&answered.headers).await,
             answered.headers.get(ACKNOWLEDGED).cloned(),
@@ -159,15 +161,10 @@ impl RemainingRequests<'_> {
 
     /// Where the stream continues: locally if the writer handed it back, else at the writer. An empty baton means
     /// that it has ended. The caller's rights are set again with each request.
-    fn place(
-        &self,
-        url: String,
-        baton: Option<Text<'_>>,
-        remembered: Option<StreamState>,
-    ) -> Result<StreamLocation> {
-        let Some(remembered) = remembered else {
-            let baton = baton.map(|baton| baton.0.into_owned()).unwrap_or_default();
-            return Ok(StreamLocation::Writer(Remote { url, baton }));
+    fn place(&self, url: String, answer: WriterPipeline<'_>) -> Result<StreamLocation> {
+        let Some(remembered) = answer.remembered else {
+            let baton = answer.baton.map(|baton| baton.0.into_owned()).unwrap_or_default();
+            return Ok(StreamLocation::Writer(Remote { url, baton, state: answer.session }));
         };
         let mut session = self.database.session();
         session.recall(&remembered).map_err(|error| malformed(&url, error.message()))?;

@@ -10,6 +10,7 @@ use crate::codes;
 use crate::engine::{Outcome, Program, RequestOptions, Session, StepOutcome};
 use crate::error::{Error, Result};
 
+#[derive(Clone)]
 pub(super) enum Operation {
     Execute(Program),
     Batch(Program),

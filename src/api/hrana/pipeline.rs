@@ -69,13 +69,19 @@ pub(super) async fn run(
         out: Json::limited(database.options().limits.response_bytes, &node.limits.buffers),
         receipt: None,
         acknowledged: None,
+        kept_session: None,
     };
     run.out.is_plain = is_plain;
     let ran = run.all(pipeline.requests, open.stream()).await;
     match ran {
         Ok(None) if closes => run.finish(head, None, None),
         Ok(None) => match open.hand_back(&head.headers, database) {
-            None => run.finish(head, open.keep(node), None),
+            None => {
+                if head.headers.contains_key(FORWARDED) {
+                    run.kept_session = open.stream().session_state().map(Box::new);
+                }
+                run.finish(head, open.keep(node), None)
+            }
             back => run.finish(head, None, back),
         },
         Ok(Some(refusal)) => {
@@ -218,6 +224,8 @@ struct PipelineRun<'a> {
     receipt: Option<Position>,
     /// The level that the leader has named for a forwarded write.
     acknowledged: Option<HeaderValue>,
+    /// The state of a forwarded stream that stays here. The forwarding node needs it if this node fails.
+    kept_session: Option<Box<StreamState>>,
 }
 
 impl PipelineRun<'_> {
@@ -344,6 +352,9 @@ impl PipelineRun<'_> {
         self.out.raw(r#","base_url":"#).optional(base.as_deref());
         if let Some(ReturnedStream { state, texts }) = returned {
             self.out.raw(r#","remembered":"#).put(&state).raw(r#","stored":"#).put(&texts);
+        }
+        if let Some(state) = &self.kept_session {
+            self.out.raw(r#","session":"#).put(state);
         }
         self.out.raw("}");
         let bytes = self.out.finish(self.receipt.is_some())?;

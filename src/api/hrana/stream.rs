@@ -28,7 +28,7 @@ use super::program::StoredSql;
 use crate::api::auth::principal::{Principal, SqlCaller};
 use crate::api::http::headers;
 use crate::codes;
-use crate::engine::{Database, Rights, Session};
+use crate::engine::{Database, Rights, Session, StreamState};
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::placement::name_in;
 
@@ -47,6 +47,8 @@ pub(super) struct Remote {
     pub url: String,
     /// The baton it gave us last.
     pub baton: String,
+    /// The session's state after the last response. Writers up to version 0.3.0 do not report it.
+    pub state: Option<Box<StreamState>>,
 }
 
 /// A client's stream.
@@ -91,11 +93,19 @@ impl SqlStream {
         &self.principal
     }
 
-    /// Whether it can be ended without undoing anything.
-    fn is_disposable(&self) -> bool {
+    /// A stream at the writer counts as in a transaction, because the writer hands it back afterwards.
+    pub(super) fn is_in_transaction(&self) -> bool {
         match &self.place {
-            StreamLocation::Local(session) => session.is_autocommit(),
-            StreamLocation::Writer(_) => false,
+            StreamLocation::Local(session) => !session.is_autocommit(),
+            StreamLocation::Writer(_) => true,
+        }
+    }
+
+    /// The state with which a new session can continue this stream, if this node knows it.
+    pub(super) fn session_state(&self) -> Option<StreamState> {
+        match &self.place {
+            StreamLocation::Local(session) => Some(session.remembered()),
+            StreamLocation::Writer(remote) => remote.state.as_deref().cloned(),
         }
     }
 }
@@ -278,7 +288,7 @@ impl StreamTable {
     /// The stream that idled longest outside any transaction.
     fn evict(&mut self) -> Option<Box<SqlStream>> {
         let disposable =
-            |place: &&_| idle(&self.slots, place).is_some_and(SqlStream::is_disposable);
+            |place: &&_| idle(&self.slots, place).is_some_and(|stream| !stream.is_in_transaction());
         let (_, key) = self.order.iter().find(disposable)?;
         match self.slots.remove(key) {
             Some(Slot::Idle(stream, _)) => Some(stream),
@@ -396,7 +406,11 @@ mod tests {
     fn a_stream_that_was_given_back_idles_anew() {
         let streams = Arc::new(Streams::new(1, Duration::from_secs(10)));
         let principal = Principal::anyone();
-        let place = StreamLocation::Writer(Remote { url: String::new(), baton: String::new() });
+        let place = StreamLocation::Writer(Remote {
+            url: String::new(),
+            baton: String::new(),
+            state: None,
+        });
         let database = "main".to_owned();
         let stream =
             SqlStream { database, principal: principal.clone(), place, texts: streams.texts() };

@@ -61,7 +61,7 @@ pub(super) struct EventLoop {
 
 pub(super) struct LoopState {
     queues: StreamQueues,
-    running: FuturesUnordered<BoxFuture<'static, (Completed, Bytes)>>,
+    running: FuturesUnordered<BoxFuture<'static, (Completed, Option<Bytes>)>>,
     busy: Option<Busy>,
     greeted: bool,
     received: Instant,
@@ -250,9 +250,15 @@ impl EventLoop {
         Ok(())
     }
 
-    fn answered(&mut self, (completed, answer): (Completed, Bytes)) {
-        if completed.asked {
-            self.transport.send(answer);
+    fn answered(&mut self, (completed, answer): (Completed, Option<Bytes>)) {
+        match answer {
+            Some(answer) if completed.asked => self.transport.send(answer),
+            Some(_) => {}
+            None => {
+                let why = "STREAM_EXPIRED: a stream cannot continue after its transaction failed; connect again";
+                self.state.draining = true;
+                self.state.close_reason = Some(CloseReason::new(CloseCode::Again, why));
+            }
         }
         let start = self.state.queues.done(completed, Instant::now());
         self.start(start);
@@ -319,7 +325,9 @@ impl EventLoop {
             headers.insert(AUTHORIZATION, shown.clone());
         }
         let (node, options) = (self.node.clone(), self.options.clone());
-        self.caller = Some(Arc::new(SocketCaller { node, database, headers, options, principal }));
+        let caller =
+            SocketCaller { node, database, headers, options, principal, version: self.version };
+        self.caller = Some(Arc::new(caller));
         self.state.identified = Instant::now();
         self.transport.trust(self.node.limits.body);
         Ok(())

@@ -12,7 +12,10 @@ use serde_json::value::RawValue;
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 
 use super::cursor::SocketCursor;
-use super::message::{ClientMessage, response_error, response_error_raw, response_ok};
+use super::message::{
+    ClientMessage, HranaVersion, response_error, response_error_raw, response_ok,
+};
+use super::recovery::{LostSession, RequestControl, transaction_lost};
 use crate::api::auth::principal::Principal;
 use crate::api::hrana::forward_remaining::{ForwardOutcome, RemainingRequests};
 use crate::api::hrana::json::{Json, too_large};
@@ -24,7 +27,7 @@ use crate::api::hrana::stream::{SqlStream, StreamGuard, StreamHolder, StreamLoca
 use crate::api::http::handler::panicked;
 use crate::api::http::reply;
 use crate::api::node::Node;
-use crate::buffers::Share;
+use crate::buffers::{Buffers, Share};
 use crate::change::Position;
 use crate::codes;
 use crate::engine::{Database, Program, RequestOptions};
@@ -42,6 +45,7 @@ pub(super) struct SocketCaller {
     pub headers: HeaderMap,
     pub options: RequestOptions,
     pub principal: Principal,
+    pub version: HranaVersion,
 }
 
 impl QueuedRequest {
@@ -57,8 +61,20 @@ impl QueuedRequest {
             _share: Share::default(),
         }
     }
+
+    fn duplicate(&self) -> QueuedRequest {
+        QueuedRequest {
+            caller: self.caller.clone(),
+            request_id: self.request_id,
+            job: self.job.clone(),
+            text: self.text.clone(),
+            texts: self.texts.clone(),
+            _share: Share::default(),
+        }
+    }
 }
 
+#[derive(Clone)]
 pub(super) enum StreamAction {
     Operation(Operation),
     OpenCursor(Program),
@@ -84,15 +100,21 @@ pub(super) struct QueuedRequest {
 /// A stream, and what is open on it.
 #[derive(Default)]
 pub(super) struct StreamState {
-    /// None if it has ended, or while its cursor's batch runs.
+    /// None if it has ended or lost its session, or while its cursor's batch runs.
     taken: Option<StreamGuard>,
     cursor: Option<SocketCursor>,
+    /// What the stream recovers from if it has neither a session nor a cursor.
+    lost: Option<Box<LostSession>>,
+    /// The stream is in a transaction that its client may consider ended. See [`Self::run_request`].
+    is_abandoned: bool,
 }
 
-enum RequestFailure {
+pub(super) enum RequestFailure {
     Error(Error),
     /// As another node wrote it.
     Raw(String),
+    /// The stream cannot continue. The request has written nothing, and gets no response.
+    CloseSocket,
 }
 
 impl From<Error> for RequestFailure {
@@ -101,7 +123,7 @@ impl From<Error> for RequestFailure {
     }
 }
 
-type RequestResult<T> = Result<T, RequestFailure>;
+pub(super) type RequestResult<T> = Result<T, RequestFailure>;
 
 #[derive(Deserialize)]
 struct ErrorBody<'a> {
@@ -119,19 +141,20 @@ pub(super) struct Completed {
     pub asked: bool,
 }
 
-/// Runs a request and returns its response.
-pub(super) async fn execute(start: Start) -> (Completed, Bytes) {
+/// Runs a request and returns its response, or `None` if the socket must close.
+pub(super) async fn execute(start: Start) -> (Completed, Option<Bytes>) {
     let (key, mut state, work) = start;
     let (id, bytes) = (work.request_id, work.text.len());
     let asked = !matches!(work.job, StreamAction::Touch);
-    let run = AssertUnwindSafe(state.run(work)).catch_unwind();
+    let run = AssertUnwindSafe(state.run_request(work)).catch_unwind();
     let answer = match run.await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(RequestFailure::Error(error))) => response_error(id, &error),
-        Ok(Err(RequestFailure::Raw(error))) => response_error_raw(id, &error),
+        Ok(Ok(answer)) => Some(answer),
+        Ok(Err(RequestFailure::Error(error))) => Some(response_error(id, &error)),
+        Ok(Err(RequestFailure::Raw(error))) => Some(response_error_raw(id, &error)),
+        Ok(Err(RequestFailure::CloseSocket)) => None,
         Err(_) => {
             state = StreamState::default();
-            response_error(id, &panicked())
+            Some(response_error(id, &panicked()))
         }
     };
     (Completed { key, state, bytes, asked }, answer)
@@ -144,12 +167,24 @@ impl StreamState {
 
     /// Whether it holds what others wait for: a transaction, a snapshot.
     pub fn holds(&self) -> bool {
-        let in_transaction = |taken: &StreamGuard| match &taken.peek().place {
-            StreamLocation::Local(session) => !session.is_autocommit(),
-            // From there it comes back when its transaction ends.
-            StreamLocation::Writer(_) => true,
-        };
-        self.cursor.is_some() || self.taken.as_ref().is_some_and(in_transaction)
+        self.cursor.is_some()
+            || self.taken.as_ref().is_some_and(|taken| taken.peek().is_in_transaction())
+    }
+
+    /// Drops the session with its transaction and cursor, and keeps what the stream needs to recover.
+    pub fn lose_session(&mut self) {
+        self.cursor = None;
+        if let Some(taken) = self.taken.take() {
+            self.lost = Some(Box::new(LostSession::of(taken.peek())));
+        }
+    }
+
+    fn has_session(&self) -> bool {
+        self.taken.is_some() || self.cursor.is_some()
+    }
+
+    fn is_in_lost_transaction(&self) -> bool {
+        !self.has_session() && self.lost.as_ref().is_some_and(|lost| lost.in_transaction)
     }
 
     /// Whether it lives at the writer.
@@ -170,6 +205,92 @@ impl StreamState {
             return Err(cursor_open());
         }
         self.taken.as_mut().map(StreamGuard::stream).ok_or_else(expired)
+    }
+
+    /// Runs a request, unless it would join a transaction that its client has abandoned.
+    ///
+    /// After a failed BEGIN, COMMIT or ROLLBACK, Go's client returns the connection to its pool and sends nothing. If the
+    /// stream is still in a transaction, the next user's writes would fail for ever, or succeed and never commit. They
+    /// cannot be told from the rest of the transaction, so the socket closes, and the pool repeats them on another one.
+    /// This applies only to `hrana1`, which that client speaks. Other clients keep SQLite's rules.
+    async fn run_request(&mut self, work: QueuedRequest) -> RequestResult<Bytes> {
+        let Some(control) = RequestControl::of(&work.job) else { return self.run(work).await };
+        let caller = work.caller.clone();
+        let was_abandoned = self.is_abandoned;
+        if was_abandoned && !control.begins() && !control.is_commit_or_rollback() {
+            Box::pin(self.end(&caller)).await;
+            return Err(RequestFailure::CloseSocket);
+        }
+        let result = self.run_or_recover(work, &control).await;
+        if result.is_ok() {
+            self.is_abandoned = false;
+            return result;
+        }
+        if !self.has_session()
+            && let Some(lost) = &mut self.lost
+            && lost.belongs_to(&caller)
+        {
+            lost.request_failed(&control);
+        }
+        if caller.version != HranaVersion::Hrana1 {
+            return result;
+        }
+        if control.is_commit_or_rollback() {
+            self.is_abandoned = self.holds();
+        } else if control.begins() && was_abandoned && self.holds() {
+            // A COMMIT that was sent behind this BEGIN must not commit the abandoned transaction.
+            Box::pin(self.end(&caller)).await;
+            return Err(RequestFailure::CloseSocket);
+        } else if control.begins() {
+            self.is_abandoned = self.is_in_lost_transaction();
+        }
+        result
+    }
+
+    async fn run_or_recover(
+        &mut self,
+        work: QueuedRequest,
+        control: &RequestControl,
+    ) -> RequestResult<Bytes> {
+        if !self.has_session() {
+            let lost = self.lost.as_ref().ok_or(RequestFailure::CloseSocket)?;
+            let asks_autocommit =
+                matches!(work.job, StreamAction::Operation(Operation::GetAutocommit));
+            if asks_autocommit && lost.in_transaction && lost.belongs_to(&work.caller) {
+                // Some clients ask before they send ROLLBACK.
+                let mut out = response_ok(work.request_id, usize::MAX, &Buffers::default());
+                out.raw(r#"{"type":"get_autocommit","is_autocommit":false}}"#);
+                return Ok(out.bytes.into());
+            }
+            self.taken = Some(lost.revive(&work.caller, control)?);
+        }
+        let local_rollback = (control.is_rollback() && self.is_remote()).then(|| work.duplicate());
+        let result = self.run(work).await;
+        match (result, local_rollback) {
+            (Err(failure), Some(work)) => {
+                Box::pin(self.roll_back_without_writer(work, control, failure)).await
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// Answers a ROLLBACK that did not reach its transaction. Nothing can commit a transaction whose baton is forgotten.
+    async fn roll_back_without_writer(
+        &mut self,
+        work: QueuedRequest,
+        control: &RequestControl,
+        failure: RequestFailure,
+    ) -> RequestResult<Bytes> {
+        if self.is_remote() && self.stream_of(&work.caller).is_ok() {
+            self.lose_session();
+        }
+        match &self.lost {
+            Some(lost) if !self.has_session() => {
+                self.taken = Some(lost.revive(&work.caller, control)?);
+                self.run(work).await
+            }
+            _ => Err(failure),
+        }
     }
 
     async fn run(&mut self, work: QueuedRequest) -> RequestResult<Bytes> {
@@ -239,6 +360,7 @@ impl StreamState {
         let stream = self.stream_of(caller)?;
         let elsewhere = belongs_to_writer(&caller.database, &caller.options, stream);
         if !elsewhere && let Some(taken) = self.taken.take() {
+            self.lost = Some(Box::new(LostSession::during_cursor(taken.peek(), &program)));
             (self.cursor, self.taken) = SocketCursor::begin(caller, taken, program).await;
             if self.cursor.is_some() {
                 return Ok(());
@@ -292,7 +414,7 @@ impl StreamState {
         self.send_to_writer(caller, request.texts.clone(), requests, receipt).await
     }
 
-    /// Sends `requests` to the writer. A stream that it does not have any more has ended here, too.
+    /// Sends `requests` to the writer. The session is lost if the writer no longer has it, or its response is lost.
     async fn send_to_writer(
         &mut self,
         caller: &SocketCaller,
@@ -319,13 +441,16 @@ impl StreamState {
             }
             Ok(ForwardOutcome::Refused(response)) => {
                 if response.status() == hyper::StatusCode::NOT_FOUND {
-                    *self = StreamState::default();
+                    self.lose_session();
+                    if self.is_in_lost_transaction() {
+                        return Err(transaction_lost().into());
+                    }
                 }
                 Err(refusal(response.body()))
             }
             Err(error) => {
                 if error.kind() == Kind::Unknown {
-                    *self = StreamState::default();
+                    self.lose_session();
                 }
                 Err(error.into())
             }

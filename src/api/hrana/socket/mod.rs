@@ -7,14 +7,14 @@
 //! Each stream has a queue. Its requests run in order, streams run concurrently, and responses leave when ready.
 //!
 //! A client chooses the ids of its streams, cursors and stored SQL, and uses them before it knows whether they were
-//! opened. A request for an unknown stream fails alone; only a malformed message closes the connection.
+//! opened. A request for an unknown stream fails alone, whereas a malformed message closes the connection.
 //!
 //! A connection is one task, and requests are futures within it. They run on the sessions' threads, so a slow
 //! statement delays only its stream, and closing the connection cancels everything. When the [`queues`] or the output
 //! are full, the task stops reading.
 //!
 //! A stream counts as any other of the node, and lasts as long as its connection; but a transaction or a cursor
-//! that idles is ended as over HTTP, and the stream says `STREAM_EXPIRED` from then on. One that went to
+//! that idles is ended as over HTTP, and [`recovery`] says how the stream continues. One that went to
 //! the writer lives there under a baton, and the writer is told now and then that it is still wanted.
 //!
 //! A connection to a [`placed`] database is tied to one copy, which may be at another node.
@@ -31,6 +31,7 @@ mod message;
 mod meter;
 mod placed;
 mod queues;
+mod recovery;
 mod transport;
 
 use std::sync::Arc;

@@ -195,7 +195,7 @@ impl StreamQueues {
         for (key, queue) in &mut self.queues {
             let Some(state) = &mut queue.state else { continue };
             if queue.holds && now.duration_since(queue.idle_since) >= idle {
-                *state = StreamState::default();
+                state.lose_session();
                 queue.holds = false;
                 self.holding -= 1;
             } else if state.is_remote() && now.duration_since(queue.touched) >= idle / 3 {
