@@ -2,4 +2,5 @@
 
 mod failing_disk;
 mod interleaved;
+mod key_order;
 mod power_loss;

@@ -262,10 +262,10 @@ fn savepoints_counters_and_deferred_keys_survive_a_suspension() {
 }
 
 #[test]
-fn the_setting_makes_every_begin_concurrent() {
+fn the_setting_makes_every_begin_but_exclusive_concurrent() {
     let node = Node::start(TransactionMode::Concurrent);
     let mut open = Vec::new();
-    for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN EXCLUSIVE", "SAVEPOINT s"] {
+    for begin in ["BEGIN", "BEGIN IMMEDIATE", "BEGIN DEFERRED", "SAVEPOINT s"] {
         for is_one_request in [false, true] {
             let mut session = node.database.session();
             let sql = [begin, "UPDATE account SET n = n + 1 WHERE id = 1"];

@@ -5,6 +5,7 @@ mod concurrent;
 mod demotion;
 mod groups;
 mod held;
+mod key_order;
 mod promises;
 mod reader_ahead;
 mod readers;
