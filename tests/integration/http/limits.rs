@@ -12,7 +12,7 @@ use tokio_tungstenite::tungstenite::Message;
 use crate::support::http::SOON;
 use crate::support::process::{Node, execute, request};
 use crate::support::socket::{Socket, execute as on_stream, taken_apart};
-use crate::support::waiting::wait_until;
+use crate::support::wait_until;
 use crate::support::{http, ran_in_own_process};
 
 /// A running writer with these limits, and the folder that goes with it.
