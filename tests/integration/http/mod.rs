@@ -16,6 +16,7 @@ mod rights;
 mod server;
 mod socket;
 mod socket_reader;
+mod socket_recovery;
 mod sql;
 mod stateless;
 mod statements;
