@@ -5,7 +5,7 @@ import concurrent.futures
 
 import pytest
 import sqlalchemy as sa
-from nodes import PATIENCE
+from nodes import PATIENCE, Node
 from proxy import Fault
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -106,3 +106,32 @@ async def test_for_update_makes_other_transactions_wait(own_node, connect, mode)
     await asyncio.gather(*map(increment, queries * 10))
     await engine.dispose()
     assert db.execute("SELECT n FROM counter").fetchone() == (20,)
+
+
+@pytest.mark.parametrize("versions", [0, 10], ids=["behind", "ahead"])
+@pytest.mark.parametrize(
+    "preset", ["", 'preset = "writers"\nqueue = "{url}"\nmerge = "versions"'], ids=["recreated", "writers"]
+)
+def test_a_receipt_from_another_history_does_not_stop_the_engine(
+    create_engine, proxy, connect, tmp_path, preset, versions
+):
+    with Node(tmp_path / "one") as one, Node(tmp_path / "other") as other:
+        for node, writes in ((one, 3), (other, versions)):
+            node.configure(
+                node.database("main", f"default = true\n{preset.format(url=node.url)}"), busy_timeout="2s"
+            ).start()
+            connect(node.url, timeout=PATIENCE).executescript(
+                "CREATE TABLE counter (id TEXT PRIMARY KEY NOT NULL, n); INSERT INTO counter VALUES ('a', 0);"
+                + "UPDATE counter SET n = n + 1;" * writes
+            )
+        proxy.node_port = one.port
+        engine = create_engine(proxy.url, poolclass=sa.NullPool)
+        with engine.begin() as connection:
+            connection.execute(INCREMENT)
+
+        proxy.node_port = other.port
+        proxy.requests.clear()
+        for _ in range(3):
+            with engine.connect() as connection:
+                assert connection.scalar(READ) == versions
+        assert sum("after=" in headers.get("Syncline-Read", "") for headers, _ in proxy.requests) == 1

@@ -1,6 +1,10 @@
 """The receipt that reads must wait for."""
 
+import time
+
 from .process import process_lock
+
+_FALLBACK_SECONDS = 300.0
 
 
 class LastWrite:
@@ -9,6 +13,20 @@ class LastWrite:
     def __init__(self, is_shared: bool = False) -> None:
         self.is_shared = is_shared
         self.receipt: str | None = None
+        self._fallback_until = 0.0
+
+    def start_fallback(self) -> None:
+        """Makes reads linearizable for a while, which needs no receipt, because a node could not confirm the receipt.
+
+        That node may lag, or belong to another writer, or the database may have been restored or recreated.
+        """
+        self._fallback_until = time.monotonic() + _FALLBACK_SECONDS
+
+    def end_fallback(self) -> None:
+        self._fallback_until = 0.0
+
+    def is_in_fallback(self) -> bool:
+        return time.monotonic() < self._fallback_until
 
     def assign(self, receipt: str | None) -> None:
         """Takes a receipt from the application. A shared receipt only advances, because others rely on it."""

@@ -73,6 +73,8 @@ class Session:
         self.last_write = LastWrite()
         # Once a session has seen a receipt, its later reads need not name it.
         self._seen_receipt: str | None = None
+        self._own_receipt: str | None = None
+        self._lacks_busy_timeout = False
         self.is_cancelled = False
         """Whether the running call was cancelled, and must send no further request."""
         self.transaction = Transaction.NONE
@@ -182,6 +184,9 @@ class Session:
                     raise outcome_unknown(error) from error
                 raise
             self.abandon()
+            if failure.error.code != "STREAM_EXPIRED":
+                # The writer may be unreachable, while a follower has caught up with the receipt.
+                self.last_write.end_fallback()
             if failure.may_have_run and request.repeat is not Repeat.FREELY:
                 request.was_repeated = True
             may_repeat = request.repeat is not Repeat.NEVER or not request.was_repeated
@@ -214,6 +219,7 @@ class Session:
 
     async def _restore_settings(self) -> None:
         """This takes a request of its own, because an Idempotency-Key covers only one statement."""
+        self._lacks_busy_timeout = False
         pragmas = [f"PRAGMA {name} = {value}" for name, value in self.settings.items()]
         if self.requires_foreign_keys and "foreign_keys" not in self.settings:
             answer = await self._send_pragmas([*pragmas, "PRAGMA foreign_keys"])
@@ -222,6 +228,10 @@ class Session:
                 await self._send_pragmas(["PRAGMA foreign_keys = ON"])
         elif pragmas:
             await self._send_pragmas(pragmas)
+        if self._options.timeout == 0 and self.settings["busy_timeout"] == 0:
+            # A node of version 0.3.0 ignores this PRAGMA. There, only the header keeps a write from waiting.
+            setting = (await self._send_pragmas(["PRAGMA busy_timeout"])).results[0]
+            self._lacks_busy_timeout = setting is None or setting.rows != [(0,)]
 
     async def _send_pragmas(self, pragmas: list[str]) -> Answer:
         try:
@@ -239,8 +249,8 @@ class Session:
             raise NodeFailure(make_error("STREAM_EXPIRED", "the node has ended the new session"), may_have_run=False)
         return answer
 
-    async def _exchange(self, request: Request, key: str | None) -> Answer:
-        """Sends the request once, and takes over the state that the answer reports."""
+    async def _exchange(self, request: Request, key: str | None, may_fall_back: bool = True) -> Answer:
+        """Sends the request to the current node, and takes over the state that the answer reports."""
         if self.is_cancelled:
             raise OperationalError("the call was cancelled")
         previous = self.last_write.receipt
@@ -263,7 +273,10 @@ class Session:
         if receipt is not None:
             self.last_write.record(receipt, previous)
             self._seen_receipt = receipt
+            self._own_receipt = receipt
         if answer.error is not None:
+            if may_fall_back and self._falls_back(request, answer, previous):
+                return await self._exchange(request, key, may_fall_back=False)
             self._handle_error(request, answer.error, previous)
         elif request.route != PIPELINE and self.transaction is Transaction.NONE and not self.last_write.is_shared:
             # A shared receipt is sent every time: a follower may have forwarded this read without having that write.
@@ -274,6 +287,21 @@ class Session:
         if answer.baton is None or (request.route == PIPELINE and answer.is_autocommit is None):
             self.abandon()
         return answer
+
+    def _falls_back(self, request: Request, answer: Answer, receipt: str | None) -> bool:
+        """Whether to repeat a request that the node did not run, because it could not confirm a shared receipt."""
+        assert answer.error is not None
+        if not self.last_write.is_shared or receipt is None or request.after is not None:
+            return False
+        if answer.error.code in ("BEHIND", "RECEIPT_FOREIGN"):
+            self.last_write.start_fallback()
+        elif answer.error.code == "UNDONE" and receipt != self._own_receipt:
+            # Only the connection that made a write reports its loss.
+            self.last_write.forget(receipt)
+        else:
+            return False
+        is_idle = self.transaction is Transaction.NONE and answer.is_autocommit is not False
+        return is_idle and answer.baton is not None and request.repeat is not Repeat.NEVER
 
     def _handle_error(self, request: Request, error: Error, receipt: str | None) -> None:
         # The application learns once that its write is gone. After that the connection is usable again.
@@ -293,7 +321,12 @@ class Session:
         if request.after is not None:
             read = f"after={request.after}"
         elif receipt is not None and receipt != self._seen_receipt:
-            read = f"{read},after={receipt}" if read else f"after={receipt}"
+            if self.last_write.is_in_fallback():
+                read = "linearizable"
+            else:
+                read = f"{read},after={receipt}" if read else f"after={receipt}"
+        if self._lacks_busy_timeout:
+            headers += "Syncline-Timeout: 1ms\r\n"
         if read:
             headers += f"Syncline-Read: {read}\r\n"
         if self.acknowledge:

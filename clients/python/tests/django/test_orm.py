@@ -139,6 +139,14 @@ class Orm(support.TestCase):
                 Item.objects.create(number=count)
         self.assertEqual(stored_numbers(), [7])
 
+    def test_exclusive_mode_assigned_to_a_closed_connection_is_kept(self):
+        self.addCleanup(setattr, connection, "transaction_mode", connection.transaction_mode)
+        connection.close()
+        connection.transaction_mode = "EXCLUSIVE"
+        with CaptureQueriesContext(connection) as queries, transaction.atomic():
+            Item.objects.count()
+        self.assertEqual(queries[0]["sql"], "BEGIN EXCLUSIVE")
+
     def test_requested_rollback_of_a_lost_transaction_succeeds(self):
         with transaction.atomic():
             support.restart_node()

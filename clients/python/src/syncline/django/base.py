@@ -49,6 +49,13 @@ class DatabaseWrapper(LostTransactions, sqlite.DatabaseWrapper):
     #: While a schema editor is open, foreign keys are off, also on a connection that replaces a closed one.
     open_schema_editors = 0
 
+    def connect(self) -> None:
+        # django-tasks-db assigns EXCLUSIVE to a closed connection, and connecting resets the mode from the settings.
+        wants_lock = getattr(self, "transaction_mode", None) == "EXCLUSIVE"
+        super().connect()
+        if wants_lock:
+            self.transaction_mode = "EXCLUSIVE"
+
     def get_connection_params(self) -> dict[str, Any]:
         settings = self.settings_dict
         if not str(settings["NAME"]).startswith(("http://", "https://")):
