@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant};
 
 use super::attempt::Attempt;
-use super::job::{CommitWait, WriteJob};
+use super::job::{CommitWait, WaitingCommit, WriteJob};
 use super::schedule::{Arrivals, Scheduler};
 use super::transactions::next_id;
 use crate::engine::sql::journal::conflict;
@@ -19,14 +19,6 @@ use crate::store::sqlite::text::Control;
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// Further commits do not wait.
 const MAX_WAITING: usize = 1024;
-
-pub(super) struct WaitingCommit {
-    job: Box<WriteJob>,
-    /// The job's transaction, or a new id if the job continues none.
-    id: u64,
-    blocker: u64,
-    until: Instant,
-}
 
 impl Scheduler {
     /// Turns the recording of footprints on while a transaction exists that could be overtaken.

@@ -112,6 +112,15 @@ pub(crate) enum CommitWait {
     Abandoned,
 }
 
+/// A job that is set aside until the transaction `blocker` has ended.
+pub(super) struct WaitingCommit {
+    pub job: Box<WriteJob>,
+    /// The job's transaction, or a new id if the job continues none.
+    pub id: u64,
+    pub blocker: u64,
+    pub until: Instant,
+}
+
 /// A program, with the channel for its result.
 pub(crate) struct WriteJob {
     pub program: ClassifiedProgram,

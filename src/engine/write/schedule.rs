@@ -7,12 +7,13 @@ use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
 use super::attempt::{self, Attempt, Interruption};
-use super::commit_wait::WaitingCommit;
 use super::format::FormatSwitch;
 use super::group::{Group, MAX_MEMBERS};
 use super::idempotency::answered_before;
 use super::intake::Intake;
-use super::job::{CommitWait, JobEnd, JobResult, TransactionAfter, WriteJob, WriterMessage};
+use super::job::{
+    CommitWait, JobEnd, JobResult, TransactionAfter, WaitingCommit, WriteJob, WriterMessage,
+};
 use super::leader::Leader;
 use super::prepared::is_prepared;
 use super::resume::record;

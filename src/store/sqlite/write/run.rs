@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::generated_keys::{GeneratedKeys, KeyRules, KeySpace};
 use super::group::{Point, UnhookedChanges};
-use super::key_order::Ticks;
+use super::key_order::{Footprint, Tick, Ticks};
 use crate::change::{BodyReader, Change, Decoder, Value, ValueRef};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -47,6 +47,32 @@ pub(crate) struct Draws {
 }
 
 impl SqliteStore {
+    /// Runs a client's statement, and adds its accesses and its ticks to the footprint of the open unit.
+    pub(crate) fn track_statement<T>(
+        &mut self,
+        draws: &mut Draws,
+        statement: impl FnOnce(&mut SqliteStore, &mut Draws) -> T,
+    ) -> T {
+        let first = draws.ticks.map_or_else(Tick::upcoming, |ticks| ticks.first);
+        let had_time = draws.chance.has_time();
+        #[cfg(feature = "planted")]
+        let had_time = had_time || crate::planted("order-no-clock");
+        self.key_order.set_in_statement(true);
+        let result = statement(self, draws);
+        self.key_order.set_in_statement(false);
+        if draws.keys.has_new_key || (draws.chance.has_time() && !had_time) {
+            draws.ticks = Some(Ticks::since(first));
+        }
+        self.key_order.add_ticks(draws.ticks);
+        result
+    }
+
+    /// Ends a transaction's suspension: frees its reserved keys, and returns its footprint.
+    pub(crate) fn release_suspended(&mut self, transaction: u64) -> Option<Footprint> {
+        self.reservations.release(transaction);
+        self.key_order.release(transaction)
+    }
+
     #[cfg(test)]
     pub(crate) fn run(
         &mut self,

@@ -26,8 +26,6 @@ use footprint::{IntegerMap, Recorder, Resource};
 use stamps::Stamps;
 pub(crate) use ticks::{Tick, Ticks};
 
-use super::run::Draws;
-use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::raw::Db;
 
 const CONTESTED_FOR: Duration = Duration::from_secs(2);
@@ -108,6 +106,10 @@ impl KeyOrder {
         self.stamps.raise_all(self.stamps.highest());
     }
 
+    pub(super) fn set_in_statement(&mut self, is_in_statement: bool) {
+        self.recorder.is_in_statement = is_in_statement;
+    }
+
     /// Adds the ticks of the open unit's next statement.
     pub fn add_ticks(&mut self, statement: Option<Ticks>) {
         let Some(statement) = statement else { return };
@@ -173,6 +175,10 @@ impl KeyOrder {
         self.suspended.insert(transaction, footprint);
     }
 
+    pub(super) fn release(&mut self, transaction: u64) -> Option<Footprint> {
+        self.suspended.remove(&transaction)
+    }
+
     pub fn has_suspended(&self) -> bool {
         !self.suspended.is_empty()
     }
@@ -213,33 +219,5 @@ impl KeyOrder {
             }
         }
         latest.map(|(_, transaction)| transaction)
-    }
-}
-
-impl SqliteStore {
-    /// Runs a client's statement, and adds its accesses and its ticks to the footprint of the open unit.
-    pub(crate) fn track_statement<T>(
-        &mut self,
-        draws: &mut Draws,
-        statement: impl FnOnce(&mut SqliteStore, &mut Draws) -> T,
-    ) -> T {
-        let first = draws.ticks.map_or_else(Tick::upcoming, |ticks| ticks.first);
-        let had_time = draws.chance.has_time();
-        #[cfg(feature = "planted")]
-        let had_time = had_time || crate::planted("order-no-clock");
-        self.key_order.recorder.is_in_statement = true;
-        let result = statement(self, draws);
-        self.key_order.recorder.is_in_statement = false;
-        if draws.keys.has_new_key || (draws.chance.has_time() && !had_time) {
-            draws.ticks = Some(Ticks::since(first));
-        }
-        self.key_order.add_ticks(draws.ticks);
-        result
-    }
-
-    /// Ends a transaction's suspension: frees its reserved keys, and returns its footprint.
-    pub(crate) fn release_suspended(&mut self, transaction: u64) -> Option<Footprint> {
-        self.reservations.release(transaction);
-        self.key_order.suspended.remove(&transaction)
     }
 }

@@ -23,8 +23,8 @@ impl Tick {
 /// The interval in which a statement or a transaction got its keys and times.
 #[derive(Clone, Copy)]
 pub(crate) struct Ticks {
-    pub(super) first: Tick,
-    pub(super) last: Tick,
+    pub first: Tick,
+    pub last: Tick,
 }
 
 impl Ticks {
