@@ -31,7 +31,7 @@ use crate::engine::sql::program::{
 };
 use crate::engine::sql::read_options::ReadOptions;
 use crate::engine::sql::rights::{Caller, Rights};
-use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::sql::stream::Stream;
 use crate::engine::sql::stream_state::StreamState;
 use crate::engine::write::job::SystemWrite;
 use crate::engine::write::transactions::transaction_gone;
@@ -195,7 +195,10 @@ impl Session {
         options: &RequestOptions,
         mut sink: Option<Box<dyn Sink>>,
     ) -> Result<Outcome> {
-        if matches!(program.kinds.first(), Some(StatementKind::Control(Control::Begin(_)))) {
+        // A BEGIN replaces a lost transaction, unless its condition skips it inside a transaction.
+        if let Some((step, StatementKind::Control(Control::Begin(_)))) = program.iter().next()
+            && step.runs(&[], false)
+        {
             self.open.take_if(|open| matches!(open, SessionTransaction::Lost(_)));
         }
         if self.open.is_none() {
@@ -415,16 +418,8 @@ impl Session {
         if text::control(sql).is_some() {
             return Ok(Description { is_readonly: true, ..Description::default() });
         }
-        let kind = StatementKind::of(sql);
-        let limits = &self.database.options().limits;
-        if let Some(answer) =
-            Stream::default().answer_pragma(&kind, TransactionKind::Nothing, limits)
-        {
-            return Ok(Description {
-                columns: answer.columns,
-                is_readonly: true,
-                ..Description::default()
-            });
+        if let Some(columns) = Stream::describe_pragma(&StatementKind::of(sql)) {
+            return Ok(Description { columns, is_readonly: true, ..Description::default() });
         }
         let sql: Arc<str> = sql.into();
         if let Some(SessionTransaction::Writing(id)) = self.open {

@@ -24,7 +24,7 @@ use crate::codes;
 use crate::engine::options::Limits;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, Step, StepOutcome};
 use crate::engine::sql::rights::Rights;
-use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::sql::stream::Stream;
 use crate::engine::state::brief::{BRIEF, BriefRuns};
 use crate::engine::state::task::{Task, TaskResult, closing, new_task};
 use crate::engine::state::{Shared, lock};
@@ -349,8 +349,7 @@ impl ReadPool {
         let (generation, mut reader) = reader.map_or_else(|| self.checkout(), Ok)?;
         let readonly = open.as_ref().is_some_and(|open| open.journal.is_readonly);
         let may_write = !readonly && stream.rights > Rights::Read;
-        let limits = &self.shared.options.limits;
-        if may_write && program.iter().any(|(step, kind)| writes(&mut reader, step, kind, limits)) {
+        if may_write && program.iter().any(|(step, kind)| writes(&mut reader, step, kind)) {
             let transaction = self.put_back(generation, reader, open)?;
             return Ok(ReadResult { ran: None, transaction });
         }
@@ -401,13 +400,11 @@ impl ReadResult {
 
 /// Whether a step writes: then the whole program belongs to the writer. A statement that does not
 /// prepare is taken for a read: it fails here as it would there.
-fn writes(reader: &mut ReadConnection, step: &Step, kind: &StatementKind, limits: &Limits) -> bool {
+fn writes(reader: &mut ReadConnection, step: &Step, kind: &StatementKind) -> bool {
     let sql = &step.statement.sql;
     match kind {
         StatementKind::Control(control) => control.takes_writer(),
-        _ if Stream::default().answer_pragma(kind, TransactionKind::Nothing, limits).is_some() => {
-            false
-        }
+        _ if Stream::describe_pragma(kind).is_some() => false,
         _ if reader.client.is_known_to_write(sql) => true,
         _ => reader.client.prepared(sql).is_ok_and(|prepared| !prepared.readonly),
     }

@@ -84,7 +84,7 @@ impl ReadRun<'_> {
         let opened =
             if self.open.is_some() { TransactionKind::Reading } else { TransactionKind::Nothing };
         let settings = self.stream.settings;
-        if let Some(answer) = self.stream.answer_pragma(kind, opened, &self.shared.options.limits) {
+        if let Some(answer) = self.stream.answer_pragma(kind, opened, self.shared.busy_limits()) {
             self.change_settings(settings, self.stream.settings)?;
             // The writer would repeat the earlier reads under the new settings.
             if let Some(open) = self.open.as_mut().filter(|_| settings != self.stream.settings) {

@@ -7,10 +7,16 @@ use serde::{Deserialize, Serialize};
 use super::stream::{Stream, TransactionKind, is_on, one};
 use crate::change::Value;
 use crate::codes;
-use crate::engine::options::Limits;
 use crate::error::Error;
 use crate::store::sqlite::text::{StatementKind, begins_with, count_phrase};
 use crate::store::sqlite::{PragmaRule, ResultColumn, StatementResult};
+
+/// The node's bounds for `PRAGMA busy_timeout`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct BusyLimits {
+    pub default: Duration,
+    pub max: Duration,
+}
 
 /// Settings that the engine applies to each statement. They never stay on a connection, so a session that changes them
 /// still shares commits with other sessions.
@@ -24,9 +30,8 @@ pub(crate) struct StatementSettings {
 
 impl StatementSettings {
     /// How long a write waits for another transaction's lock, if the session has chosen that.
-    pub fn busy_timeout(&self, limits: &Limits) -> Option<Duration> {
-        let limit = limits.busy_timeout.max(limits.total_transaction);
-        self.busy_timeout_ms.map(|ms| Duration::from_millis(ms).min(limit))
+    pub fn busy_timeout(&self, limits: BusyLimits) -> Option<Duration> {
+        self.busy_timeout_ms.map(|ms| Duration::from_millis(ms).min(limits.max))
     }
 
     /// Whether `sql` runs with SQLite's `legacy_alter_table`.
@@ -39,12 +44,22 @@ impl StatementSettings {
 }
 
 impl Stream {
+    /// The columns of a PRAGMA that [`answer_pragma`](Self::answer_pragma) answers, or `None` for any other statement.
+    pub fn describe_pragma(kind: &StatementKind) -> Option<Vec<ResultColumn>> {
+        let answer = Stream::default().answer_pragma(
+            kind,
+            TransactionKind::Nothing,
+            BusyLimits::default(),
+        )?;
+        Some(answer.columns)
+    }
+
     /// Answers a PRAGMA. Returns `None` for a statement that SQLite has to run, or the authorizer has to refuse.
     pub fn answer_pragma(
         &mut self,
         kind: &StatementKind,
         opened: TransactionKind,
-        limits: &Limits,
+        limits: BusyLimits,
     ) -> Option<StatementResult> {
         let StatementKind::Pragma { name, value } = kind else { return None };
         let value = value.as_deref();
@@ -54,7 +69,7 @@ impl Stream {
             "query_only" => Some(flag(&mut settings.query_only, name, value)),
             "busy_timeout" => {
                 settings.busy_timeout_ms = value.map(milliseconds).or(settings.busy_timeout_ms);
-                let timeout = settings.busy_timeout(limits).unwrap_or(limits.busy_timeout);
+                let timeout = settings.busy_timeout(limits).unwrap_or(limits.default);
                 Some(one("timeout", Value::Integer(timeout.as_millis() as i64)))
             }
             _ => self.pragma(kind, opened).or_else(|| without_effect(name, value)),

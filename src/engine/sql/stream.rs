@@ -241,7 +241,7 @@ mod tests {
             .answer_pragma(
                 &StatementKind::of("PRAGMA journal_mode = DELETE"),
                 TransactionKind::Nothing,
-                &Default::default(),
+                Default::default(),
             )
             .unwrap();
         assert_eq!(answer.rows, [[Value::Text("wal".into())]]);

@@ -44,6 +44,7 @@ use crate::change::member::{Contact, NodeView};
 use crate::change::{Epoch, Lineage, Position, Tag, Timestamp, Version};
 use crate::codes;
 use crate::engine::options::{DatabaseOptions, Role, WorkingCopy};
+use crate::engine::sql::pragmas::BusyLimits;
 use crate::error::Error;
 use crate::store::Standing;
 use crate::transport::readers::{Report, report_signature};
@@ -177,6 +178,11 @@ impl Shared {
 
     pub fn now(&self) -> Timestamp {
         self.options.clock.now()
+    }
+
+    pub fn busy_limits(&self) -> BusyLimits {
+        let default = self.options.limits.busy_timeout;
+        BusyLimits { default, max: default.max(self.options.limits.total_transaction) }
     }
 
     pub fn role(&self) -> Role {

@@ -316,7 +316,7 @@ impl<'a> Runner<'a> {
         } else {
             TransactionKind::Nothing
         };
-        let limits = &self.leader.shared().options.limits;
+        let limits = self.leader.shared().busy_limits();
         if let Some(answer) = self.stream.answer_pragma(kind, opened, limits) {
             // Otherwise the next transaction applies the settings when it begins.
             if self.transaction.is_some() {

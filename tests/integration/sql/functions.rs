@@ -162,8 +162,8 @@ fn the_page_lists_every_function_that_is_added_to_sqlite() {
         names.split(", ").filter(|name| !is_sqlites(name) && !words.contains(name)).collect();
     assert_eq!(missing, [""; 0]);
 
-    let examples = page.split("```sql\n").nth(1).unwrap().split("```").next().unwrap();
-    for line in examples.lines() {
+    let examples = page.split("```sql\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    for line in examples.flat_map(str::lines) {
         let (sql, expected) = line.split_once("-- ").unwrap_or((line, ""));
         assert_eq!(answer(&node, sql), expected, "{sql}");
     }

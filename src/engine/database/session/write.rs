@@ -125,10 +125,9 @@ impl Session {
     /// Until when a write waits for its turn, and until when for another transaction's lock. A short
     /// `PRAGMA busy_timeout` limits only the second, because every write spends some time in the queue.
     fn deadlines(&self, options: &RequestOptions) -> (Instant, Instant) {
-        let limits = &self.database.options().limits;
+        let limits = self.database.shared().busy_limits();
         let for_lock = self.stream.statement_settings.busy_timeout(limits);
-        let for_turn =
-            options.timeout.unwrap_or(limits.busy_timeout.max(for_lock.unwrap_or_default()));
+        let for_turn = options.timeout.unwrap_or(limits.default.max(for_lock.unwrap_or_default()));
         let now = Instant::now();
         (now + for_turn, now + for_lock.unwrap_or(for_turn))
     }
