@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use syncline::change::Value;
 use syncline::engine::{
-    Database, DatabaseOptions, Limits, RequestOptions, Session, TransactionMode,
+    Condition, Database, DatabaseOptions, Limits, RequestOptions, Session, TransactionMode,
 };
 use tempfile::TempDir;
 
@@ -94,6 +94,21 @@ fn increments_of_one_row_never_conflict_and_are_invisible_until_they_commit() {
     }
     assert_eq!(node.number("SELECT n FROM account WHERE id = 1"), 21);
     assert_eq!(node.database.resource_usage().writing.count, 0);
+    node.close();
+}
+
+#[test]
+fn a_conditional_begin_does_not_commit_the_rest_of_a_lost_transaction() {
+    let node = Node::start(TransactionMode::Serial);
+    let mut session = node.begin(&["UPDATE account SET n = n - 1 RETURNING n"]);
+    node.write("UPDATE account SET n = 5");
+    assert_eq!(failure(&mut session, "SELECT 1"), CONFLICT);
+
+    let mut rest = program(&["BEGIN", "INSERT INTO note VALUES (1, 2, 3)", "COMMIT"]);
+    rest.steps[0].condition = Some(Condition::IsAutocommit);
+    let error = try_run(&mut session, rest, &RequestOptions::default()).unwrap_err();
+    assert_eq!(error.extended(), CONFLICT);
+    assert_eq!(node.number("SELECT count(*) FROM note"), 0);
     node.close();
 }
 
