@@ -7,7 +7,7 @@ use crate::cluster::trio::Trio;
 use crate::load::Kind;
 use crate::relay::{self, Relay};
 use crate::table::{Row, median_of};
-use crate::{Result, Settings, http, workload, writers};
+use crate::{Result, Settings, http, transactions, workload, writers};
 
 /// Which measurements to take, and beside what.
 #[derive(clap::Args)]
@@ -15,8 +15,11 @@ pub struct Args {
     /// The other program: `tests/releases/build --release` prints the path of the last release.
     program: PathBuf,
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["cluster", "relay", "writers"])]
+    #[arg(long, value_delimiter = ',', default_values = ["cluster", "relay", "writers", "transactions"])]
     only: Vec<Part>,
+    /// pgbench's scale, for the transactions.
+    #[arg(long, default_value_t = 8)]
+    scale: u64,
     #[command(flatten)]
     relay: relay::Args,
 }
@@ -26,18 +29,19 @@ enum Part {
     Cluster,
     Relay,
     Writers,
+    Transactions,
 }
 
 /// This program and the other one.
-struct Pair {
-    sides: [Settings; 2],
+pub struct Pair {
+    pub sides: [Settings; 2],
 }
 
 impl Pair {
     /// Takes figures of each side, which `take` gets by its index, and returns their medians.
     ///
     /// Each side goes first in turn, because the second may meet the first one's checkpoint.
-    fn medians<const N: usize>(
+    pub fn medians<const N: usize>(
         &self,
         mut take: impl FnMut(usize) -> Result<[f64; N]>,
     ) -> Result<[[f64; 2]; N]> {
@@ -76,6 +80,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Cluster => compare_clusters(&pair),
         Part::Relay => compare_relays(&pair, &args.relay),
         Part::Writers => compare_writers(&pair),
+        Part::Transactions => transactions::compare_versions(&pair, args.scale),
     })
 }
 

@@ -33,6 +33,8 @@ pub struct Figures {
     pub rate: f64,
     /// Of all attempts.
     pub conflict_share: f64,
+    /// The commits of the client with the fewest, relative to the mean.
+    pub least_served: f64,
     pub latencies: Latencies,
 }
 
@@ -236,6 +238,7 @@ pub fn run(load: Load, duration: Duration) -> Result<Figures> {
     let mut events = Events::with_capacity(1024);
     let mut figures = Figures::default();
     let mut conflicts = 0;
+    let mut commits = vec![0_usize; load.clients];
     let mut running = load.clients;
     while running > 0 {
         while let Some(&(due, number)) = thinking.front()
@@ -255,6 +258,7 @@ pub fn run(load: Load, duration: Duration) -> Result<Figures> {
                 Progress::GoesOn => {}
                 Progress::Conflict => conflicts += 1,
                 Progress::Committed => {
+                    commits[number] += 1;
                     figures.latencies.record(client.began.elapsed());
                     client.draw(&mut random, load.scale);
                 }
@@ -271,5 +275,7 @@ pub fn run(load: Load, duration: Duration) -> Result<Figures> {
     let committed = figures.latencies.len();
     figures.rate = committed as f64 / started.elapsed().as_secs_f64();
     figures.conflict_share = conflicts as f64 / (committed + conflicts) as f64;
+    let fewest = commits.into_iter().min().unwrap_or(0);
+    figures.least_served = (fewest * load.clients) as f64 / committed as f64;
     Ok(figures)
 }

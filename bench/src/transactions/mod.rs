@@ -12,6 +12,7 @@ use self::workload::{MORE_TABLES, SQLITE_CHECK, Workload, sqlite_setup};
 use crate::cluster::trio::Trio;
 use crate::node::Node;
 use crate::postgres::{DEFAULT, Postgres};
+use crate::previous::Pair;
 use crate::table::{Row, median};
 use crate::{Result, Settings};
 
@@ -171,6 +172,31 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
     Ok(())
 }
 
+/// TPC-B and `pgbench -N` on one node of each version.
+pub fn compare_versions(pair: &Pair, scale: u64) -> Result<()> {
+    let [settings, previous] = &pair.sides;
+    let sites = [Site::start(settings, false, scale)?, Site::start(previous, false, scale)?];
+    let concurrent = ("concurrent", "BEGIN CONCURRENT");
+    for workload in [Workload::Tpcb, Workload::Simple] {
+        for (clients, (mode, begin)) in
+            [(16, concurrent), (64, concurrent), (16, ("serial", "BEGIN"))]
+        {
+            let case = Case { workload, clients, route: Route::Http };
+            let [rates, conflicts, least_served] = pair.medians(|side| {
+                let figures = sites[side].measure(settings, case, begin, scale)?;
+                Ok([figures.rate, figures.conflict_share * 100.0, figures.least_served])
+            })?;
+            let notes = format!(
+                "{:.2} % conflicts (was {:.2}); least-served client {:.2} × the mean (was {:.2})",
+                conflicts[0], conflicts[1], least_served[0], least_served[1]
+            );
+            let what = format!("previous: {}, {mode}", case.title(false));
+            Row { notes, ..Row::rates(settings, &what, rates, "") }.publish(settings)?;
+        }
+    }
+    sites.iter().try_for_each(Site::check)
+}
+
 fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u64) -> Result<()> {
     // A serial transaction that reads first would need retries, unless it takes the writer at once.
     let serial = if case.workload == Workload::HotRow { "BEGIN IMMEDIATE" } else { "BEGIN" };
@@ -196,7 +222,7 @@ fn compare(settings: &Settings, sides: &Sides, case: Case, title: &str, scale: u
     let mut serial_rate = None;
     for (mode, _, mut runs) in modes {
         runs.sort_by(|a, b| a.rate.total_cmp(&b.rate));
-        let Figures { rate, conflict_share, mut latencies } =
+        let Figures { rate, conflict_share, mut latencies, .. } =
             runs.swap_remove((runs.len() - 1) / 2);
         let mut notes =
             format!("p50 {:.1} p99 {:.1} ms", latencies.quantile(0.5), latencies.quantile(0.99));
