@@ -131,32 +131,59 @@ const PATCHES: &[(&str, &str)] = &[
     ),
     // The hook that `ACCESS_CALLS` report to.
     ("  DbClientData *pDbData; ", "  struct SynclineAccessHook *pAccessHook;\n"),
-    ("/*\n** Return the current time for a statement.", include_str!("src/store/sqlite/access_hook.c")),
+    (
+        "/*\n** Return the current time for a statement.",
+        include_str!("src/store/sqlite/access_hook.c"),
+    ),
 ];
 
 /// More patches: a call of `access_hook.c` in each opcode that searches or changes a b-tree, made only while the hook is
 /// set. OP_Clear needs none, because SQLite deletes row by row for the preupdate hook.
 const ACCESS_CALLS: &[(&str, &str)] = &[
     // OP_SeekRowid and OP_NotExists.
-    ("  rc = sqlite3BtreeTableMoveto(pCrsr, iKey, 0, &res);\n", "synclineAccess(p, pC, SYNCLINE_LOOKUP, iKey)"),
+    (
+        "  rc = sqlite3BtreeTableMoveto(pCrsr, iKey, 0, &res);\n",
+        "synclineAccess(p, pC, SYNCLINE_LOOKUP, iKey)",
+    ),
     // OP_DeferredSeek.
-    ("      pTabCur->movetoTarget = rowid;\n", "synclineAccess(p, pTabCur, SYNCLINE_LOOKUP, rowid)"),
+    (
+        "      pTabCur->movetoTarget = rowid;\n",
+        "synclineAccess(p, pTabCur, SYNCLINE_LOOKUP, rowid)",
+    ),
     // OP_SeekGE and its relatives, in a table.
-    ("    iKey = sqlite3VdbeIntValue(pIn3); /* Get the integer key value */\n", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    (
+        "    iKey = sqlite3VdbeIntValue(pIn3); /* Get the integer key value */\n",
+        "synclineAccess(p, pC, SYNCLINE_SCAN, 0)",
+    ),
     // The same in an index.
     ("    if( eqOnly && r.eqSeen==0 ){\n", "synclineSearch(p, pC, r.aMem, eqOnly ? nField : 0, 0)"),
     // OP_Found, OP_NotFound, OP_NoConflict and OP_IfNoHope.
-    ("  alreadyExists = (pC->seekResult==0);\n", "synclineSearch(p, pC, r.aMem, pOp->p4.i, pOp->opcode==OP_NoConflict)"),
+    (
+        "  alreadyExists = (pC->seekResult==0);\n",
+        "synclineSearch(p, pC, r.aMem, pOp->p4.i, pOp->opcode==OP_NoConflict)",
+    ),
     // OP_Rewind.
-    ("  if( isSorter(pC) ){\n    rc = sqlite3VdbeSorterRewind(", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    (
+        "  if( isSorter(pC) ){\n    rc = sqlite3VdbeSorterRewind(",
+        "synclineAccess(p, pC, SYNCLINE_SCAN, 0)",
+    ),
     // OP_Last.
     ("  rc = sqlite3BtreeLast(pCrsr, &res);\n", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
     // OP_Count.
-    ("    rc = sqlite3BtreeCount(db, pCrsr, &nEntry);\n", "synclineAccess(p, p->apCsr[pOp->p1], SYNCLINE_SCAN, 0)"),
+    (
+        "    rc = sqlite3BtreeCount(db, pCrsr, &nEntry);\n",
+        "synclineAccess(p, p->apCsr[pOp->p1], SYNCLINE_SCAN, 0)",
+    ),
     // OP_IfEmpty, which skips a join's searches if one of its tables is empty.
-    ("  rc = sqlite3BtreeIsEmpty(pCrsr, &res);\n", "if( sqlite3BtreeIsEmpty(pCrsr, &res) || res ) synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),
+    (
+        "  rc = sqlite3BtreeIsEmpty(pCrsr, &res);\n",
+        "if( sqlite3BtreeIsEmpty(pCrsr, &res) || res ) synclineAccess(p, pC, SYNCLINE_SCAN, 0)",
+    ),
     // OP_VFilter.
-    ("  rc = pModule->xFilter(pVCur, iQuery, pOp->p4.z, nArg, apArg);\n", "synclineSearchVirtual(db, pVtab)"),
+    (
+        "  rc = pModule->xFilter(pVCur, iQuery, pOp->p4.z, nArg, apArg);\n",
+        "synclineSearchVirtual(db, pVtab)",
+    ),
     // OP_Insert.
     ("  x.nData = pData->n;\n", "synclineAccess(p, pC, SYNCLINE_CHANGE, x.nKey)"),
     // OP_Delete.
@@ -164,7 +191,10 @@ const ACCESS_CALLS: &[(&str, &str)] = &[
     // OP_IdxInsert.
     ("  x.nMem = (u16)pOp->p4.i;\n", "synclineChangeEntry(p, pC, x.aMem, pOp->p4.i)"),
     // OP_IdxDelete.
-    ("  rc = sqlite3BtreeDelete(pCrsr, BTREE_AUXDELETE);\n", "synclineChangeEntry(p, pC, r.aMem, r.nField)"),
+    (
+        "  rc = sqlite3BtreeDelete(pCrsr, BTREE_AUXDELETE);\n",
+        "synclineChangeEntry(p, pC, r.aMem, r.nField)",
+    ),
 ];
 
 /// Writes a copy of `original` with [`PATCHES`] and [`ACCESS_CALLS`], and returns its path.

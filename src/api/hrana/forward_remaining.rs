@@ -78,8 +78,7 @@ impl RemainingRequests<'_> {
         if !answered.status.is_success() {
             return refused(&url, answered);
         }
-        let answer: WriterPipeline<'_> = serde_json::from_slice(&answered.body)
-            .map_err(|error| malformed(&url, &error.to_string()))?;
+        let answer = parse_answer(&url, &answered)?;
         let extra = self.texts.len();
         if answer.results.len() != extra + self.requests.len() {
             return Err(malformed(&url, "it answers another number of requests"));
@@ -118,12 +117,38 @@ impl RemainingRequests<'_> {
         let deadline = Instant::now() + self.wait();
         loop {
             let url = find_writer(self.database, deadline).await?;
-            let answered = self.post(&url, stream, body.clone()).await;
+            let answered = self.post_with_settings(&url, stream, body.clone()).await;
             if !was_not_started(&answered) || Instant::now() >= deadline {
                 return Ok(Some((url, answered?)));
             }
             pause_for_writer(self.database).await;
         }
+    }
+
+    /// A writer of version 0.3.0 would ignore some settings of a local stream. If they affect what is written, an empty
+    /// pipeline first shows whether the writer knows them.
+    async fn post_with_settings(
+        &self,
+        url: &str,
+        stream: &SqlStream,
+        body: Bytes,
+    ) -> Result<WriterResponse> {
+        if matches!(&stream.place, StreamLocation::Local(session) if session.statement_settings().affect_writes())
+        {
+            let empty = Bytes::from_static(br#"{"baton":null,"requests":[]}"#);
+            let answered = self.post(url, stream, empty).await?;
+            if !answered.status.is_success() {
+                return Ok(answered);
+            }
+            let state = parse_answer(url, &answered)?.remembered;
+            if !state.is_some_and(|state| state.has_statement_settings()) {
+                let message =
+                    "the writer is too old for PRAGMA legacy_alter_table and PRAGMA query_only";
+                return Err(Error::invalid(codes::BLOCKED, message)
+                    .hint("nothing was written; upgrade the writer, or turn the PRAGMA off"));
+            }
+        }
+        self.post(url, stream, body).await
     }
 
     async fn post(&self, url: &str, stream: &SqlStream, body: Bytes) -> Result<WriterResponse> {
@@ -187,6 +212,10 @@ impl RemainingRequests<'_> {
         let wait = self.node.limits.forward_wait;
         self.timeout.map_or(wait, |timeout| timeout.min(wait))
     }
+}
+
+fn parse_answer<'a>(url: &str, answered: &'a WriterResponse) -> Result<WriterPipeline<'a>> {
+    serde_json::from_slice(&answered.body).map_err(|error| malformed(url, &error.to_string()))
 }
 
 /// Passes a refusal on, except one that only says that we asked the wrong node.

@@ -26,6 +26,7 @@ use crate::engine::read::row_stream::Sink;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::fence::Fence;
 use crate::engine::sql::journal::is_conflict;
+use crate::engine::sql::pragmas::StatementSettings;
 use crate::engine::sql::program::{
     ClassifiedProgram, Outcome, Program, StepOutcome, transaction_aborted,
 };
@@ -481,6 +482,10 @@ impl Session {
     /// Whether the stream is in no transaction.
     pub fn is_autocommit(&self) -> bool {
         self.open.is_none()
+    }
+
+    pub(crate) fn statement_settings(&self) -> StatementSettings {
+        self.stream.statement_settings
     }
 
     /// The receipt of the stream's last write.

@@ -48,6 +48,10 @@ impl StreamState {
         }
     }
 
+    pub(crate) fn has_statement_settings(&self) -> bool {
+        self.statement_settings.is_some()
+    }
+
     pub(crate) fn recall(&self, stream: &mut Stream) -> Result<()> {
         stream.receipt = self.receipt.as_deref().map(str::parse).transpose()?;
         stream.read = self.read.as_deref().map(str::parse).transpose()?;

@@ -148,7 +148,10 @@ async fn pass_on(mut reader: TcpStream, mut writer: TcpStream, fault: Arc<Mutex<
             let mut text = String::from_utf8_lossy(&buffer[..length]).into_owned();
             match *fault.lock().unwrap() {
                 Fault::LoseResponse if text.contains(r#""baton""#) => return,
-                Fault::OmitSession => text = text.replace(r#""session""#, r#""ignored""#),
+                Fault::OmitSession => {
+                    text = text.replace(r#""session""#, r#""ignored""#);
+                    text = text.replace("statement_settings", "unknown_to_readers");
+                }
                 _ => {}
             }
             if to_reader.write_all(text.as_bytes()).await.is_err() {
@@ -262,4 +265,14 @@ async fn a_stream_keeps_its_fence_and_settings_through_a_failover() {
     };
     tokio::time::timeout(SOON, fenced).await.expect("the fence is checked");
     voters.wait_rows((leader + 1) % 3, &[1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_is_refused_if_an_old_writer_would_ignore_its_settings() {
+    let (pair, fault) = pair_with_proxy().await;
+    let mut socket = connect(&pair.reader.client, "hrana3").await;
+    run_all(&mut socket, &["PRAGMA legacy_alter_table = ON", "ALTER TABLE t RENAME TO u"]).await;
+    *fault.lock().unwrap() = Fault::OmitSession;
+    assert_fails(&mut socket, "ALTER TABLE u RENAME TO v", "BLOCKED").await;
+    run_all(&mut socket, &["PRAGMA legacy_alter_table = OFF", "ALTER TABLE u RENAME TO v"]).await;
 }

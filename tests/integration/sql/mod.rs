@@ -40,7 +40,7 @@ fn result(session: &mut Session, sql: &str) -> (Vec<String>, Vec<Vec<Value>>) {
 /// The same from plain SQLite.
 fn plain_result(db: &rusqlite::Connection, sql: &str) -> (Vec<String>, Vec<Vec<Value>>) {
     let mut statement = db.prepare(sql).unwrap();
-    let columns: Vec<String> = statement.column_names().into_iter().map(String::from).collect();
+    let columns: Vec<String> = statement.column_names().map(String::from).collect();
     let convert = |value| match value {
         PlainValue::Null => Value::Null,
         PlainValue::Integer(number) => Value::Integer(number),
