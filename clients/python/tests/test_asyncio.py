@@ -183,3 +183,36 @@ async def test_cancellation_in_sqlalchemy_frees_the_writer_and_the_pool(proxy, n
     async with engine.connect() as connection:
         assert list(await connection.scalars(sa.text("SELECT a FROM t"))) == expected
     await engine.dispose()
+
+
+@pytest.mark.parametrize("rolls_back", [False, True])
+async def test_repeating_a_cancelled_commit_reports_its_unknown_outcome(proxy, monkeypatch, rolls_back):
+    def hold_and_drop(_):
+        proxy.is_holding.set()
+        proxy.may_answer.wait()
+        return Fault.DROP_ANSWER
+
+    async with connected(proxy.url) as client:
+        await client.execute("INSERT INTO t VALUES (1)")
+        with monkeypatch.context() as patch:
+            patch.setattr(proxy, "take_fault", hold_and_drop)
+            await cancel(await hold(proxy, "COMMIT", client.commit()))
+        proxy.may_answer.set()
+        for _ in range(2):
+            with pytest.raises(syncline.OperationalError) as raised:
+                await client.commit()
+            assert raised.value.code == "OUTCOME_UNKNOWN"
+            assert await values(client) == [1]
+        await (client.rollback() if rolls_back else client.execute("INSERT INTO t VALUES (2)"))
+        await client.commit()
+        await client.commit()
+
+
+def test_an_idle_connection_can_move_to_another_event_loop(node):
+    async def read_twice():
+        return await asyncio.gather(values(client), values(client))
+
+    client = asyncio.run(syncline.aio.connect(node.url))
+    for _ in range(2):
+        assert asyncio.run(read_twice()) == [[], []]
+    asyncio.run(client.close())

@@ -135,3 +135,58 @@ def test_a_receipt_from_another_history_does_not_stop_the_engine(
             with engine.connect() as connection:
                 assert connection.scalar(READ) == versions
         assert sum("after=" in headers.get("Syncline-Read", "") for headers, _ in proxy.requests) == 1
+
+
+def test_a_repeated_commit_does_not_move_the_receipt_backwards(create_engine, proxy, db, monkeypatch):
+    engine = create_engine(proxy.url)
+    faults = [Fault.DROP_ANSWER, None]
+
+    def write_before_the_retry(body):
+        if b"COMMIT" not in body or not faults:
+            return None
+        fault = faults.pop(0)
+        if fault is None:
+            late.execute(INCREMENT)
+            late.commit()
+        return fault
+
+    with engine.connect() as early, engine.connect() as late:
+        monkeypatch.setattr(proxy, "take_fault", write_before_the_retry)
+        early.execute(INCREMENT)
+        early.commit()
+        assert db.execute("SELECT n, syncline_position() FROM counter").fetchone() == (2, late.connection.receipt)
+
+
+@pytest.mark.parametrize("first", range(3), ids=["reader", "earlier writer", "later writer"])
+def test_each_connection_learns_once_that_its_write_was_undone(create_engine, proxy, connect, tmp_path, first):
+    with Node(tmp_path / "one") as one, Node(tmp_path / "other") as other:
+        connect(one.configure().start().url).execute(SCHEMA)
+        connect(other.configure().start().url).executescript(SCHEMA + "; UPDATE counter SET n = n + 10" * 5)
+        proxy.node_port = one.port
+        engine = create_engine(proxy.url, isolation_level="AUTOCOMMIT")
+        with engine.connect() as reader, engine.connect() as early, engine.connect() as late:
+            early.execute(INCREMENT)
+            late.execute(INCREMENT)
+            proxy.node_port = other.port
+            connections = [reader, early, late]
+            for connection in connections[first:] + connections[:first]:
+                if connection is not reader:
+                    with pytest.raises(sa.exc.OperationalError) as raised:
+                        connection.scalar(READ)
+                    assert raised.value.orig.code == "UNDONE"
+                assert connection.scalar(READ) == 50
+
+
+@pytest.mark.parametrize(("level", "query"), [("SERIALIZABLE", READ), (None, READ.with_for_update())])
+def test_a_transaction_of_the_dialect_does_not_silently_ignore_the_foreign_keys_pragma(create_engine, level, query):
+    with create_engine(isolation_level=level).connect() as connection:
+        connection.execute(query)
+        connection.exec_driver_sql("PRAGMA foreign_keys = ON")  # no change
+        with pytest.raises(sa.exc.ProgrammingError, match="no effect"):
+            connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
+        connection.commit()
+        connection.exec_driver_sql("PRAGMA foreign_keys = OFF")
+        connection.execute(query)
+        connection.execute(INCREMENT)
+        connection.exec_driver_sql("PRAGMA foreign_keys = ON")  # ignored after a write, as in sqlite3
+        assert connection.exec_driver_sql("PRAGMA foreign_keys").scalar() == 0

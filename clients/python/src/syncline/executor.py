@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from . import encode
 from .decode import Answer, Result
-from .errors import Error, IntegrityError, make_error
+from .errors import Error, IntegrityError, ProgrammingError, make_error
 from .nodes import CURSOR
 from .session import Repeat, Request, Session, Transaction, pipeline, transaction_lost
 from .statement import Kind, Statement, classify, settings_in
@@ -16,6 +16,7 @@ _MAX_BATCH_ROWS = 50_000
 _STEP_OVERHEAD_BYTES = 80
 
 _UNPREPARED_CODES = ("SQL_PARSE_ERROR", "SQL_MANY_STATEMENTS", "SQLITE_ERROR")
+_OFF = ("0", "off", "false", "no")
 
 
 class Executor:
@@ -25,7 +26,11 @@ class Executor:
         self.session = session
         self.last_insert_rowid = 0
         self.total_changes = 0
+        self.cancelled_commit_error: Error | None = None
+        """Why a cancelled commit failed. commit() raises it until a rollback or the next transaction."""
         # Facts about the open transaction:
+        self.began_early = False
+        """Whether the SQLAlchemy dialect began it, and `sqlite3` would still have none."""
         self._may_have_written = False
         self._is_migration = False
         self._began_with_savepoint = False
@@ -43,6 +48,8 @@ class Executor:
             self._may_have_written = False
             self._is_migration = False
             self._began_with_savepoint = kind is Kind.SAVEPOINT
+        if kind in (Kind.DML, Kind.BEGIN, Kind.SAVEPOINT):
+            self._expect_transaction()
         if kind is Kind.QUERY:
             result = await self._query(statement, arguments)
         elif self.in_transaction:
@@ -58,8 +65,11 @@ class Executor:
     async def commit(self) -> None:
         if self.in_transaction:
             await self.execute(classify("COMMIT"), "", None)
+        elif self.cancelled_commit_error is not None:
+            raise self.cancelled_commit_error
 
     async def rollback(self) -> None:
+        self.cancelled_commit_error = None
         if self.in_transaction:
             await self.execute(classify("ROLLBACK"), "", None)
 
@@ -81,6 +91,7 @@ class Executor:
         """A script may hold several transactions. One key cannot cover those, so it is never repeated."""
         functions = classify(script).session_functions
         await self.commit()
+        self._expect_transaction()
         self._may_have_written = True
         self._is_migration = True
         self._began_with_savepoint = True
@@ -93,6 +104,7 @@ class Executor:
             self._is_migration = False
             self._began_with_savepoint = False
         self._may_have_written = True
+        self._expect_transaction()
         changed = 0
         is_empty = True
         for batch in _batches(rows, _MAX_BATCH_BYTES - len(statement.sql)):
@@ -101,6 +113,11 @@ class Executor:
         if is_empty and begin is not None and not self.in_transaction:
             await self.execute(classify(begin), "", None)
         return changed
+
+    def _expect_transaction(self) -> None:
+        """From here on, the application expects a transaction, and commit() refers to that one."""
+        self.began_early = False
+        self.cancelled_commit_error = None
 
     async def _query(self, statement: Statement, arguments: str) -> Result:
         request = _cursor_request(statement.sql, arguments)
@@ -209,8 +226,22 @@ class Executor:
 
     async def _pragma(self, statement: Statement, arguments: str) -> Result:
         """A PRAGMA reads, or sets a value, so repeating it does no harm."""
+        if self.in_transaction and self.began_early:
+            await self._refuse_foreign_keys_change(statement)
         request = encode.execute(statement.sql, arguments)
         return await self._run_and_read_settings(request, statement.sql, Repeat.FREELY, frozenset())
+
+    async def _refuse_foreign_keys_change(self, statement: Statement) -> None:
+        """SQLite would silently ignore the PRAGMA, in a transaction that the application may not know about."""
+        assigned = settings_in(statement.sql).get("foreign_keys")
+        if assigned is None:
+            return
+        current = await self._pragma(classify("PRAGMA foreign_keys"), "")
+        if current.rows != [(0 if assigned in _OFF else 1,)]:
+            raise ProgrammingError(
+                "PRAGMA foreign_keys has no effect in the transaction that SERIALIZABLE or with_for_update() began; "
+                "run the PRAGMA before the first statement, or after commit()"
+            )
 
     async def _run_and_read_settings(self, first: str, sql: str, repeat: Repeat, functions: frozenset[str]) -> Result:
         """Asks the node for the settings that `sql` assigns, since a PRAGMA may have no effect in a transaction."""
@@ -233,7 +264,7 @@ class Executor:
     def _remember_setting(self, name: str, assigned: str, value: int) -> None:
         settings = self.session.settings
         if name == "foreign_keys" and value:
-            if assigned in ("0", "off", "false", "no") and name not in settings:
+            if assigned in _OFF and name not in settings:
                 # The PRAGMA had no effect. Restoring this value would make the database's default an explicit choice.
                 return
             self.session.has_explicit_foreign_keys = True

@@ -13,6 +13,8 @@ class LastWrite:
     def __init__(self, is_shared: bool = False) -> None:
         self.is_shared = is_shared
         self.receipt: str | None = None
+        self.losses = 0
+        """How often a node has reported the receipt as undone."""
         self._fallback_until = 0.0
 
     def start_fallback(self) -> None:
@@ -36,7 +38,7 @@ class LastWrite:
             self.record(receipt, None)
 
     def record(self, receipt: str, previous: str | None) -> None:
-        """`previous` was the latest receipt when the write was sent. Overlapping writes may finish in any order."""
+        """`previous` was the latest receipt when the write was first sent. Writes may finish in any order."""
         if not self.is_shared:
             self.receipt = receipt
             return
@@ -49,6 +51,11 @@ class LastWrite:
         with process_lock():
             if self.receipt == receipt:
                 self.receipt = None
+
+    def record_loss(self, receipt: str | None) -> None:
+        with process_lock():
+            self.losses += 1
+        self.forget(receipt)
 
 
 def _order(receipt: str) -> list[int]:

@@ -58,6 +58,9 @@ class Request:
     """A position that replaces the connection's read level and receipt."""
     was_repeated: bool = False
     """Set if an earlier attempt may have run, so that the answer may be a stored one."""
+    was_sent: bool = False
+    preceding_receipt: str | None = None
+    """The latest receipt at the first attempt. A stored answer may be older than receipts that arrived after that."""
 
 
 def pipeline(requests: list[str], repeat: Repeat, is_slow: bool = False) -> Request:
@@ -74,6 +77,7 @@ class Session:
         # Once a session has seen a receipt, its later reads need not name it.
         self._seen_receipt: str | None = None
         self._own_receipt: str | None = None
+        self._checked_losses = 0
         self._lacks_busy_timeout = False
         self.is_cancelled = False
         """Whether the running call was cancelled, and must send no further request."""
@@ -201,6 +205,8 @@ class Session:
         self._check_state(request)
         if self._baton is None:
             await self._restore_settings()
+        if self._checked_losses != self.last_write.losses and not request.was_repeated:
+            await self._check_own_write()
         answer = await self._exchange(request, key)
         error = answer.error
         if error is not None and request.was_repeated and error.code not in _SQL_ERROR_CODES:
@@ -208,6 +214,25 @@ class Session:
                 raise NodeFailure(error, may_have_run=False)
             raise error
         return answer
+
+    async def _check_own_write(self) -> None:
+        """After a shared receipt was undone, raises UNDONE if this connection's last write was lost too."""
+        losses = self.last_write.losses
+        error = None
+        if self._own_receipt is not None:
+            request = pipeline([encode.execute("SELECT 1")], Repeat.FREELY)
+            request.after = self._own_receipt
+            try:
+                error = (await self._exchange(request, None)).error
+            except NodeFailure as failure:
+                if failure.error.code == "BEHIND":
+                    # A recreated database may never reach that position.
+                    self._checked_losses = losses
+                raise NodeFailure(failure.error, may_have_run=False) from failure.__cause__
+        self._checked_losses = losses
+        if error is not None and error.code == "UNDONE":
+            self._own_receipt = None
+            raise error
 
     def _check_state(self, request: Request) -> None:
         if self.holds_lock and self._baton is None and "syncline_lock" not in request.functions:
@@ -254,6 +279,9 @@ class Session:
         if self.is_cancelled:
             raise OperationalError("the call was cancelled")
         previous = self.last_write.receipt
+        if not request.was_sent:
+            request.was_sent = True
+            request.preceding_receipt = previous
         baton = "null" if self._baton is None else f'"{self._baton}"'
         body = f'{{"baton":{baton},{request.members}}}'.encode()
         timeout = self._options.response_timeout + (self._options.timeout or 0)
@@ -271,11 +299,13 @@ class Session:
         if answer.baton is not None:
             self._baton = answer.baton
         if receipt is not None:
-            self.last_write.record(receipt, previous)
+            self.last_write.record(receipt, request.preceding_receipt)
             self._seen_receipt = receipt
             self._own_receipt = receipt
         if answer.error is not None:
             if may_fall_back and self._falls_back(request, answer, previous):
+                if answer.error.code == "UNDONE" and not request.was_repeated:
+                    await self._check_own_write()
                 return await self._exchange(request, key, may_fall_back=False)
             self._handle_error(request, answer.error, previous)
         elif request.route != PIPELINE and self.transaction is Transaction.NONE and not self.last_write.is_shared:
@@ -297,7 +327,7 @@ class Session:
             self.last_write.start_fallback()
         elif answer.error.code == "UNDONE" and receipt != self._own_receipt:
             # Only the connection that made a write reports its loss.
-            self.last_write.forget(receipt)
+            self.last_write.record_loss(receipt)
         else:
             return False
         is_idle = self.transaction is Transaction.NONE and answer.is_autocommit is not False
@@ -305,7 +335,10 @@ class Session:
 
     def _handle_error(self, request: Request, error: Error, receipt: str | None) -> None:
         # The application learns once that its write is gone. After that the connection is usable again.
-        if request.after is None and error.code in ("UNDONE", "RECEIPT_FOREIGN", "RECEIPT_INVALID"):
+        if request.after is None and error.code == "UNDONE":
+            self._own_receipt = None
+            self.last_write.record_loss(receipt)
+        elif request.after is None and error.code in ("RECEIPT_FOREIGN", "RECEIPT_INVALID"):
             self.last_write.forget(receipt)
         failure = failure_of(error)
         if failure is None:

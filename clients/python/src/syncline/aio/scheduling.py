@@ -33,6 +33,7 @@ class _Cancellation:
     expects_transaction: bool
     """Whether the application had a transaction before the call, and has not called rollback() since."""
     has_rolled_back: bool = False
+    error: Error | None = None
 
 
 class ScheduledConnection(BaseConnection):
@@ -49,10 +50,19 @@ class ScheduledConnection(BaseConnection):
 
     def _reset_locks(self) -> None:
         self._turn = asyncio.Lock()
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._cancellation: _Cancellation | None = None
         self._session.is_cancelled = False
 
+    def _adopt_running_loop(self) -> None:
+        """An asyncio lock works in only one event loop, but an idle connection may move to another."""
+        loop = asyncio.get_running_loop()
+        if loop is not self._loop and not self._turn.locked():
+            self._turn = asyncio.Lock()
+            self._loop = loop
+
     async def _schedule(self, call: Call) -> None:
+        self._adopt_running_loop()
         try:
             await self._turn.acquire()
         except BaseException:
@@ -81,8 +91,9 @@ class ScheduledConnection(BaseConnection):
             await task
         except Exception as error:
             # A conflict or OR ROLLBACK ends the transaction. After other errors, a COMMIT may have happened.
-            code = error.code if isinstance(error, Error) else None
-            cancellation.has_rolled_back = (code or "").startswith(("SQLITE_", "TRANSACTION_"))
+            if isinstance(error, Error):
+                cancellation.error = error
+                cancellation.has_rolled_back = (error.code or "").startswith(("SQLITE_", "TRANSACTION_"))
         self._session.is_cancelled = False
         if self._executor.in_transaction:
             cancellation.has_rolled_back = True
@@ -97,6 +108,8 @@ class ScheduledConnection(BaseConnection):
             cancellation.has_rolled_back = True
         is_lost = cancellation.expects_transaction and cancellation.has_rolled_back
         self._session.transaction = Transaction.LOST if is_lost else Transaction.NONE
+        if cancellation.expects_transaction and not is_lost:
+            self._executor.cancelled_commit_error = cancellation.error
         self._session.is_cancelled = False
         self._cancellation = None
         self._turn.release()
@@ -116,6 +129,7 @@ class ScheduledConnection(BaseConnection):
             await asyncio.shield(_spawn(self._close_in_turn()))
 
     async def _close_in_turn(self) -> None:
+        self._adopt_running_loop()
         async with self._turn:
             await self._close()
 

@@ -39,6 +39,7 @@ class EngineConnection(MigratingConnection):
             self.execute("BEGIN EXCLUSIVE")
         elif self._needs_transaction(sql):
             self.execute(self._begin)
+        self._executor.began_early = self.in_transaction
 
     def _needs_transaction(self, sql: str) -> bool:
         statement = classify(sql)
