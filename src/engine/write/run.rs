@@ -326,13 +326,16 @@ impl<'a> Runner<'a> {
         }
         self.leader.replica().deferred_keys |=
             matches!(kind, StatementKind::Pragma { name, .. } if name == "defer_foreign_keys");
-        if *kind == StatementKind::Schema
-            && self.transaction.is_some()
-            && let Some(parent) = self.leader.store().begin_parent_change(&statement.sql)?
-        {
-            let ran = self.run_in_sqlite(statement, kind);
-            self.leader.store().end_parent_change(ran.is_ok().then_some(parent))?;
-            return ran;
+        if *kind == StatementKind::Schema && self.transaction.is_some() {
+            let time = self.leader.shared().options.limits.schema_statement.min(self.time_limit);
+            let budget = Budget { began: Instant::now(), time: Some(time), room: &mut self.room };
+            if let Some(parent) =
+                self.leader.store().begin_parent_change(&statement.sql, &budget)?
+            {
+                let ran = self.run_in_sqlite(statement, kind);
+                self.leader.store().end_parent_change(ran.is_ok().then_some(parent))?;
+                return ran;
+            }
         }
         self.run_in_sqlite(statement, kind)
     }
@@ -340,6 +343,7 @@ impl<'a> Runner<'a> {
     fn run_in_sqlite(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
         let is_schema = self.authorize(statement)?;
         if self.stream.statement_settings.query_only
+            && !begins_with(&statement.sql, &["EXPLAIN"])
             && !self.leader.store().client.prepared(&statement.sql)?.readonly
         {
             return Err(write_in_query_only().into());

@@ -147,6 +147,68 @@ fn a_rebuild_that_renames_the_old_table_first_is_refused() {
 }
 
 #[test]
+fn a_rebuild_that_renames_the_old_table_twice_is_refused() {
+    with_schema(&blog("CASCADE"), |session| {
+        script(
+            session,
+            "BEGIN; ALTER TABLE users RENAME TO Old; ALTER TABLE OLD RENAME TO older; \
+             CREATE TABLE users (id INTEGER PRIMARY KEY); INSERT INTO users SELECT id FROM older; DROP TABLE older",
+        );
+        assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), ["DROP_REFUSED"]);
+    });
+}
+
+#[test]
+fn a_view_can_replace_a_parent_once_no_row_refers_to_it() {
+    let tags = "CREATE TABLE tags (id INTEGER PRIMARY KEY); CREATE TABLE uses (tag REFERENCES tags ON DELETE CASCADE); \
+        INSERT INTO tags VALUES (1); INSERT INTO uses VALUES (1)";
+    with_schema(&format!("{}; {tags}", blog("CASCADE")), |session| {
+        let replace = "DROP TABLE tags; DROP TABLE users; CREATE VIEW Users AS SELECT 1 AS id";
+        script(session, &format!("BEGIN; {replace}"));
+        assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION);
+        script(session, &format!("BEGIN; DELETE FROM users; {replace}; COMMIT"));
+        assert_eq!(["users", "posts", "uses"].map(|table| count(session, table)), [1, 0, 0]);
+    });
+}
+
+/// In each case, a repaired orphan brings SQLite's counter of violations back to zero.
+#[test]
+fn an_orphan_that_the_client_has_written_fails_the_commit() {
+    let drop = rebuild("id = 1");
+    let insert = "INSERT INTO posts VALUES (4, 9)";
+    for action in &ACTIONS[..3] {
+        with_schema(&blog(&format!("{action} {DEFERRED}")), |session| {
+            for writes in [
+                format!("{insert}; {drop}"),
+                format!("{drop}; {insert}"),
+                format!("{drop}; {insert}; {drop}"),
+                format!("{drop}; UPDATE posts SET author = 9 WHERE id = 1"),
+                format!("{drop}; {insert}; ALTER TABLE posts RENAME TO notes"),
+            ] {
+                script(session, &format!("BEGIN; {writes}; INSERT INTO users VALUES (2, 'bob')"));
+                assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION, "{writes}");
+            }
+        });
+    }
+    with_schema(&blog("CASCADE"), |session| {
+        script(session, &format!("BEGIN; {drop}; REPLACE INTO posts VALUES (4, 9), (3, 1)"));
+        assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION);
+    });
+}
+
+#[test]
+fn valid_and_corrected_writes_do_not_prevent_the_actions() {
+    with_schema(&blog(&format!("CASCADE {DEFERRED}")), |session| {
+        script(session, &format!("BEGIN; INSERT INTO posts VALUES (4, 2); {}", rebuild("id = 1")));
+        script(session, "SAVEPOINT s; INSERT INTO posts VALUES (5, 2); ROLLBACK TO s");
+        script(session, "INSERT INTO posts VALUES (5, 1), (6, 9)");
+        assert_eq!(run(session, &["COMMIT"]), VIOLATION);
+        script(session, "UPDATE posts SET author = 1 WHERE id = 6; COMMIT");
+        assert_eq!(select(session, "SELECT id FROM posts"), [1, 2, 5, 6].map(Value::Integer));
+    });
+}
+
+#[test]
 fn a_failed_commit_undoes_the_actions_and_can_be_repeated() {
     let likes = "CREATE TABLE likes (post REFERENCES posts); INSERT INTO likes VALUES (1)";
     with_schema(&format!("{}; {likes}", blog("CASCADE")), |session| {

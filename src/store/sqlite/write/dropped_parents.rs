@@ -11,7 +11,8 @@
 //!
 //! SQLite enforces foreign keys by counting violations, and has not counted the orphans of such a drop. Repairing one
 //! of them still decrements the counter, which can hide a different violation. So COMMIT checks all foreign keys from
-//! and to the tables that the transaction has changed, and then resets the counter.
+//! and to the tables that the transaction has changed, and then resets the counter. No action applies to an orphan
+//! that the client itself may have written: such a row fails the COMMIT.
 //!
 //! Left out: telling these orphans from older ones, which a session has written with foreign keys off.
 
@@ -22,10 +23,11 @@ use rusqlite::ffi::SQLITE_DBCONFIG_ENABLE_FKEY;
 use super::group::broken_key;
 use super::orphans::{DroppedParent, OrphanQuery};
 use super::run::{Draws, StatementFailure};
-use crate::change::quoted;
+use super::written_orphans::may_have_written_orphan;
+use crate::change::{ObjectKind, quoted};
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::store::sqlite::schema::constraints::foreign_keys;
+use crate::store::sqlite::schema::constraints::{ForeignKey, foreign_keys};
 use crate::store::sqlite::schema::cookie;
 use crate::store::sqlite::text::{dropped_table, renamed_table};
 use crate::store::sqlite::{Budget, SqliteStore, Statement};
@@ -33,7 +35,11 @@ use crate::store::sqlite::{Budget, SqliteStore, Statement};
 impl SqliteStore {
     /// Call this before a schema change inside a transaction is prepared. If it returns a table, call
     /// [`end_parent_change`](Self::end_parent_change) after the statement, even if the statement fails.
-    pub(crate) fn begin_parent_change(&mut self, sql: &str) -> Result<Option<DroppedParent>> {
+    pub(crate) fn begin_parent_change(
+        &mut self,
+        sql: &str,
+        budget: &Budget<'_>,
+    ) -> Result<Option<DroppedParent>> {
         #[cfg(feature = "planted")]
         if crate::planted("drop-cascades-early") {
             return Ok(None);
@@ -48,6 +54,7 @@ impl SqliteStore {
             return Ok(parent.map(|parent| DroppedParent { name: new, ..parent }));
         }
         let Some(name) = dropped_table(sql) else { return Ok(None) };
+        let changed = self.changed_tables();
         let mut shapes = self.schema.shapes.values();
         let Some(shape) = shapes.find(|shape| shape.name.eq_ignore_ascii_case(&name)) else {
             return Ok(None);
@@ -56,9 +63,18 @@ impl SqliteStore {
         if !keys.iter().any(|key| key.parent_name.eq_ignore_ascii_case(&name)) {
             return Ok(None);
         }
+        // After the drop, these orphans would look like those that the drop has left.
+        let mut follows_violation = false;
+        for key in
+            keys.iter().filter(|key| key.parent.is_some() && changed.contains(&key.child.name))
+        {
+            let query = OrphanQuery::new(self.db, key, self.dropped_parent(&key.parent_name))?;
+            follows_violation |=
+                query.action(self.db)?.is_some() && self.has_orphans(&query, budget)?;
+        }
         // Unlike the PRAGMA, this works inside a transaction.
         self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
-        Ok(Some(DroppedParent::of(shape)))
+        Ok(Some(DroppedParent::of(shape, self.capture.mark(), follows_violation)))
     }
 
     /// Turns foreign keys on again. `changed` is `None` if the statement has failed.
@@ -81,8 +97,24 @@ impl SqliteStore {
     /// rename, so they do not refer to the replacement.
     pub(crate) fn has_rebuilt_after_rename(&self) -> bool {
         let exists = |name: &str| self.schema.shapes.keys().any(|it| it.eq_ignore_ascii_case(name));
-        let mut renames = self.unit.iter().flat_map(|unit| &unit.renames);
-        renames.any(|(old, new)| exists(old) && !exists(new) && self.dropped_parent(new).is_some())
+        // The later names of the tables whose earlier name is in use again.
+        let mut replaced = BTreeSet::new();
+        for (old, new) in self.unit.iter().flat_map(|unit| &unit.renames) {
+            if exists(old) || replaced.contains(&old.to_ascii_lowercase()) {
+                replaced.insert(new.to_ascii_lowercase());
+            }
+        }
+        replaced.iter().any(|name| !exists(name) && self.dropped_parent(name).is_some())
+    }
+
+    /// Whether a view, a virtual table or an index has taken the name of the key's parent.
+    fn has_unusable_parent(&self, key: &ForeignKey<'_>) -> bool {
+        let mut objects = self.schema.entries.iter().map(|entry| &entry.object);
+        key.parent.is_none()
+            && objects.any(|object| {
+                object.kind != ObjectKind::Trigger
+                    && object.name.eq_ignore_ascii_case(&key.parent_name)
+            })
     }
 
     /// Fails if the unit's only statement, the DROP of `table`, has changed another table. The unit must then be undone.
@@ -141,25 +173,30 @@ impl SqliteStore {
 
     /// The statements that apply the ON DELETE actions to the orphans of the dropped tables.
     fn due_actions(&mut self, may_cascade: bool, budget: &Budget<'_>) -> Result<Vec<String>> {
-        let changed = self.changed_tables();
         let mut keys = foreign_keys(self.db, &self.schema)?;
         // Rows that are deleted need no update, which might violate a constraint.
         keys.sort_by_key(|key| key.on_delete != "CASCADE");
         let mut actions = Vec::new();
         for key in &keys {
-            let Some(parent) = self.dropped_parent(&key.parent_name) else { continue };
-            // If the client's own writes have violated a deferred key, COMMIT must fail, and not delete those rows.
-            if self.db.has_broken_keys()
-                && (key.parent.is_some() || changed.contains(&key.child.name))
-            {
-                continue;
-            }
-            let query = OrphanQuery::new(self.db, key, Some(parent))?;
+            let Some(parent) = self.dropped_parent(&key.parent_name).cloned() else { continue };
+            let query = OrphanQuery::new(self.db, key, Some(&parent))?;
             if let Some(action) = query.action(self.db)?
                 && self.has_orphans(&query, budget)?
             {
+                if self.has_unusable_parent(key) {
+                    return Err(broken_key().hint(format!(
+                        "rows of {} refer to {}, which is no longer an ordinary table; remove that foreign key before COMMIT, or roll back",
+                        key.child.name, key.parent_name
+                    )));
+                }
                 if !may_cascade {
                     return Err(drop_refused(&parent.name, &key.child.name));
+                }
+                self.deadline.set(budget.time.map(|time| budget.began + time));
+                let is_written = may_have_written_orphan(self.db, &mut self.capture, key, &parent);
+                self.deadline.set(None);
+                if is_written? {
+                    return Err(orphans_remain(key));
                 }
                 actions.push(action);
             }
@@ -172,7 +209,8 @@ impl SqliteStore {
     fn create_placeholders(&mut self) -> Result<BTreeSet<String>> {
         let keys = foreign_keys(self.db, &self.schema)?;
         let mut names = BTreeSet::new();
-        for key in keys.iter().filter(|key| key.parent.is_none()) {
+        for key in keys.iter().filter(|key| key.parent.is_none() && !self.has_unusable_parent(key))
+        {
             if let Some(parent) = self.dropped_parent(&key.parent_name)
                 && names.insert(parent.name.clone())
             {
@@ -204,10 +242,7 @@ impl SqliteStore {
             }
             let query = OrphanQuery::new(self.db, key, self.dropped_parent(&key.parent_name))?;
             if self.has_orphans(&query, budget)? {
-                return Err(broken_key().hint(format!(
-                    "rows of {} have no parent in {}; correct them before COMMIT, or roll back",
-                    key.child.name, key.parent_name
-                )));
+                return Err(orphans_remain(key));
             }
         }
         Ok(())
@@ -219,6 +254,13 @@ impl SqliteStore {
         self.deadline.set(None);
         Ok(found?.is_some())
     }
+}
+
+fn orphans_remain(key: &ForeignKey<'_>) -> Error {
+    broken_key().hint(format!(
+        "rows of {} have no parent in {}; correct them before COMMIT, or roll back",
+        key.child.name, key.parent_name
+    ))
 }
 
 fn drop_refused(parent: &str, child: &str) -> Error {

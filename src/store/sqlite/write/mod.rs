@@ -5,7 +5,7 @@
 //! | [`group`] | the transaction: many units, one sync |
 //! | [`run`] | runs a client's statement in a unit |
 //! | [`schema_steps`] | captures schema changes |
-//! | [`dropped_parents`], [`orphans`] | defers the foreign-key actions of DROP TABLE until COMMIT |
+//! | [`dropped_parents`], [`orphans`], [`written_orphans`] | defers the foreign-key actions of DROP TABLE until COMMIT |
 //! | [`replay`] | commits a held commit again |
 //! | [`restate`] | adopts or repairs rows that were changed externally |
 //! | [`rowids`] | switches a database to format 2 |
@@ -28,3 +28,4 @@ mod rows;
 pub(super) mod run;
 mod schema_steps;
 pub(super) mod writer_share;
+mod written_orphans;

@@ -3,6 +3,7 @@
 use crate::change::{TableShape, ValueRef, quoted};
 use crate::error::Result;
 use crate::sqlite_format::sql::{TokenKind, tokens};
+use crate::store::sqlite::capture::CaptureMark;
 use crate::store::sqlite::raw::Db;
 use crate::store::sqlite::schema::constraints::ForeignKey;
 
@@ -12,16 +13,26 @@ pub(crate) struct DroppedParent {
     pub(super) name: String,
     pub(super) columns: Vec<String>,
     pub(super) primary_key: Vec<String>,
+    /// Where the transaction's changes ended just before the drop.
+    pub(super) mark: CaptureMark,
+    /// A table that the transaction had changed by then already had orphans, which the client may have written.
+    pub(super) follows_violation: bool,
 }
 
 impl DroppedParent {
-    pub(super) fn of(shape: &TableShape) -> DroppedParent {
+    pub(super) fn of(
+        shape: &TableShape,
+        mark: CaptureMark,
+        follows_violation: bool,
+    ) -> DroppedParent {
         let mut key: Vec<_> = shape.columns.iter().filter(|column| column.pk > 0).collect();
         key.sort_by_key(|column| column.pk);
         DroppedParent {
             name: shape.name.clone(),
             columns: shape.columns.iter().map(|column| column.name.clone()).collect(),
             primary_key: key.iter().map(|column| column.name.clone()).collect(),
+            mark,
+            follows_violation,
         }
     }
 
@@ -76,6 +87,13 @@ impl<'a> OrphanQuery<'a> {
     pub fn select(&self) -> String {
         let child = quoted(&self.key.child.name);
         format!("SELECT 1 FROM main.{child} AS child WHERE {} LIMIT 1", self.condition)
+    }
+
+    /// Selects the foreign key's columns from every orphan.
+    pub fn select_keys(&self) -> String {
+        let child = quoted(&self.key.child.name);
+        let columns: Vec<_> = self.key.from.iter().map(|column| quoted(column)).collect();
+        format!("SELECT {} FROM main.{child} AS child WHERE {}", columns.join(", "), self.condition)
     }
 
     /// The statement that deletes or updates the orphans, if the key has such an action.
