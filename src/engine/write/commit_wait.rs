@@ -1,10 +1,12 @@
 //! Lets a commit wait for the open transactions that it would overtake, as defined in the store's `key_order`.
 //!
-//! A waiting job is rolled back and does not hold the writer. It keeps its keys and its footprint, like a suspended
-//! transaction, so later commits line up behind it. When its blocker has ended, the job runs again.
+//! A waiting job is rolled back and does not hold the writer. When its blocker has ended, the job runs again. A concurrent
+//! transaction keeps its keys and its footprint meanwhile, so later commits line up behind it.
 //!
-//! Single statements and batches wait too. Their clients have seen nothing yet, so if such a job is overtaken while it
-//! waits, it gets new keys and times and commits at once. Serial transactions never wait.
+//! Single statements and batches wait too, but they must be serializable, also against writes that take no tick. So they
+//! keep nothing: after the wait, they run with new keys and times and commit at once.
+//!
+//! Serial transactions never wait, and neither do batches with BEGIN EXCLUSIVE.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +52,9 @@ impl Scheduler {
         }
         match self.journal_of(job) {
             Some(journal) => journal.is_concurrent,
-            None => job.is_plain() && job.options.system.is_none(),
+            None => {
+                job.is_plain() && job.options.system.is_none() && !job.program.begins_exclusive()
+            }
         }
     }
 
@@ -68,8 +72,12 @@ impl Scheduler {
             if job.transaction.is_some() {
                 self.transactions.take_back(&mut job, store);
             }
-            store.reservations.reserve(id, job.draws.iter().map(|draws| &draws.keys));
             store.key_order.suspend(id, footprint);
+            if job.is_plain() {
+                store.key_order.stop_awaiting(id);
+            } else {
+                store.reservations.reserve(id, job.draws.iter().map(|draws| &draws.keys));
+            }
         }
         self.transactions.begin_commit_wait(id);
         let until = match job.commit_wait {
@@ -86,21 +94,37 @@ impl Scheduler {
         if self.waiting.is_empty() {
             return None;
         }
-        let index = self.find_unblocked().or_else(|| {
-            let overdue = self.find_overdue(Instant::now())?;
+        loop {
+            let index = self.find_unblocked().or_else(|| {
+                let overdue = self.find_overdue(Instant::now())?;
+                self.suspend();
+                self.leader.store().key_order.stop_awaiting(overdue);
+                self.find_unblocked()
+            })?;
+            if !self.waiting[index].job.is_plain() {
+                return Some(self.end_wait(index));
+            }
+            // The job's next run cannot wait, so all blockers of its first run must have ended.
             self.suspend();
-            self.leader.store().key_order.mark_overdue(overdue);
-            self.find_unblocked()
-        })?;
-        Some(self.end_wait(index))
+            let waiting = &mut self.waiting[index];
+            match self.leader.store().key_order.blocker_of_suspended(waiting.id, Instant::now()) {
+                Some(blocker) => waiting.blocker = blocker,
+                None => {
+                    waiting.job.abandon_wait();
+                    return Some(self.end_wait(index));
+                }
+            }
+        }
     }
 
+    /// Concurrent transactions go first, because the new keys of a statement or a batch would overtake them.
     pub fn find_unblocked(&mut self) -> Option<usize> {
         let resident = self.transactions.resident();
         let order = &self.leader.store().key_order;
-        self.waiting
-            .iter()
-            .position(|it| Some(it.blocker) != resident && !order.is_awaited(it.blocker))
+        let is_unblocked =
+            |it: &WaitingCommit| Some(it.blocker) != resident && !order.is_awaited(it.blocker);
+        let transaction = self.waiting.iter().position(|it| !it.job.is_plain() && is_unblocked(it));
+        transaction.or_else(|| self.waiting.iter().position(is_unblocked))
     }
 
     /// The transaction at the head of a line in which a job has run out of time. The jobs in between are not at fault, and

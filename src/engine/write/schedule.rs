@@ -157,10 +157,6 @@ impl Scheduler {
                 self.end_transaction(&job, None);
                 self.group.add(job, Some(result));
             }
-            // A batch's COMMIT has failed after a wait. Its transaction must not go on with the keys from before the wait.
-            Ok(_) if job.is_plain() && job.commit_wait != CommitWait::NotBegun => {
-                self.run_after_group(job, arrivals);
-            }
             Ok(result) if attempt.can_be_recorded && self.is_repeatable(&job) => {
                 self.keep_open(job, attempt, result, true);
             }

@@ -79,8 +79,8 @@ pub(crate) struct Footprint {
     pub(super) assumed_stamp: Tick,
     /// A repeated statement has generated an additional key or time, after those of a later statement.
     pub(super) is_out_of_order: bool,
-    /// A commit has waited for this transaction in vain, so no other commit waits for it.
-    pub(super) is_overdue: bool,
+    /// No commit waits for this transaction, because one has waited in vain or because it will get new ticks.
+    pub(super) is_ignored: bool,
 }
 
 #[repr(C)]

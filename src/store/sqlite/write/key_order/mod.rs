@@ -185,12 +185,12 @@ impl KeyOrder {
 
     /// Whether commits still wait for this suspended transaction.
     pub fn is_awaited(&self, transaction: u64) -> bool {
-        self.suspended.get(&transaction).is_some_and(|footprint| !footprint.is_overdue)
+        self.suspended.get(&transaction).is_some_and(|footprint| !footprint.is_ignored)
     }
 
-    pub fn mark_overdue(&mut self, transaction: u64) {
+    pub fn stop_awaiting(&mut self, transaction: u64) {
         if let Some(footprint) = self.suspended.get_mut(&transaction) {
-            footprint.is_overdue = true;
+            footprint.is_ignored = true;
         }
     }
 
@@ -212,7 +212,7 @@ impl KeyOrder {
             let Some(ticks) = other.ticks.filter(|ticks| ticks.first < own_tick) else { continue };
             let candidate = Some((ticks.first, transaction));
             if candidate > latest
-                && !other.is_overdue
+                && !other.is_ignored
                 && (waits_for_all || !committer.changed.is_disjoint(&other.read))
             {
                 latest = candidate;
