@@ -104,7 +104,7 @@ const PATCHES: &[(&str, &str)] = &[
         "      }while(  ((rc = sqlite3BtreeTableMoveto(pC->uc.pCursor, (u64)v,\n",
         "        v = synclineKey(db, pC, SYNCLINE_RANDOM_KEY, v);\n",
     ),
-    // The catalogue filter: its functions, loops over sqlite_schema, count(*), table_list and database_list.
+    // The catalogue filter: its functions, loops over sqlite_schema, count(*), IN, table_list and database_list.
     (
         "/*\n** Return the current time for a statement.",
         include_str!("src/store/sqlite/catalogue_filter.c"),
@@ -122,6 +122,10 @@ const PATCHES: &[(&str, &str)] = &[
         "(pTabList->nSrc!=1 || !synclineIsFiltered(pParse, pTabList->a[0].pSTab)) && ",
     ),
     (
+        " ){\n    sqlite3 *db = pParse->db;              /* Database connection */\n    Table *pTab; ",
+        " && !synclineIsFiltered(pParse, p->pSrc->a[0].pSTab)",
+    ),
+    (
         "        if( zRight && sqlite3_stricmp(zRight, pTab->zName)!=0 ) continue;\n",
         "        if( synclineFilter(pParse) && synclineFilter(pParse)->xIsHidden(pTab->zName) ) continue;\n",
     ),
@@ -135,6 +139,8 @@ const PATCHES: &[(&str, &str)] = &[
         "/*\n** Return the current time for a statement.",
         include_str!("src/store/sqlite/access_hook.c"),
     ),
+    // Marks the OP_Rewind in sqlite3AutoincrementBegin().
+    ("    aOp[0].p3 = memId+2;\n", "    aOp[1].p3 = SYNCLINE_LOADS_COUNTER;\n"),
 ];
 
 /// More patches: a call of `access_hook.c` in each opcode that searches or changes a b-tree, made only while the hook is
@@ -165,7 +171,7 @@ const ACCESS_CALLS: &[(&str, &str)] = &[
     // OP_Rewind.
     (
         "  if( isSorter(pC) ){\n    rc = sqlite3VdbeSorterRewind(",
-        "synclineAccess(p, pC, SYNCLINE_SCAN, 0)",
+        "if( pOp->p3!=SYNCLINE_LOADS_COUNTER ) synclineAccess(p, pC, SYNCLINE_SCAN, 0)",
     ),
     // OP_Last.
     ("  rc = sqlite3BtreeLast(pCrsr, &res);\n", "synclineAccess(p, pC, SYNCLINE_SCAN, 0)"),

@@ -14,6 +14,12 @@ struct SynclineAccessHook {
 #define SYNCLINE_CHANGE     2
 #define SYNCLINE_CHANGE_ALL 3
 
+/*
+** P3 of the OP_Rewind with which SQLite loads an AUTOINCREMENT counter. Every insert does that, so this scan of
+** sqlite_sequence is not reported. SQLite ignores P3 in this opcode, and never makes it negative.
+*/
+#define SYNCLINE_LOADS_COUNTER (-1)
+
 /* The hook is a field of the connection, and not client data, because the opcodes test it for every row. */
 void syncline_set_access_hook(sqlite3 *db, struct SynclineAccessHook *pHook){
   db->pAccessHook = pHook;
@@ -24,13 +30,12 @@ static int synclineIsStored(VdbeCursor *pC){
 }
 
 /*
-** Whether SQLite reads this b-tree only to maintain an AUTOINCREMENT counter or the inner nodes of a virtual table.
+** Whether SQLite reads this b-tree only to maintain the inner nodes of a virtual table.
 ** Every insert does that, so counting these reads would make all inserts depend on each other.
 */
 static int synclineIsBookkeeping(Vdbe *p, Pgno iRoot){
   Schema *pSchema = p->db->aDb[0].pSchema;
   HashElem *pElem;
-  if( pSchema->pSeqTab && pSchema->pSeqTab->tnum==iRoot ) return !p->readOnly;
   if( p->db->nVdbeExec<2 ) return 0;
   for(pElem=sqliteHashFirst(&pSchema->tblHash); pElem; pElem=sqliteHashNext(pElem)){
     Table *pTab = sqliteHashData(pElem);

@@ -117,6 +117,9 @@ fn every_way_to_read_or_overwrite_a_later_change_conflicts() {
         (ADD_TO_1, "REPLACE INTO t (id) VALUES (1)"),
         (INSERT, "SELECT count(*) FROM log"),
         (INSERT, "SELECT seq FROM sqlite_sequence"),
+        (INSERT, "INSERT INTO bulk SELECT seq FROM sqlite_sequence"),
+        (INSERT, "INSERT INTO log (v) SELECT seq FROM sqlite_sequence"),
+        (INSERT, "UPDATE sqlite_sequence SET seq = seq + 1"),
         (INSERT, "DELETE FROM log"),
         ("DELETE FROM t", "SELECT n FROM t WHERE id = 1"),
         ("DELETE FROM t WHERE id = 1", "SELECT 1 FROM t WHERE a = 1"),
@@ -158,6 +161,18 @@ fn independent_transactions_commit_in_any_order() {
     ];
     for (change, other) in cases {
         assert!(commits_after(change, &[other]), "{change}; {other}");
+    }
+}
+
+#[test]
+fn a_trigger_depends_on_sqlite_sequence_only_if_its_sql_reads_the_table() {
+    let read = "INSERT INTO log (v) SELECT seq FROM sqlite_sequence";
+    for (body, is_independent) in [(read, false), (INSERT, true)] {
+        let node = Node::start(TransactionMode::Concurrent);
+        node.send(&[&format!("CREATE TRIGGER up AFTER UPDATE ON t BEGIN {body}; END")]);
+        let mut earlier = node.send(&["BEGIN", INSERT]);
+        node.send(&[INSERT]);
+        assert_eq!(commits(&mut earlier, &[ADD_TO_1]), is_independent, "{body}");
     }
 }
 
@@ -285,10 +300,69 @@ fn a_statement_that_is_overtaken_while_it_waits_gets_a_new_key() {
             [0, 1].map(Value::Integer)
         );
         match number(&mut single, "SELECT last_insert_rowid()") {
-            4 => Ok(()),
+            3 => Ok(()),
             key => Err(format!("the statement has the key {key}")),
         }
     });
+}
+
+#[test]
+fn a_batch_that_has_waited_is_serializable_against_supplied_keys() {
+    let batch = ["BEGIN", INSERT, "INSERT INTO kv SELECT 'own', max(id) FROM log", "COMMIT"];
+    for write in ["INSERT INTO log VALUES (50, 0)", "UPDATE log SET id = 50 WHERE id = 1"] {
+        for is_by_blocker in [false, true] {
+            retry("the write commits during the wait", || {
+                let node = Node::start(TransactionMode::Concurrent);
+                let mut blocker = node.send(&[INSERT, "BEGIN", APPEND]);
+                let mut session = node.0.session();
+                let options = RequestOptions::default();
+                let waiting = queued(&mut session, program(&batch), &options);
+                if is_by_blocker {
+                    commits(&mut blocker, &[write]);
+                } else {
+                    node.send(&[write]);
+                    ok(&mut blocker, &["ROLLBACK"]);
+                }
+                assert_eq!(codes(wait(waiting)), [""; 0]);
+                let key = number(&mut session, "SELECT last_insert_rowid()");
+                assert_eq!(
+                    number(&mut session, "SELECT v FROM kv WHERE k = 'own'"),
+                    key,
+                    "{write}"
+                );
+                if key == 51 { Ok(()) } else { Err(format!("the batch has the key {key}")) }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_statement_waits_for_all_its_blockers() {
+    retry("both transactions end during the wait", || {
+        let node = Node::start(TransactionMode::Concurrent);
+        let [mut first, mut second] = [(); 2].map(|()| node.send(&["BEGIN", APPEND]));
+        let mut session = node.0.session();
+        let options = RequestOptions::default();
+        let waiting = queued(&mut session, program(&[APPEND]), &options);
+        ok(&mut second, &["ROLLBACK"]);
+        let has_committed = commits(&mut first, &[]);
+        assert_eq!(codes(wait(waiting)), [""; 0]);
+        if has_committed { Ok(()) } else { Err("the first transaction was overtaken".to_owned()) }
+    });
+}
+
+#[test]
+fn a_batch_with_begin_exclusive_does_not_wait() {
+    let node = Node::start(TransactionMode::Concurrent);
+    let mut earlier = node.send(&["BEGIN", APPEND]);
+    let mut session = node.0.session();
+    let batch = program(&["BEGIN EXCLUSIVE", APPEND, "COMMIT"]);
+    let options = RequestOptions::default();
+    let answer = queued(&mut session, batch, &options);
+    // This write is queued behind the batch, whereas a COMMIT could go first.
+    node.send(&[ADD_TO_1]);
+    assert!(!commits(&mut earlier, &[]));
+    assert_eq!(codes(wait(answer)), [""; 0]);
 }
 
 /// The slow client reaches the shared row only after faster clients with later keys would have changed it.

@@ -51,6 +51,7 @@ const OTHERS: &[&str] = &[
     "SELECT * FROM t",
     "SELECT sqlite_master, 1 AS pragma_table_list FROM u",
     "SELECT main.sqlite_master.name FROM sqlite_master",
+    "SELECT (1 IN (SELECT rowid FROM sqlite_master)) = (SELECT count(*) FROM sqlite_master WHERE rowid = 1)",
     "WITH sqlite_master AS (SELECT 1 AS n) SELECT * FROM sqlite_master",
     "PRAGMA table_info(sqlite_master)",
     "PRAGMA table_list(u)",
