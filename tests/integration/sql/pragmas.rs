@@ -176,6 +176,7 @@ fn settings_are_forwarded_with_a_write() {
     for write in ["DELETE FROM t", "DROP TABLE t", "PRAGMA user_version = 1", "VACUUM"] {
         assert_eq!(follower.send(&[on, write], "").code, "SQLITE_READONLY", "{write}");
     }
+    assert_eq!(follower.send(&[on, "EXPLAIN QUERY PLAN DELETE FROM t"], "").code, "");
     assert_eq!(follower.send(&[on, "PRAGMA query_only = OFF", "DELETE FROM t"], "").code, "");
 
     leader.sql("CREATE TABLE old (a)");
