@@ -216,3 +216,18 @@ def test_an_idle_connection_can_move_to_another_event_loop(node):
     for _ in range(2):
         assert asyncio.run(read_twice()) == [[], []]
     asyncio.run(client.close())
+
+
+def test_a_commit_that_its_event_loop_interrupts_has_an_unknown_outcome(proxy):
+    async def leave_during_commit():
+        await client.execute("INSERT INTO t VALUES (1)")
+        await hold(proxy, "COMMIT", client.commit())
+
+    client = asyncio.run(syncline.aio.connect(proxy.url))
+    asyncio.run(leave_during_commit())
+    proxy.may_answer.set()
+    with pytest.raises(syncline.OperationalError) as raised:
+        asyncio.run(client.commit())
+    assert raised.value.code == "OUTCOME_UNKNOWN"
+    assert asyncio.run(values(client)) == [1]
+    asyncio.run(client.close())

@@ -7,7 +7,7 @@ from . import encode
 from .decode import Answer, Result
 from .errors import Error, IntegrityError, ProgrammingError, make_error
 from .nodes import CURSOR
-from .session import Repeat, Request, Session, Transaction, pipeline, transaction_lost
+from .session import Repeat, Request, Session, Transaction, pipeline
 from .statement import Kind, Statement, classify, settings_in
 
 # A batch stays within a node's default limits: 8 MiB for the request, and 10 MiB for the results of its steps.
@@ -202,7 +202,7 @@ class Executor:
         if self.session.transaction is Transaction.LOST:
             if statement.kind is Kind.COMMIT:
                 self.session.transaction = Transaction.NONE
-            raise transaction_lost()
+            raise self.session.loss()
         if not self._may_have_written:
             return _last_result(
                 await self.session.run(pipeline([encode.execute(statement.sql, arguments)], Repeat.FREELY))

@@ -79,6 +79,7 @@ class Session:
         self._own_receipt: str | None = None
         self._checked_losses = 0
         self._lacks_busy_timeout = False
+        self._is_commit_interrupted = False
         self.is_cancelled = False
         """Whether the running call was cancelled, and must send no further request."""
         self.transaction = Transaction.NONE
@@ -111,9 +112,10 @@ class Session:
     async def run(self, request: Request) -> Answer:
         """Runs a request that does not commit an open transaction. An error of its SQL is part of the answer."""
         if self.transaction is Transaction.NONE:
+            self._is_commit_interrupted = False
             return await self._run_with_failover(request)
         if self.transaction is Transaction.LOST:
-            raise transaction_lost()
+            raise self.loss()
         self._check_state(request)
         try:
             return await self._exchange(request, None)
@@ -124,6 +126,24 @@ class Session:
     async def commit(self, request: Request) -> Answer:
         """Runs a request that may commit the open transaction, and finds out its outcome if the answer is lost."""
         assert self.transaction is Transaction.OPEN
+        try:
+            return await self._commit(request)
+        except Error:
+            raise
+        except BaseException:
+            # For example KeyboardInterrupt, or the end of the event loop.
+            self.abandon()
+            self.transaction = Transaction.LOST
+            self._is_commit_interrupted = True
+            raise
+
+    def loss(self) -> Error:
+        """The error of a statement in a lost transaction."""
+        if self._is_commit_interrupted:
+            return outcome_unknown(OperationalError("the commit was interrupted"))
+        return transaction_lost()
+
+    async def _commit(self, request: Request) -> Answer:
         key = _new_key()
         try:
             return await self._exchange(request, key)
