@@ -11,6 +11,7 @@ use crate::{Result, Settings, http, transactions, workload, writers};
 
 /// Which measurements to take, and beside what.
 #[derive(clap::Args)]
+#[group(skip)]
 pub struct Args {
     /// The other program: `tests/releases/build --release` prints the path of the last release.
     program: PathBuf,
