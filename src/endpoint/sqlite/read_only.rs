@@ -77,7 +77,7 @@ fn encoded(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{Permissions, set_permissions, write};
+    use std::fs::{Permissions, rename, set_permissions, write};
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
@@ -101,7 +101,9 @@ mod tests {
         let read = open_to_read(&path).unwrap();
         let x: i64 = read.query_row("SELECT x FROM t", [], |row| row.get(0)).unwrap();
         assert_eq!(x, 7);
-        write(beside("wal"), "commits").unwrap();
+        // SQLite may have left an empty WAL with the database's mode, which only root could write to.
+        write(beside("new"), "commits").unwrap();
+        rename(beside("new"), beside("wal")).unwrap();
         is_refused();
     }
 }

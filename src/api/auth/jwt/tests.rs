@@ -131,6 +131,14 @@ fn a_token_does_not_choose_how_it_is_checked() {
     }
 }
 
+fn lacks_openssl() -> bool {
+    let is_missing = Command::new("openssl").arg("version").output().is_err();
+    if is_missing {
+        eprintln!("skipped: openssl is not installed");
+    }
+    is_missing
+}
+
 fn openssl(directory: &Path, arguments: &[&str], input: &[u8]) -> Vec<u8> {
     let mut command = Command::new("openssl");
     command.args(arguments).current_dir(directory).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -179,6 +187,9 @@ fn fixed(der: &[u8]) -> Vec<u8> {
 
 #[test]
 fn an_old_and_a_new_key_overlap() {
+    if lacks_openssl() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path();
     let (algorithm, kind) = KINDS[1];
@@ -203,6 +214,9 @@ fn an_old_and_a_new_key_overlap() {
 /// Signed by another program, and each key only for its own algorithm.
 #[test]
 fn what_openssl_signed_comes_in_and_no_key_is_taken_for_another() {
+    if lacks_openssl() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let at = directory.path();
     for (algorithm, kind) in KINDS {
