@@ -141,7 +141,8 @@ fn a_rebuild_that_renames_the_old_table_first_is_refused() {
         );
         assert_eq!(run(session, &["COMMIT"]), ["DROP_REFUSED"]);
         assert_eq!(count(session, "posts"), 3);
-        script(session, "DROP TABLE users; COMMIT");
+        // Without a replacement, this is no rebuild.
+        script(session, "ROLLBACK; BEGIN; ALTER TABLE users RENAME TO old; DROP TABLE old; COMMIT");
         assert_eq!(count(session, "posts"), 0);
     });
 }
@@ -155,6 +156,33 @@ fn a_rebuild_that_renames_the_old_table_twice_is_refused() {
              CREATE TABLE users (id INTEGER PRIMARY KEY); INSERT INTO users SELECT id FROM older; DROP TABLE older",
         );
         assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), ["DROP_REFUSED"]);
+    });
+}
+
+#[test]
+fn a_drop_after_a_rename_is_refused_whichever_names_exist_at_the_commit() {
+    with_schema(&blog("CASCADE"), |session| {
+        for last in
+            ["ALTER TABLE users RENAME TO people", "CREATE TABLE old (id INTEGER PRIMARY KEY)"]
+        {
+            script(
+                session,
+                "BEGIN; ALTER TABLE users RENAME TO old; CREATE TABLE users AS SELECT * FROM old",
+            );
+            script(session, &format!("DROP TABLE old; {last}"));
+            assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), ["DROP_REFUSED"], "{last}");
+        }
+    });
+}
+
+#[test]
+fn an_update_of_a_parent_key_is_not_taken_for_a_delete() {
+    let (update, rebuild) = ("UPDATE users SET id = 9 WHERE id = 2", rebuild("true"));
+    with_schema(&blog(&format!("CASCADE {DEFERRED}")), |session| {
+        for writes in [format!("{update}; {rebuild}"), format!("{rebuild}; {update}")] {
+            script(session, &format!("BEGIN; {writes}"));
+            assert_eq!(run(session, &["COMMIT", "ROLLBACK"]), VIOLATION, "{writes}");
+        }
     });
 }
 

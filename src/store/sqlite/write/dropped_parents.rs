@@ -50,10 +50,15 @@ impl SqliteStore {
         if let Some((old, new)) = renamed_table(sql) {
             // SQLite rewrites the children's foreign keys, so their orphans now refer to the new name.
             let parent = self.dropped_parent(&old).cloned();
-            self.unit().renames.push((old, new.clone()));
+            let is_old = |name: &str| name.eq_ignore_ascii_case(&old);
+            let keys = foreign_keys(self.db, &self.schema)?;
+            if keys.iter().any(|key| is_old(&key.parent_name) && !is_old(&key.child.name)) {
+                self.unit().renames.push((old, new.clone()));
+            }
             return Ok(parent.map(|parent| DroppedParent { name: new, ..parent }));
         }
         let Some(name) = dropped_table(sql) else { return Ok(None) };
+        let was_replaced = self.is_former_name_in_use(&name);
         let changed = self.changed_tables();
         let mut shapes = self.schema.shapes.values();
         let Some(shape) = shapes.find(|shape| shape.name.eq_ignore_ascii_case(&name)) else {
@@ -65,16 +70,20 @@ impl SqliteStore {
         }
         // After the drop, these orphans would look like those that the drop has left.
         let mut follows_violation = false;
-        for key in
-            keys.iter().filter(|key| key.parent.is_some() && changed.contains(&key.child.name))
-        {
+        for key in &keys {
+            let Some(parent) = key.parent else { continue };
+            let may_have_new_keys = parent.name == shape.name && changed.contains(&shape.name);
+            if !may_have_new_keys && !changed.contains(&key.child.name) {
+                continue;
+            }
             let query = OrphanQuery::new(self.db, key, self.dropped_parent(&key.parent_name))?;
             follows_violation |=
                 query.action(self.db)?.is_some() && self.has_orphans(&query, budget)?;
         }
         // Unlike the PRAGMA, this works inside a transaction.
         self.db.configure(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
-        Ok(Some(DroppedParent::of(shape, self.capture.mark(), follows_violation)))
+        let parent = DroppedParent::of(shape, self.capture.mark());
+        Ok(Some(DroppedParent { follows_violation, was_replaced, ..parent }))
     }
 
     /// Turns foreign keys on again. `changed` is `None` if the statement has failed.
@@ -96,15 +105,20 @@ impl SqliteStore {
     /// Whether a rebuild has renamed the old table before dropping it. The children's foreign keys have followed the
     /// rename, so they do not refer to the replacement.
     pub(crate) fn has_rebuilt_after_rename(&self) -> bool {
-        let exists = |name: &str| self.schema.shapes.keys().any(|it| it.eq_ignore_ascii_case(name));
-        // The later names of the tables whose earlier name is in use again.
-        let mut replaced = BTreeSet::new();
-        for (old, new) in self.unit.iter().flat_map(|unit| &unit.renames) {
-            if exists(old) || replaced.contains(&old.to_ascii_lowercase()) {
-                replaced.insert(new.to_ascii_lowercase());
+        let mut parents = self.dropped_parents().iter();
+        parents.any(|parent| parent.was_replaced || self.is_former_name_in_use(&parent.name))
+    }
+
+    /// Whether another table has a name that `table` had earlier in the transaction.
+    fn is_former_name_in_use(&self, table: &str) -> bool {
+        let mut names = BTreeSet::from([table.to_ascii_lowercase()]);
+        for (old, new) in self.unit.iter().flat_map(|unit| &unit.renames).rev() {
+            if names.contains(&new.to_ascii_lowercase()) {
+                names.insert(old.to_ascii_lowercase());
             }
         }
-        replaced.iter().any(|name| !exists(name) && self.dropped_parent(name).is_some())
+        names.remove(&table.to_ascii_lowercase());
+        self.schema.shapes.keys().any(|name| names.contains(&name.to_ascii_lowercase()))
     }
 
     /// Whether a view, a virtual table or an index has taken the name of the key's parent.

@@ -59,7 +59,7 @@ pub(crate) struct OpenUnit {
     pub dropped_counters: BTreeMap<String, i64>,
     /// The dropped tables whose foreign-key actions wait for COMMIT, oldest first.
     pub dropped_parents: Vec<DroppedParent>,
-    /// The old and the new name of each table that the transaction has tried to rename, even if that was undone.
+    /// The old and the new name of each parent that the transaction has tried to rename, even if that was undone.
     pub renames: Vec<(String, String)>,
 }
 

@@ -17,14 +17,12 @@ pub(crate) struct DroppedParent {
     pub(super) mark: CaptureMark,
     /// A table that the transaction had changed by then already had orphans, which the client may have written.
     pub(super) follows_violation: bool,
+    /// The transaction had renamed the table, and given its former name to another table.
+    pub(super) was_replaced: bool,
 }
 
 impl DroppedParent {
-    pub(super) fn of(
-        shape: &TableShape,
-        mark: CaptureMark,
-        follows_violation: bool,
-    ) -> DroppedParent {
+    pub(super) fn of(shape: &TableShape, mark: CaptureMark) -> DroppedParent {
         let mut key: Vec<_> = shape.columns.iter().filter(|column| column.pk > 0).collect();
         key.sort_by_key(|column| column.pk);
         DroppedParent {
@@ -32,7 +30,8 @@ impl DroppedParent {
             columns: shape.columns.iter().map(|column| column.name.clone()).collect(),
             primary_key: key.iter().map(|column| column.name.clone()).collect(),
             mark,
-            follows_violation,
+            follows_violation: false,
+            was_replaced: false,
         }
     }
 

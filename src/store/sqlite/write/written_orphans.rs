@@ -37,7 +37,8 @@ pub(super) fn may_have_written_orphan(
 }
 
 /// Hashes the foreign key of each child row that was written since the drop. Returns `None` if the values are unknown,
-/// because the key has a generated column, or the table was altered after the write.
+/// because the key has a generated column or the table was altered after the write. Also returns `None` after an update
+/// of the new parent table, which may have changed a key.
 fn written_keys(
     capture: &mut Capture,
     key: &ForeignKey<'_>,
@@ -56,6 +57,9 @@ fn written_keys(
         match change {
             Change::Row(row) if row.after.is_some() => {
                 let table = &reader.table(row.table).name;
+                if row.before.is_some() && table.eq_ignore_ascii_case(&key.parent_name) {
+                    return Ok(None);
+                }
                 written_tables.insert(table.clone());
                 if *table != key.child.name {
                     continue;
