@@ -297,22 +297,21 @@ fn kill_at_random(
     kills
 }
 
-/// The one position of all three, once nothing changes any more.
-fn agreed_position([writer, readers @ ..]: &[Node; 3]) -> Json {
-    let expected = writer.position().unwrap();
+/// The position that all three nodes reach. The writer is asked each time, because it takes a new epoch when it
+/// recovers from the last cut connection.
+fn agreed_position(nodes: &[Node; 3]) -> Json {
     let deadline = Instant::now() + Duration::from_secs(60);
-    for reader in readers {
-        loop {
-            let seen = reader.position();
-            if seen.as_ref() == Ok(&expected) {
-                break;
-            }
-            let late = Instant::now() > deadline;
-            assert!(!late, "writer {expected}\nreader {seen:?}\n{}", reader.logged());
-            std::thread::sleep(Duration::from_millis(50));
+    loop {
+        let positions = nodes.each_ref().map(Node::position);
+        if let Ok(of_writer) = &positions[0]
+            && positions.iter().all(|position| position.as_ref() == Ok(of_writer))
+        {
+            return of_writer.clone();
         }
+        let logs = || nodes.each_ref().map(Node::logged).join("\n");
+        assert!(Instant::now() < deadline, "{positions:#?}\n{}", logs());
+        std::thread::sleep(Duration::from_millis(50));
     }
-    expected
 }
 
 /// Recounts the backing database in Python, where that is there with its hash.

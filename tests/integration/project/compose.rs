@@ -259,6 +259,7 @@ fn cargo_takes_the_manifest_with_what_is_copied() {
         .args(["build", "--offline", "--locked", "--bin", "syncline"])
         .current_dir(given.path())
         .env("RUSTC", "no-compiler")
+        .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&build.stderr);
