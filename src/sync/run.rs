@@ -13,25 +13,24 @@
 
 use std::sync::atomic::AtomicBool;
 
-use crate::codes;
-use crate::endpoint::ddl::left_out;
-use crate::endpoint::{Applied, Endpoint, Horizon, PlannedColumn, Range, Table, Type};
-use crate::error::{Error, Kind, Result};
+use crate::endpoint::{Applied, Endpoint, Horizon, PlannedColumn, Range, Type};
+use crate::error::Result;
 
 use super::apply::{WriteContext, now};
 use super::compare::{Ends, Found, Totals, both, compare, total};
 use super::cycle::Cycle;
 use super::deferred::write_order;
-use super::diff::estimate;
 use super::dry_run::report_changes;
 use super::event::{Event, Events};
 use super::fill::{put, remove};
+use super::guard::{guard, would_stop};
 use super::held::Held;
 use super::job::TableJob;
 use super::keep::StateStore;
 use super::key_collisions::refuse_collisions;
 use super::options::SyncOptions;
-use super::pair::{NotCompared, Pair, Pairs};
+use super::pair::{NotCompared, Pair};
+use super::prepare::prepare;
 use super::relink::{complete, unlink};
 use super::retry::{release_equal, retry_held};
 use super::work::Counts;
@@ -199,75 +198,6 @@ impl TableJob<'_> {
     }
 }
 
-/// Pairs the tables, makes those that are missing, and refuses what could not end equal.
-fn prepare(ends: &mut Ends<'_>, options: &SyncOptions, events: &mut Events<'_>) -> Result<Pairs> {
-    let mut pairs = options.selection.pair(ends.0, ends.1)?;
-    refuse_missing_in_a(ends.0, &pairs, options)?;
-    if !pairs.only_a.is_empty() {
-        pairs.only_a = ends.0.detailed(pairs.only_a)?;
-        if !options.create {
-            return Err(missing_tables(ends.1, &pairs)?);
-        }
-        for table in pairs.only_a.iter().filter(|_| options.dry_run) {
-            events(Event::Note(&format!("would create {}", table.name)));
-        }
-        let left_out = left_out(&pairs.only_a, ends.1.engine());
-        if options.dry_run {
-            ends.1.create_statements(&pairs.only_a)?;
-        } else {
-            ends.1.make(&pairs.only_a)?;
-            pairs = options.selection.pair(ends.0, ends.1)?;
-        }
-        left_out.iter().for_each(|lost| events(Event::Note(lost)));
-    }
-    for pair in &pairs.pairs {
-        refuse_missing_columns(ends.1, pair)?;
-    }
-    let of_b: Vec<_> = pairs.pairs.iter().map(|pair| pair.b.clone()).collect();
-    for warning in ends.1.warnings(&of_b)? {
-        events(Event::Note(&warning));
-    }
-    estimate(ends, &pairs, events);
-    Ok(pairs)
-}
-
-/// A table that was named must be in A: B's would be left as it is.
-fn refuse_missing_in_a(a: &dyn Endpoint, pairs: &Pairs, options: &SyncOptions) -> Result<()> {
-    let is_named = |table: &&Table| {
-        options.selection.tables.iter().any(|name| name.eq_ignore_ascii_case(&table.name))
-    };
-    let Some(table) = pairs.only_b.iter().find(is_named) else { return Ok(()) };
-    let what = format!("{} has no table {}", a.address(), table.name);
-    Err(Error::invalid(codes::MISSING_TABLE, what)
-        .hint("name tables that A has; B's own tables are left as they are"))
-}
-
-fn missing_tables(b: &dyn Endpoint, pairs: &Pairs) -> Result<Error> {
-    let statements = b.create_statements(&pairs.only_a)?;
-    let names: Vec<&str> = pairs.only_a.iter().map(|table| table.name.as_str()).collect();
-    let what = format!("{} has no table {}", b.address(), names.join(", "));
-    Ok(Error::invalid(codes::MISSING_TABLE, what).hint(format!(
-        "--create makes it, --exclude leaves it out; by hand: {}",
-        statements.join("; ")
-    )))
-}
-
-fn refuse_missing_columns(b: &dyn Endpoint, pair: &Pair) -> Result<()> {
-    let missing: Vec<_> =
-        pair.agreement.only_a.iter().filter_map(|name| pair.a.column(name)).collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let names: Vec<&str> = missing.iter().map(|column| column.name.as_str()).collect();
-    let statements = missing.iter().map(|column| b.add_column_statement(&pair.b.name, column));
-    let statements = statements.collect::<Result<Vec<_>>>()?;
-    let what = format!("{} in {} lacks {}", pair.b.name, b.address(), names.join(", "));
-    Err(Error::invalid(codes::COLUMNS_DIFFER, what).hint(format!(
-        "add it ({}), or name the columns to sync with --columns",
-        statements.join("; ")
-    )))
-}
-
 fn in_snapshot(
     ends: &mut Ends<'_>,
     jobs: &mut [TableJob<'_>],
@@ -393,40 +323,6 @@ fn can_fill(b: &mut dyn Endpoint, pair: &Pair) -> Result<bool> {
         return Ok(false);
     }
     Ok(b.nth_key(pair.plan(1), None, 1)?.is_none())
-}
-
-/// Stops a run that would delete too much, before anything is written.
-fn guard(b: &mut dyn Endpoint, jobs: &[TableJob<'_>], options: &SyncOptions) -> Result<()> {
-    for job in jobs.iter().filter(|job| !options.yes && job.work.counts.only_in_b > 0) {
-        let rows = match job.totals {
-            Some(totals) => totals.rows[1],
-            None => total(b, job.pair.plan(1), &Range::ALL)?.0,
-        };
-        let deletes = job.work.counts.only_in_b;
-        if options.max_delete.exceeded_by(deletes, rows) {
-            let name = job.pair.name();
-            let what = format!(
-                "{deletes} of {rows} rows of {name} would be deleted, more than --max-delete {}; \
-                 nothing of this round was written",
-                options.max_delete
-            );
-            return Err(Error::new(Kind::Diverged, codes::TOO_MANY_DELETES, what).hint(
-                "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete",
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// A dry run reports the delete limit as a note.
-fn would_stop(guarded: Result<()>, events: &mut Events<'_>) -> Result<()> {
-    match guarded {
-        Err(error) if error.code() == codes::TOO_MANY_DELETES => {
-            events(Event::Note(&format!("a run would stop here: {error}")));
-            Ok(())
-        }
-        guarded => guarded,
-    }
 }
 
 /// Compares B, where it was written, with what A's snapshot held.
