@@ -6,6 +6,7 @@ use rusqlite::Connection;
 
 use super::Endpoint;
 use super::http::{Credentials, HttpEndpoint};
+use super::site::{Site, SiteView};
 use super::sqlite::{Access, SqliteEndpoint};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -29,6 +30,23 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         "http" | "https" => remote(address, access),
         other if address.contains("://") => Err(unknown(other)),
         _ => file(address, access),
+    }
+}
+
+/// Opens one site's rows of a central database, directly or through its gateway.
+pub fn open_site(address: &str, access: Access, site: &Site) -> Result<Box<dyn Endpoint>> {
+    Ok(Box::new(SiteView::owning(open(address, access)?, site)))
+}
+
+/// Opens B: the whole database, or one site's rows.
+pub(crate) fn open_target(
+    address: &str,
+    access: Access,
+    site: Option<&Site>,
+) -> Result<Box<dyn Endpoint>> {
+    match site {
+        Some(site) => open_site(address, access, site),
+        None => open(address, access),
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::canon;
+use super::site::SiteScope;
 use super::table::Type;
 use crate::change::{Digest, Value};
 use crate::error::Result;
@@ -31,6 +32,9 @@ pub struct Plan {
     pub version: Option<usize>,
     /// Only rows for which this SQL condition holds.
     pub filter: Option<String>,
+    /// Only the rows of one site. A site's endpoint sets this for its engine, so callers pass `None`.
+    #[serde(skip)]
+    pub site: Option<SiteScope>,
 }
 
 impl Plan {
@@ -42,10 +46,27 @@ impl Plan {
         Plan { columns: self.columns[..self.key].to_vec(), version: None, ..self.clone() }
     }
 
-    /// ` WHERE …` with these conditions and the filter; empty if there are none.
+    /// ` WHERE …` with these conditions, the site and the filter; empty if there are none.
     pub(super) fn where_clause(&self, conditions: &[String]) -> String {
-        let all: Vec<String> = conditions.iter().cloned().chain(self.condition()).collect();
+        let site = self.site.as_ref().map(SiteScope::condition);
+        // The second pair of brackets keeps a filter such as `a) OR (b` from escaping the other conditions.
+        let filter = self.condition().map(|filter| format!("({filter})"));
+        let all: Vec<String> = conditions.iter().cloned().chain(site).chain(filter).collect();
         if all.is_empty() { String::new() } else { format!(" WHERE {}", all.join(" AND ")) }
+    }
+
+    /// ` AND …` with the site's condition, for a statement that ignores the filter; empty without a site.
+    pub(super) fn and_site(&self) -> String {
+        #[cfg(feature = "planted")]
+        if crate::planted("write-all-sites") {
+            return String::new();
+        }
+        self.site.as_ref().map_or(String::new(), |site| format!(" AND {}", site.condition()))
+    }
+
+    /// The site, if an INSERT of these columns has to add the site column.
+    pub(super) fn site_to_insert(&self, names: &[String]) -> Option<&SiteScope> {
+        self.site.as_ref().filter(|site| !names.contains(&site.column))
     }
 
     /// Whether rows have no key of their own.
