@@ -91,6 +91,7 @@ mod tests {
                 rows: None,
                 bytes: None,
                 made_by: Vec::new(),
+                details: None,
             }
         };
         of.iter().map(table).collect()

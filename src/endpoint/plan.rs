@@ -38,6 +38,22 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The plan for a batch that has only state entries, and is written before any table exists.
+    pub(crate) fn without_table() -> Plan {
+        Plan {
+            table: String::new(),
+            columns: Vec::new(),
+            key: 0,
+            version: None,
+            filter: None,
+            site: None,
+        }
+    }
+
+    pub(crate) fn has_table(&self) -> bool {
+        *self != Plan::without_table()
+    }
+
     pub(super) fn names(&self) -> Vec<String> {
         self.columns.iter().map(|column| column.name.clone()).collect()
     }

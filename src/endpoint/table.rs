@@ -197,9 +197,44 @@ pub struct Table {
     /// is; [`super::ddl`] translates for other engines.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub made_by: Vec<String>,
+    /// What [`Endpoint::detailed`](super::Endpoint::detailed) adds for `--create`. A gateway or node of 0.3.0 adds none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<TableDetails>,
+}
+
+/// The parts of a table that only `--create` needs.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TableDetails {
+    /// The table's plain indexes.
+    pub(crate) indexes: Vec<Index>,
+    /// Descriptions of features that `--create` never copies, such as inheritance or a partial index.
+    pub(crate) unsupported: Vec<String>,
+}
+
+/// A plain index: a B-tree that is not unique, covers all rows, and has no expressions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Index {
+    pub(crate) name: String,
+    pub(crate) columns: Vec<IndexColumn>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IndexColumn {
+    pub name: String,
+    pub is_descending: bool,
 }
 
 impl Table {
+    /// The key, if there is one, and the other unique keys.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Vec<String>> {
+        std::iter::once(&self.key).chain(&self.unique).filter(|key| !key.is_empty())
+    }
+
+    /// The plain indexes, if the table has its details.
+    pub(crate) fn indexes(&self) -> &[Index] {
+        self.details.as_ref().map_or(&[], |details| &details.indexes)
+    }
+
     /// The column of this name; if there is none, one whose name differs in case only.
     pub fn column(&self, name: &str) -> Option<&Column> {
         let names: Vec<&str> = self.columns.iter().map(|column| &*column.name).collect();

@@ -1,85 +1,177 @@
 //! The start of a round: pairs the tables, and checks that B can store A's rows.
 
 use crate::codes;
-use crate::endpoint::ddl::left_out;
-use crate::endpoint::{Endpoint, Table};
-use crate::error::{Error, Result};
+use crate::endpoint::Table;
+use crate::error::{Error, Kind, Result};
 
 use super::compare::Ends;
+use super::create;
 use super::diff::estimate;
 use super::event::{Event, Events};
 use super::options::SyncOptions;
-use super::pair::{Pair, Pairs};
+use super::pair::Pairs;
+use super::pause::Pauses;
+use super::site;
+use super::unequal_keys;
 
-/// Pairs the tables, makes those that are missing, and refuses what could not end equal.
+/// Pairs the tables, creates those that are missing, and refuses or pauses those that could not end equal.
 pub(super) fn prepare(
     ends: &mut Ends<'_>,
     options: &SyncOptions,
+    pauses: &mut Pauses,
     events: &mut Events<'_>,
 ) -> Result<Pairs> {
-    let mut pairs = options.selection.pair(ends.0, ends.1)?;
-    refuse_missing_in_a(ends.0, &pairs, options)?;
-    if !pairs.only_a.is_empty() {
-        pairs.only_a = ends.0.detailed(pairs.only_a)?;
-        if !options.create {
-            return Err(missing_tables(ends.1, &pairs)?);
-        }
-        for table in pairs.only_a.iter().filter(|_| options.dry_run) {
-            events(Event::Note(&format!("would create {}", table.name)));
-        }
-        let left_out = left_out(&pairs.only_a, ends.1.engine());
-        if options.dry_run {
-            ends.1.create_statements(&pairs.only_a)?;
-        } else {
-            ends.1.make(&pairs.only_a)?;
-            pairs = options.selection.pair(ends.0, ends.1)?;
-        }
-        left_out.iter().for_each(|lost| events(Event::Note(lost)));
+    let (mut pairs, mut mismatched) = pair_tables(ends, options, pauses)?;
+    let warnings = site::check(ends.1, &pairs, &mut |table, error| pauses.refuse(table, error))?;
+    let is_writing = options.create && !options.dry_run;
+    if create_tables(ends, &mut pairs, options, pauses, events)? && is_writing {
+        (pairs, mismatched) = pair_tables(ends, options, pauses)?;
     }
-    for pair in &pairs.pairs {
-        refuse_missing_columns(ends.1, pair)?;
+    // Columns come second, because an older site may have created the table at the same time.
+    if add_columns(ends, &pairs, options, pauses, events)? && is_writing {
+        (pairs, mismatched) = pair_tables(ends, options, pauses)?;
     }
-    let of_b: Vec<_> = pairs.pairs.iter().map(|pair| pair.b.clone()).collect();
-    for warning in ends.1.warnings(&of_b)? {
-        events(Event::Note(&warning));
+    if is_writing {
+        refuse_still_missing(&pairs, pauses)?;
     }
+    pauses.leave_out(&mut pairs, mismatched)?;
+    // Only the verdict of a single run needs this, and it costs round trips.
+    if !options.pause_tables {
+        site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
+    }
+    warn(warnings, &pairs, options, events);
     estimate(ends, &pairs, events);
     Ok(pairs)
 }
 
-/// A table that was named must be in A: B's would be left as it is.
-fn refuse_missing_in_a(a: &dyn Endpoint, pairs: &Pairs, options: &SyncOptions) -> Result<()> {
-    let is_named = |table: &&Table| {
-        options.selection.tables.iter().any(|name| name.eq_ignore_ascii_case(&table.name))
-    };
-    let Some(table) = pairs.only_b.iter().find(is_named) else { return Ok(()) };
-    let what = format!("{} has no table {}", a.address(), table.name);
-    Err(Error::invalid(codes::MISSING_TABLE, what)
-        .hint("name tables that A has; B's own tables are left as they are"))
-}
-
-fn missing_tables(b: &dyn Endpoint, pairs: &Pairs) -> Result<Error> {
-    let statements = b.create_statements(&pairs.only_a)?;
-    let names: Vec<&str> = pairs.only_a.iter().map(|table| table.name.as_str()).collect();
-    let what = format!("{} has no table {}", b.address(), names.join(", "));
-    Ok(Error::invalid(codes::MISSING_TABLE, what).hint(format!(
-        "--create makes it, --exclude leaves it out; by hand: {}",
-        statements.join("; ")
-    )))
-}
-
-fn refuse_missing_columns(b: &dyn Endpoint, pair: &Pair) -> Result<()> {
-    let missing: Vec<_> =
-        pair.agreement.only_a.iter().filter_map(|name| pair.a.column(name)).collect();
-    if missing.is_empty() {
-        return Ok(());
+/// Pairs the tables, and checks the names in the options. Also returns B's tables whose columns do not match A's.
+fn pair_tables(
+    ends: &mut Ends<'_>,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+) -> Result<(Pairs, Vec<Table>)> {
+    let (mut pairs, mut mismatches) = options.selection.pair_leniently(ends.0, ends.1)?;
+    if options.create && mismatches.iter().any(|it| it.cause.code() == codes::NO_SUCH_COLUMN) {
+        let selection = create::without_missing_versions(ends, &options.selection)?;
+        (pairs, mismatches) = selection.pair_leniently(ends.0, ends.1)?;
     }
-    let names: Vec<&str> = missing.iter().map(|column| column.name.as_str()).collect();
-    let statements = missing.iter().map(|column| b.add_column_statement(&pair.b.name, column));
-    let statements = statements.collect::<Result<Vec<_>>>()?;
-    let what = format!("{} in {} lacks {}", pair.b.name, b.address(), names.join(", "));
-    Err(Error::invalid(codes::COLUMNS_DIFFER, what).hint(format!(
-        "add it ({}), or name the columns to sync with --columns",
-        statements.join("; ")
-    )))
+    if let Some(name) = pairs.unknown_excludes.first()
+        && !options.allow_unknown_excludes
+    {
+        let what = format!("--exclude names the table {name}, which neither side has");
+        return Err(Error::invalid(codes::NO_SUCH_TABLE, what)
+            .hint("correct the name, or remove it from --exclude"));
+    }
+    let mut mismatched = Vec::new();
+    for mismatch in mismatches {
+        pauses.refuse(&mismatch.name, mismatch.cause)?;
+        mismatched.push(mismatch.b);
+    }
+    for table in &pairs.only_b {
+        if options.selection.tables.iter().any(|name| name.eq_ignore_ascii_case(&table.name)) {
+            let what = format!("{} has no table {}", ends.0.address(), table.name);
+            let cause = Error::invalid(codes::MISSING_TABLE, what)
+                .hint("name tables that A has; B's own tables are left as they are");
+            pauses.refuse(&table.name, cause)?;
+        }
+    }
+    Ok((pairs, mismatched))
+}
+
+/// Whether B has refused a table, as opposed to failing as a whole.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Invalid | Kind::Forbidden) && error.code() != codes::ENDPOINT_LOGIN
+}
+
+fn refuse_table(pauses: &mut Pauses, table: &str, error: Error) -> Result<()> {
+    if is_refusal(&error) { pauses.refuse(table, error) } else { Err(error) }
+}
+
+/// Creates the tables that B lacks, or pauses them. Returns whether there were any.
+fn create_tables(
+    ends: &mut Ends<'_>,
+    pairs: &mut Pairs,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+    events: &mut Events<'_>,
+) -> Result<bool> {
+    let mut tables = std::mem::take(&mut pairs.only_a);
+    tables.retain(|table| !pauses.contains(&table.name));
+    if tables.is_empty() {
+        return Ok(false);
+    }
+    let mut attempts = vec![tables];
+    while let Some(tables) = attempts.pop() {
+        let Err(error) = create::tables(ends, &tables, options, events) else { continue };
+        // Under --follow, a table that B refuses must not keep unrelated tables out.
+        let groups = create::related_groups(&tables);
+        if options.create
+            && options.pause_tables
+            && error.kind() == Kind::Invalid
+            && groups.len() > 1
+        {
+            attempts.extend(groups);
+            continue;
+        }
+        for table in &tables {
+            let cause = Error::new(error.kind(), error.code(), error.message().to_owned());
+            refuse_table(pauses, &table.name, cause.hint(error.hint_text().to_owned()))?;
+        }
+    }
+    Ok(true)
+}
+
+/// Adds the columns that B lacks, or pauses their tables. Returns whether any were added.
+fn add_columns(
+    ends: &mut Ends<'_>,
+    pairs: &Pairs,
+    options: &SyncOptions,
+    pauses: &mut Pauses,
+    events: &mut Events<'_>,
+) -> Result<bool> {
+    let mut has_added = false;
+    for pair in &pairs.pairs {
+        if pair.agreement.only_a.is_empty() || pauses.contains(pair.name()) {
+            continue;
+        }
+        match create::columns(ends, pair, options, events) {
+            Ok(()) => has_added = true,
+            Err(error) => refuse_table(pauses, pair.name(), error)?,
+        }
+    }
+    Ok(has_added)
+}
+
+/// A's schema may have grown again while B's was being extended.
+fn refuse_still_missing(pairs: &Pairs, pauses: &mut Pauses) -> Result<()> {
+    const HINT: &str =
+        "run the same command again; if the error remains, leave the table out with --exclude";
+    for table in &pairs.only_a {
+        let what = format!("B still has no table {} after --create", table.name);
+        pauses.refuse(&table.name, Error::invalid(codes::MISSING_TABLE, what).hint(HINT))?;
+    }
+    for pair in pairs.pairs.iter().filter(|pair| !pair.agreement.only_a.is_empty()) {
+        let what = format!(
+            "{} in B still lacks {} after --create",
+            pair.b.name,
+            pair.agreement.only_a.join(", ")
+        );
+        pauses.refuse(pair.name(), Error::invalid(codes::COLUMNS_DIFFER, what).hint(HINT))?;
+    }
+    Ok(())
+}
+
+/// Reports B's warnings, and those about the options.
+fn warn(mut warnings: Vec<String>, pairs: &Pairs, options: &SyncOptions, events: &mut Events<'_>) {
+    for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).is_multiset()) {
+        warnings.extend(unequal_keys::warning(pair));
+        let name = pair.name();
+        if options.selection.versions.iter().any(|(table, _)| table.eq_ignore_ascii_case(name)) {
+            warnings.push(format!(
+                "{name}: --version-column has no effect without a key that A and B have in common; \
+                 every round compares all rows"
+            ));
+        }
+    }
+    warnings.iter().for_each(|warning| events(Event::Note(warning)));
 }

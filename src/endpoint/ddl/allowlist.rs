@@ -5,6 +5,8 @@
 
 use super::super::{Column, Engine, Type};
 use super::tokens::{DdlToken, listed, tokenize, written};
+use crate::change::affinity::Affinity;
+use crate::endpoint::table::numbers;
 
 /// Types of PostgreSQL's own, by their first word.
 const TYPES: &str = "\
@@ -21,6 +23,12 @@ const CALLS: &str = "\
     json_unquote json_valid json_value jsonb_typeof least left length localtimestamp lower ltrim md5 mod \
     not now nullif numeric octet_length or random replace right round rtrim substr substring then \
     timestamp timezone to_tsvector trim upper uuid when";
+
+/// The words of which SQL's and other engines' type names consist, without digits.
+const STANDARD_WORDS: &str = "BIG BIGINT BINARY BLOB BOOL BOOLEAN BYTEA CHAR CHARACTER CLOB DATE DATETIME DEC DECIMAL \
+    DOUBLE FLOAT GUID INT INTEGER JSON LONGBLOB LONGTEXT MEDIUMBLOB MEDIUMINT MEDIUMTEXT NATIVE NCHAR NUM NUMBER \
+    NUMERIC NVARCHAR PRECISION REAL SMALLINT TEXT TIME TIMESTAMP TIMESTAMPTZ TIMEZONE TINYBLOB TINYINT TINYTEXT \
+    UNSIGNED UUID VARBINARY VARCHAR VARYING WITH WITHOUT ZONE";
 
 fn is_one_of(words: &str, word: &str) -> bool {
     words.split(' ').any(|known| known.eq_ignore_ascii_case(word))
@@ -73,4 +81,40 @@ pub fn has_lost_its_type(column: &Column, from: Engine, to: Engine) -> bool {
         Engine::Mysql => is_text && to != from && begins(&["enum", "set"]),
         Engine::Sqlite => false,
     }
+}
+
+fn words(declared: &str) -> impl Iterator<Item = &str> {
+    declared.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty())
+}
+
+/// Whether a SQLite column has a well-known type name. SQLite accepts any words there, or none.
+pub fn is_standard(declared: &str) -> bool {
+    words(declared).next().is_some() && words(declared).all(|word| is_one_of(STANDARD_WORDS, word))
+}
+
+/// A SQLite type name with the same affinity that consists only of well-known words and numbers.
+pub fn standard_declaration(declared: &str) -> String {
+    if is_standard(declared) {
+        let name = words(declared).collect::<Vec<_>>().join(" ");
+        return match numbers(declared) {
+            (Some(size), Some(scale)) => format!("{name}({size},{scale})"),
+            (Some(size), None) => format!("{name}({size})"),
+            (None, _) => name,
+        };
+    }
+    let name = match Affinity::of(declared) {
+        // In a STRICT table, ANY converts nothing.
+        _ if declared.eq_ignore_ascii_case("ANY") => "",
+        Affinity::Integer => "INTEGER",
+        Affinity::Text => "TEXT",
+        Affinity::Blob => "",
+        Affinity::Real => "REAL",
+        Affinity::Numeric => "NUMERIC",
+    };
+    name.to_owned()
+}
+
+/// Whether this is a built-in PostgreSQL type of one word, or an array of such a type.
+pub fn is_simple_postgres_type(declared: &str) -> bool {
+    is_one_of(TYPES, declared.strip_suffix("[]").unwrap_or(declared))
 }

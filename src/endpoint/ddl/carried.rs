@@ -19,7 +19,10 @@ pub struct Carried<'t> {
     columns: Vec<CarriedColumn>,
     /// Conditions on rows.
     pub checks: Vec<String>,
-    lost: Vec<String>,
+    /// Notes about what the copy lacks, apart from `lost_indexes`.
+    pub(super) lost: Vec<String>,
+    /// The statements of the unique indexes that the copy lacks.
+    pub(super) lost_indexes: Vec<String>,
 }
 
 /// What a column gets.
@@ -35,22 +38,22 @@ pub struct CarriedColumn {
     pub is_touched: bool,
 }
 
-/// What could not be carried over to tables that were made like these, each with the statement that adds it. One SQLite
-/// file is made by the statements of the other, whatever they say.
-pub fn left_out(tables: &[Table], to: Engine) -> Vec<String> {
-    let carried = tables.iter().map(|table| Carried::of(table, to));
-    let translated = carried.filter(|carried| to != Engine::Sqlite || !carried.is_same_engine);
-    translated.flat_map(|carried| carried.lost).collect()
-}
-
 impl<'t> Carried<'t> {
     /// For a table in a database of this engine.
     pub fn of(table: &'t Table, to: Engine) -> Carried<'t> {
-        let (columns, checks, lost) = Default::default();
+        let (columns, checks, lost, lost_indexes) = Default::default();
         let definition = TableDefinition::of(table);
         let is_same_engine = definition.as_ref().is_some_and(|definition| definition.engine == to);
-        let mut carried =
-            Carried { table, to, definition: None, is_same_engine, columns, checks, lost };
+        let mut carried = Carried {
+            table,
+            to,
+            definition: None,
+            is_same_engine,
+            columns,
+            checks,
+            lost,
+            lost_indexes,
+        };
         for column in &table.columns {
             let made_column = definition
                 .as_ref()
@@ -92,13 +95,8 @@ impl<'t> Carried<'t> {
 
     /// What a foreign key does with rows whose parent goes, as it is written behind it.
     pub fn actions(&self, key: &ForeignKey) -> String {
-        let same = |columns: &[String]| {
-            columns.len() == key.columns.len()
-                && columns.iter().zip(&key.columns).all(|(a, b)| a.eq_ignore_ascii_case(b))
-        };
-        let definition = self.definition.iter().flat_map(|definition| &definition.references);
         let actions =
-            definition.filter(|reference| same(&reference.columns)).flat_map(|r| &r.actions);
+            self.definition.iter().flat_map(|definition| definition.actions(&key.columns));
         let takes_null =
             |name: &String| self.table.column(name).is_some_and(|column| !column.not_null);
         let is_possible = |action: &&String| match self.to {
@@ -133,7 +131,7 @@ impl<'t> Carried<'t> {
                 self.table.name, column.name
             ));
         }
-        if own.folds_case && !self.is_same_engine {
+        if own.folds_case {
             self.lost.push(format!(
                 "{}: not carried over: COLLATE of {}; its texts are compared by their bytes now",
                 self.table.name, column.name
@@ -145,6 +143,12 @@ impl<'t> Carried<'t> {
             let is_key = self.table.key == [column.name.clone()];
             carried.is_numbered =
                 column.kind == Type::Integer && (is_key || self.to == Engine::Postgres);
+            if !carried.is_numbered {
+                self.lost.push(format!(
+                    "{}: not carried over: the automatic numbering of {}",
+                    self.table.name, column.name
+                ));
+            }
             return carried;
         }
         match default_for(default, column, definition.engine, self.to) {
@@ -165,7 +169,7 @@ impl<'t> Carried<'t> {
         let table = self.table;
         for sql in table.made_by.iter().skip(1) {
             if !tokenize(sql, from).is_some_and(|tokens| is_plain_index(&tokens)) {
-                self.lose_index(sql);
+                self.lost_indexes.push(sql.clone());
             }
         }
     }
@@ -192,16 +196,7 @@ impl<'t> Carried<'t> {
         let own = key[..start].last().and_then(DdlToken::name).unwrap_or_default();
         let index = name(&format!("{}_{own}", self.table.name), self.to);
         let table = table_name(&self.table.name, self.to);
-        self.lose_index(&format!("CREATE UNIQUE INDEX {index} ON {table} ({parts})"));
-    }
-
-    fn lose_index(&mut self, sql: &str) {
-        let next = match self.is_same_engine {
-            true => "add it with".to_owned(),
-            false => format!("write it for {}, then run", self.to),
-        };
-        let name = &self.table.name;
-        self.lost.push(format!("{name}: not carried over: a unique index; {next}: {sql}"));
+        self.lost_indexes.push(format!("CREATE UNIQUE INDEX {index} ON {table} ({parts})"));
     }
 
     fn lose_type(&mut self, column: &Column) {

@@ -41,6 +41,17 @@ pub fn default_for(
     }
 }
 
+/// The default as a literal for the other engine, if the default is a constant.
+pub fn constant(default: &[DdlToken], column: &Column, to: Engine) -> Option<DefaultValue> {
+    if default.len() > LONGEST {
+        return None;
+    }
+    match value(default, column, to) {
+        DefaultOutcome::Value(literal @ DefaultValue::Literal(_)) => Some(literal),
+        _ => None,
+    }
+}
+
 /// A default between two databases of one engine.
 fn as_it_is(default: &[DdlToken], to: Engine) -> DefaultValue {
     let sql = written(default, to);

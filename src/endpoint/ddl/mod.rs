@@ -9,19 +9,31 @@
 //! mean the same are carried over. Within one engine an expression is copied verbatim if it calls only known functions,
 //! since it comes from another machine.
 //!
-//! Left out: indexes that are not unique, partial ones, exclusions, comments.
+//! Left out: partial and expression indexes, exclusion constraints, inheritance, partitioning, triggers and comments.
+//! [`left_out`] names each of them.
 
+mod added;
 mod allowlist;
 mod carried;
 mod condition;
 mod defaults;
+mod index;
 mod names;
+mod omissions;
+mod references;
+mod structure;
 mod tokens;
 
+pub(crate) use added::AddedColumn;
 pub use allowlist::own_type;
-pub use carried::{Carried, CarriedColumn, left_out};
+pub(crate) use allowlist::{is_standard, standard_declaration};
+pub use carried::{Carried, CarriedColumn};
 pub use defaults::DefaultValue;
 pub use names::check_names;
+pub use omissions::left_out;
+pub(crate) use omissions::{left_out_for_site, left_out_of_added_columns};
+pub(crate) use references::{parent_of, refers_to_key, resolve_references};
+pub(crate) use structure::{shared_column, structure_of, widen};
 use tokens::DdlToken;
 
 use super::{Engine, Table};
@@ -145,7 +157,18 @@ impl TableDefinition {
     }
 
     fn column(&self, name: &str) -> Option<&ColumnDefinition> {
-        self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name))
+        let exact = self.columns.iter().find(|column| column.name == name);
+        exact.or_else(|| self.columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
+    }
+
+    /// The ON DELETE and ON UPDATE clauses of the foreign key on these columns, which may be in any order.
+    fn actions(&self, columns: &[String]) -> &[String] {
+        let is_listed =
+            |name: &String| columns.iter().any(|other| other.eq_ignore_ascii_case(name));
+        let reference = self.references.iter().find(|reference| {
+            reference.columns.len() == columns.len() && reference.columns.iter().all(is_listed)
+        });
+        reference.map_or(&[], |reference| &reference.actions)
     }
 }
 
@@ -226,6 +249,11 @@ impl<'t> Item<'t> {
         self.at = self.at.min(self.tokens.len());
         self.tokens[start..self.at].to_vec()
     }
+}
+
+/// The engine that described the table, if the table has its DDL.
+fn source_engine(table: &Table) -> Option<Engine> {
+    table.made_by.first().map(|sql| engine_of(sql))
 }
 
 fn engine_of(sql: &str) -> Engine {

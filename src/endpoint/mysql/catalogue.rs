@@ -14,13 +14,13 @@ use crate::endpoint::ddl::MYSQL;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table, Type};
 use crate::error::Result;
 
-type TextRow = Vec<Option<String>>;
+pub(super) type TextRow = Vec<Option<String>>;
 
-fn field(line: &TextRow, i: usize) -> String {
+pub(super) fn field(line: &TextRow, i: usize) -> String {
     line[i].clone().unwrap_or_default()
 }
 
-fn fields(lines: &[TextRow], i: usize) -> Vec<String> {
+pub(super) fn fields(lines: &[TextRow], i: usize) -> Vec<String> {
     lines.iter().map(|line| field(line, i)).collect()
 }
 
@@ -33,7 +33,7 @@ fn by_table(lines: Vec<TextRow>) -> HashMap<String, Vec<TextRow>> {
     tables
 }
 
-const TABLES: &str = "SELECT table_name, table_rows, data_length FROM information_schema.tables \
+pub(super) const TABLES: &str = "SELECT table_name, table_rows, data_length FROM information_schema.tables \
     WHERE table_schema = DATABASE() AND table_type IN ('BASE TABLE', 'SYSTEM VERSIONED') \
     AND table_name NOT LIKE '\\_syncline\\_%' ORDER BY table_name";
 
@@ -45,7 +45,7 @@ const COLUMNS: &str = "SELECT table_name, column_name, column_type, collation_na
 const DOCUMENTS: &str = "SELECT table_name, constraint_name FROM information_schema.check_constraints \
     WHERE constraint_schema = DATABASE() AND check_clause = concat('json_valid(`', constraint_name, '`)')";
 
-const UNIQUE: &str = "SELECT table_name, index_name, column_name, sub_part FROM information_schema.statistics \
+pub(super) const UNIQUE: &str = "SELECT table_name, index_name, column_name, sub_part FROM information_schema.statistics \
     WHERE table_schema = DATABASE() AND non_unique = 0 \
     ORDER BY table_name, index_name, seq_in_index";
 
@@ -64,6 +64,8 @@ const TRIGGERS: &str = "SELECT event_object_table, trigger_name FROM information
 
 /// All tables but ours.
 pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
+    // The names come first. Otherwise, a table that another session creates meanwhile would appear without columns.
+    let listed = session.texts(TABLES, &[])?;
     let mut columns = by_table(session.texts(COLUMNS, &[])?);
     let documents: HashSet<(String, String)> = match session.server().is_maria {
         true => session.texts(DOCUMENTS, &[])?.iter().map(|l| (field(l, 0), field(l, 1))).collect(),
@@ -73,7 +75,7 @@ pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
     let mut foreign = by_table(session.texts(FOREIGN, &[])?);
     let mut triggers = by_table(session.texts(TRIGGERS, &[])?);
     let mut tables = Vec::new();
-    for line in session.texts(TABLES, &[])? {
+    for line in listed {
         let name = field(&line, 0);
         let is_document = |column: &str| documents.contains(&(name.clone(), column.to_owned()));
         let of_table = columns.remove(&name).unwrap_or_default();
@@ -90,6 +92,7 @@ pub(super) fn tables(session: &mut MysqlSession) -> Result<Vec<Table>> {
             rows: field(&line, 1).parse().ok(),
             bytes: field(&line, 2).parse().ok(),
             made_by: Vec::new(),
+            details: None,
             name,
         });
     }

@@ -3,16 +3,22 @@
 //! A column gets the type that another MySQL or MariaDB declares, with a collation that both have, or one that keeps all
 //! that it holds. Texts of other engines are compared by their bytes.
 //!
-//! Left out: indexes that are not unique, and what [`ddl`](crate::endpoint::ddl) cannot carry.
+//! Left out: what [`ddl`](crate::endpoint::ddl) cannot carry.
 
-use super::declared::{Declared, Dialect, list, quoted};
-use crate::endpoint::ddl::{Carried, CarriedColumn, DefaultValue, check_names, own_type};
+use super::declared::{Declared, Dialect, is_long, list, quoted};
+use super::indexes::{characters_per_column, index_clause};
+use super::session::MysqlSession;
+use crate::endpoint::ddl::{
+    AddedColumn, Carried, CarriedColumn, DefaultValue, check_names, own_type,
+};
 use crate::endpoint::order::making;
 use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
 use crate::error::Result;
 
-/// The longest index entry has 3072 bytes, and a character up to four.
-const KEY_CHARACTERS: u32 = 3072 / 4;
+/// The length of a text column in a key, if the source declares none.
+const DEFAULT_KEY_CHARACTERS: u32 = 255;
+/// The name of the lock that concurrent schema changes take. Such names are global, and have at most 64 characters.
+const LOCK: &str = "concat('syncline create ', crc32(DATABASE()))";
 /// A row is limited to 65,535 inline bytes, so wider tables store their texts off the row.
 const MAX_INLINE_COLUMNS: usize = 40;
 
@@ -25,14 +31,18 @@ struct ColumnLayout {
     is_own: bool,
 }
 
+fn declared(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
+    let own = if layout.is_own { own(column, dialect) } else { None };
+    own.unwrap_or_else(|| written(column, layout, dialect))
+}
+
 fn definition(
     column: &Column,
     carried: &CarriedColumn,
     layout: &ColumnLayout,
     dialect: Dialect,
 ) -> String {
-    let own = if layout.is_own { own(column, dialect) } else { None };
-    let declared = own.unwrap_or_else(|| written(column, layout, dialect));
+    let declared = declared(column, layout, dialect);
     let name = quoted(&column.name);
     if let Some(expression) = &carried.generated {
         return format!("{name} {declared} GENERATED ALWAYS AS ({expression}) STORED");
@@ -53,12 +63,6 @@ fn definition(
         None => " ON UPDATE CURRENT_TIMESTAMP".into(),
     };
     format!("{name} {declared}{not_null}{value}{touched}")
-}
-
-/// Whether values of this type lie outside of their row, and have no plain default.
-fn is_long(declared: &str) -> bool {
-    let word = declared.split([' ', '(']).next().unwrap_or_default().to_ascii_lowercase();
-    word.ends_with("text") || word.ends_with("blob") || word == "json"
 }
 
 /// The type that another server declares.
@@ -83,7 +87,9 @@ fn own(column: &Column, dialect: Dialect) -> Option<String> {
 
 fn written(column: &Column, layout: &ColumnLayout, dialect: Dialect) -> String {
     let sized = |short: &str, long: &str| match (layout.in_key, column.size) {
-        (Some(most), size) => format!("{short}({})", size.unwrap_or(most).clamp(1, most)),
+        (Some(most), size) => {
+            format!("{short}({})", size.unwrap_or(DEFAULT_KEY_CHARACTERS).clamp(1, most))
+        }
         (None, Some(size @ 1..=255)) if layout.in_row => format!("{short}({size})"),
         _ => long.to_owned(),
     };
@@ -140,6 +146,27 @@ pub(super) fn create_statements(tables: &[Table], dialect: Dialect) -> Result<Ve
     Ok(statements)
 }
 
+/// One statement for each table, for [`run`]. The server commits each statement, so a table must be complete at once:
+/// the run after an interruption creates only the tables that are missing.
+pub(super) fn atomic_statements(tables: &[Table], dialect: Dialect) -> Result<Vec<String>> {
+    check_names(tables, Engine::Mysql)?;
+    let mut making = making(tables);
+    for table in &mut making.tables {
+        let later = making.later.iter().filter(|(name, _)| *name == table.name);
+        table.foreign_keys.extend(later.map(|(_, key)| key.clone()));
+    }
+    Ok(making.tables.iter().map(|table| create_statement(table, dialect)).collect())
+}
+
+/// Runs DDL without foreign key checks, so that a table may refer to one that does not exist yet.
+pub(super) fn run(session: &mut MysqlSession, statements: &[String]) -> Result<()> {
+    // The lock only spares concurrent sites a race for each table, and some clusters do not offer GET_LOCK.
+    let _ = session.run(&format!("DO GET_LOCK({LOCK}, 30)"));
+    let done = session.unchecked(|session| statements.iter().try_for_each(|sql| session.run(sql)));
+    let _ = session.run(&format!("DO RELEASE_LOCK({LOCK})"));
+    done
+}
+
 /// Foreign keys without named columns are left out: what they refer to is not known here.
 fn create_statement(table: &Table, dialect: Dialect) -> String {
     let carried = Carried::of(table, Engine::Mysql);
@@ -154,7 +181,7 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     let in_row = carried.columns().count() <= MAX_INLINE_COLUMNS;
     let layout = |column: &Column| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
-        let in_key = of_keys.map(|key| (KEY_CHARACTERS / key.len() as u32).min(255)).min();
+        let in_key = of_keys.map(|key| characters_per_column(table, key)).min();
         ColumnLayout { in_key, in_row, is_own: carried.is_same_engine }
     };
     let columns = carried.columns();
@@ -165,6 +192,8 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
         parts.push(format!("PRIMARY KEY ({})", list(key)));
     }
     parts.extend(unique.iter().map(|key| format!("UNIQUE ({})", list(*key))));
+    let type_of = |column: &Column| declared(column, &layout(column), dialect);
+    parts.extend(table.indexes().iter().map(|index| index_clause(table, index, type_of)));
     parts.extend(carried.checks.iter().map(|check| format!("CHECK ({check})")));
     parts.extend(foreign.iter().map(|key| reference(key, &carried)));
     let collation = format!("DEFAULT CHARACTER SET utf8mb4 COLLATE {}", dialect.exact);
@@ -179,4 +208,15 @@ pub(super) fn add_column_statement(table: &str, column: &Column, dialect: Dialec
     let layout = ColumnLayout { in_key: None, in_row: true, is_own: false };
     let definition = definition(column, &CarriedColumn::default(), &layout, dialect);
     format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table))
+}
+
+pub(super) fn add_columns_statement(additions: &Table, dialect: Dialect) -> Result<String> {
+    check_names(std::slice::from_ref(additions), Engine::Mysql)?;
+    let clause = |added: AddedColumn| {
+        let layout = ColumnLayout { in_key: None, in_row: true, is_own: added.is_same_engine };
+        format!("ADD COLUMN {}", definition(&added.column, &added.carried, &layout, dialect))
+    };
+    let clauses: Vec<String> =
+        AddedColumn::all(additions, Engine::Mysql).into_iter().map(clause).collect();
+    Ok(format!("ALTER TABLE {} {}", quoted(&additions.name), clauses.join(", ")))
 }

@@ -141,6 +141,12 @@ impl Dialect {
     }
 }
 
+/// Whether values of this type lie outside of their row, and have no plain default.
+pub(super) fn is_long(declared: &str) -> bool {
+    let word = declared.split([' ', '(']).next().unwrap_or_default().to_ascii_lowercase();
+    word.ends_with("text") || word.ends_with("blob") || word == "json"
+}
+
 pub(super) fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }

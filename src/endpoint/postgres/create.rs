@@ -3,14 +3,17 @@
 //! Text in keys gets the collation "C": its index then has the order in which rows are compared. Foreign keys
 //! can be deferred, so that a batch may bring rows in any order. A schema that is not there is made.
 //!
-//! Left out: indexes that are not unique, and what [`ddl`](crate::endpoint::ddl) cannot carry.
+//! Left out: what [`ddl`](crate::endpoint::ddl) cannot carry.
 
 use std::collections::BTreeSet;
 
-use super::session::quote;
+use super::locks::{LOCK_TIMEOUT, WRITE_RETRY_LIMIT, retry_while_locked};
+use super::session::{SyncSession, quote};
 use crate::change::quoted;
 use crate::codes;
-use crate::endpoint::ddl::{Carried, CarriedColumn, DefaultValue, check_names, own_type};
+use crate::endpoint::ddl::{
+    AddedColumn, Carried, CarriedColumn, DefaultValue, check_names, own_type,
+};
 use crate::endpoint::order::making;
 use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, ForeignKey, Table, Type};
@@ -94,11 +97,18 @@ fn table_name(name: &str) -> String {
 }
 
 /// Creates a schema only if it is missing, so that using an existing one needs no CREATE privilege.
+///
+/// Tables of the current schema go by their bare names, so `schema.table` would never be found there. And a new schema
+/// that comes first in `search_path`, such as the user's name, would change the names of all other tables.
 fn schema_statement(schema: &str) -> String {
     let name = quoted(schema);
     let body = format!(
-        "BEGIN IF to_regnamespace({}) IS NULL THEN CREATE SCHEMA {name}; END IF; END",
-        quote(&name)
+        "BEGIN IF to_regnamespace({}) IS NULL THEN CREATE SCHEMA {name}; END IF; \
+         IF current_schema() = {} THEN RAISE invalid_schema_definition USING MESSAGE = \
+            'the schema ' || current_schema() || ' would come first in the search_path of B, but does not in A'; \
+         END IF; END",
+        quote(&name),
+        quote(schema)
     );
     format!("DO {}", quote(&body))
 }
@@ -126,11 +136,28 @@ pub(super) fn create_statements(tables: &[Table]) -> Result<Vec<String>> {
         let reference = table.map(|table| reference(key, &Carried::of(table, Engine::Postgres)));
         statements.extend(reference.map(|r| format!("ALTER TABLE {} ADD {r}", table_name(name))));
     }
+    for table in tables {
+        statements.extend(
+            table.indexes().iter().map(|index| index.statement(&table.name, Engine::Postgres)),
+        );
+    }
     Ok(statements)
 }
 
+/// Runs DDL in one request, and therefore in one transaction.
+pub(super) fn run(session: &mut SyncSession, statements: &[String]) -> Result<()> {
+    // Concurrent sites take turns. They may wait long for that, because they hold no table lock yet.
+    let sql = format!(
+        "SET LOCAL lock_timeout = '60s'; SELECT pg_advisory_xact_lock(hashtext('syncline create')); \
+         SET LOCAL lock_timeout = {}; {}",
+        LOCK_TIMEOUT.as_millis(),
+        statements.join(";\n")
+    );
+    retry_while_locked(WRITE_RETRY_LIMIT, || session.batch(&sql)).map_err(explained)
+}
+
 /// Adds a hint to an error of these statements.
-pub(super) fn explained(error: Error) -> Error {
+fn explained(error: Error) -> Error {
     match error.code() {
         codes::ENDPOINT_STATEMENT => Error::invalid(
             codes::ENDPOINT_STATEMENT,
@@ -149,8 +176,11 @@ fn create_statement(table: &Table) -> String {
     let carried = Carried::of(table, Engine::Postgres);
     let (key, unique) = carried.keys();
     let definition = |(column, of_it): (&Column, _)| {
-        let in_key =
-            key.contains(&column.name) || unique.iter().any(|key| key.contains(&column.name));
+        // In a table without a key, an index finds a site's rows.
+        let mut leading = table.indexes().iter().filter_map(|index| index.columns.first());
+        let in_key = key.contains(&column.name)
+            || unique.iter().any(|key| key.contains(&column.name))
+            || key.is_empty() && leading.any(|first| first.name == column.name);
         let own = match carried.is_same_engine {
             true => own_type(&column.declared, Engine::Postgres),
             false => None,
@@ -171,4 +201,17 @@ fn create_statement(table: &Table) -> String {
 pub(super) fn add_column_statement(table: &str, column: &Column) -> String {
     let options = ColumnOptions { in_key: false, own: None, carried: &CarriedColumn::default() };
     format!("ALTER TABLE {} ADD COLUMN {}", table_name(table), definition(column, options))
+}
+
+pub(super) fn add_columns_statement(additions: &Table) -> Result<String> {
+    check_names(std::slice::from_ref(additions), Engine::Postgres)?;
+    let clause = |added: AddedColumn| {
+        let own =
+            own_type(&added.column.declared, Engine::Postgres).filter(|_| added.is_same_engine);
+        let options = ColumnOptions { in_key: false, own, carried: &added.carried };
+        format!("ADD COLUMN {}", definition(&added.column, options))
+    };
+    let clauses: Vec<String> =
+        AddedColumn::all(additions, Engine::Postgres).into_iter().map(clause).collect();
+    Ok(format!("ALTER TABLE {} {}", table_name(&additions.name), clauses.join(", ")))
 }

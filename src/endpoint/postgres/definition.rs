@@ -1,17 +1,19 @@
 //! Reconstructs `CREATE TABLE` from the catalogue, since PostgreSQL does not keep the text.
 
 use super::describe;
+use super::details::details;
 use super::session::SyncSession;
 use crate::endpoint::Table;
 use crate::endpoint::ddl::POSTGRES;
 use crate::error::Result;
 
-/// Fills in `made_by`.
+/// Fills in `made_by` and `details`.
 pub(super) fn with_definitions(
     session: &mut SyncSession,
     mut tables: Vec<Table>,
 ) -> Result<Vec<Table>> {
-    let relations = describe::relations(session, None)?;
+    let mut relations = describe::relations(session, None)?;
+    relations.retain(|relation| tables.iter().any(|table| table.name == relation.table.name));
     let oids: Vec<String> = relations.iter().map(|relation| relation.oid.to_string()).collect();
     if oids.is_empty() {
         return Ok(tables);
@@ -23,10 +25,21 @@ pub(super) fn with_definitions(
         "SELECT indrelid, pg_get_indexdef(indexrelid) FROM pg_index WHERE indrelid IN ({oids}) \
          AND indisunique AND indisvalid AND (indpred IS NOT NULL OR indexprs IS NOT NULL) ORDER BY 2"
     ))?;
+    let mut details = details(session, &oids)?;
     for table in &mut tables {
         let Some(relation) = relations.iter().find(|r| r.table.name == table.name) else {
             continue;
         };
+        let details = table.details.insert(details.remove(&relation.oid).unwrap_or_default());
+        // The copy has no partitions, and such a key need not hold for the whole table.
+        table.foreign_keys.retain(|key| !relation.partition_keys.contains(key));
+        details.unsupported.extend(relation.partition_keys.iter().map(|key| {
+            format!(
+                "the partition-level foreign key ({}) to {}",
+                key.columns.join(", "),
+                key.parent
+            )
+        }));
         let own = rows.iter().filter(|row| row.get::<_, u32>(0) == relation.oid);
         let parts: Vec<&str> = own.map(|row| row.get(1)).collect();
         table.made_by =

@@ -21,7 +21,7 @@ use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, Plan, PlannedColumn, Row, Type};
 use crate::error::{Error, Result};
 
-const STATE: &str =
+pub(super) const STATE: &str =
     "CREATE TABLE IF NOT EXISTS _syncline_sync (name TEXT PRIMARY KEY, value TEXT NOT NULL)";
 
 /// Applies a batch, and reinserts its rows after a unique conflict.
@@ -69,9 +69,11 @@ fn apply_in(
 ) -> Result<Applied, WriteError> {
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     let mut applied = Applied::default();
-    // Deletes come first: a row that is put may need a unique value of one that goes.
-    delete(&transaction, batch.plan, batch.deletes, &mut applied)?;
-    put(&transaction, batch.plan, batch.puts, strategy, &mut applied)?;
+    if batch.plan.has_table() {
+        // Deletes come first: a row that is put may need a unique value of one that goes.
+        delete(&transaction, batch.plan, batch.deletes, &mut applied)?;
+        put(&transaction, batch.plan, batch.puts, strategy, &mut applied)?;
+    }
     keep_state(&transaction, batch.state)?;
     transaction.commit()?;
     Ok(applied)
@@ -234,12 +236,18 @@ fn key_condition(plan: &Plan) -> String {
         let (name, n) = (quoted(&column.name), i + 1);
         format!("{name} IS ?{n} AND {name} COLLATE BINARY IS ?{n}")
     });
-    of_key.collect::<Vec<_>>().join(" AND ")
+    of_key.collect::<Vec<_>>().join(" AND ") + &plan.and_site()
 }
 
 fn insert_sql(plan: &Plan, names: &[String]) -> String {
-    let places = vec!["?"; names.len()].join(", ");
-    format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(names))
+    let mut places = vec!["?"; names.len()];
+    let mut names = names.to_vec();
+    if let Some(site) = plan.site_to_insert(&names) {
+        names.push(site.column.clone());
+        places.push(&site.literal);
+    }
+    let places = places.join(", ");
+    format!("INSERT OR ABORT INTO {} ({}) VALUES ({places})", quoted(&plan.table), list(&names))
 }
 
 fn update_sql(plan: &Plan) -> String {
@@ -308,7 +316,7 @@ fn delete_multiset(
         to_delete.entry(hash).or_default().push(nth);
     }
     let there = read::rowids(transaction, plan, |hash| to_delete.contains_key(&hash))?;
-    let sql = format!("DELETE FROM {} WHERE rowid = ?", quoted(&plan.table));
+    let sql = format!("DELETE FROM {} WHERE rowid = ?{}", quoted(&plan.table), plan.and_site());
     let mut delete = transaction.prepare_cached(&sql)?;
     for (hash, nths) in to_delete {
         let Some(rowids) = there.get(&hash) else { continue };
@@ -343,6 +351,7 @@ pub(super) fn state(connection: &Connection, prefix: &str) -> Result<Vec<(String
     if connection.query_row(is_there, [], |_| Ok(())).optional().map_err(failed)?.is_none() {
         return Ok(Vec::new());
     }
-    let sql = "SELECT name, value FROM _syncline_sync WHERE substr(name, 1, length(?1)) = ?1 ORDER BY name";
+    let sql = "SELECT name, value FROM _syncline_sync WHERE name >= ?1 AND name < ?1 || char(0x10FFFF) \
+               AND substr(name, 1, length(?1)) = ?1 ORDER BY name";
     rows(connection, sql, &[prefix])
 }

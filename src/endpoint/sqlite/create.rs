@@ -4,14 +4,16 @@
 //! its defaults, checks, collations and generated columns, and with types that keep every value as the other
 //! file does. Any other engine's is made from its description.
 //!
-//! Left out: indexes that are not unique, views, and triggers.
+//! Left out: views and triggers.
 
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
-use rusqlite::{Connection, MAIN_DB, ffi};
+use rusqlite::{Connection, MAIN_DB, TransactionBehavior, ffi};
 
 use crate::change::quoted;
-use crate::endpoint::ddl::{Carried, CarriedColumn, DefaultValue};
+use crate::endpoint::ddl::{
+    AddedColumn, Carried, CarriedColumn, DefaultValue, standard_declaration,
+};
 use crate::endpoint::table::list;
 use crate::endpoint::{Column, Engine, Table, Type};
 
@@ -52,10 +54,29 @@ pub(super) fn column_definition(column: &Column) -> String {
 /// The statements that make a table like this one: those of another SQLite file, as they are, if that is one; else
 /// what is described.
 pub(super) fn create_statements(table: &Table) -> Vec<String> {
-    match makes_the_table(table) {
+    let mut statements = match makes_the_table(table) {
         true => table.made_by.clone(),
         false => vec![described(table)],
-    }
+    };
+    statements
+        .extend(table.indexes().iter().map(|index| index.statement(&table.name, Engine::Sqlite)));
+    statements
+}
+
+pub(super) fn add_columns_statements(additions: &Table) -> Vec<String> {
+    let statement = |AddedColumn { mut column, carried, is_same_engine }| {
+        // A STRICT table needs the word ANY.
+        if !column.declared.eq_ignore_ascii_case("ANY") {
+            column.declared = standard_declaration(&column.declared);
+        }
+        // The declared type has the affinity that stores the other file's values unchanged.
+        if is_same_engine && !column.declared.is_empty() {
+            column.kind = Type::Stored;
+        }
+        let definition = column_definition(&column) + &value(&carried);
+        format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(&additions.name))
+    };
+    AddedColumn::all(additions, Engine::Sqlite).into_iter().map(statement).collect()
 }
 
 /// No file but its own is ever reached by a connection: ATTACH and VACUUM INTO are errors.
@@ -75,7 +96,7 @@ pub(super) fn run(connection: &mut Connection, statements: &[String]) -> rusqlit
 }
 
 fn run_guarded(connection: &mut Connection, statements: &[String]) -> rusqlite::Result<()> {
-    let transaction = connection.transaction()?;
+    let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
     // A second statement behind one of them is an error.
     statements.iter().try_for_each(|sql| transaction.execute(sql, []).map(drop))?;
     transaction.commit()
@@ -101,7 +122,7 @@ fn authorize_ddl(context: AuthContext<'_>) -> Authorization {
 
 /// Whether the statements that made the table make it anew, and nothing else: they may come from another machine, and
 /// are going to be run.
-fn makes_the_table(table: &Table) -> bool {
+pub(crate) fn makes_the_table(table: &Table) -> bool {
     let begins = |sql: &String, with: &str| {
         sql.get(..with.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(with))
     };

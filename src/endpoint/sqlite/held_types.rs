@@ -6,14 +6,9 @@ use rusqlite::{Connection, Row};
 
 use super::failure::failed;
 use crate::change::quoted;
+use crate::endpoint::ddl::is_standard;
 use crate::endpoint::{Column, Table, Type};
 use crate::error::Result;
-
-/// The words of which SQL's and other engines' type names consist, without digits.
-const STANDARD_WORDS: &str = "BIG BIGINT BINARY BLOB BOOL BOOLEAN BYTEA CHAR CHARACTER CLOB DATE DATETIME DEC DECIMAL \
-    DOUBLE FLOAT GUID INT INTEGER JSON LONGBLOB LONGTEXT MEDIUMBLOB MEDIUMINT MEDIUMTEXT NATIVE NCHAR NUM NUMBER \
-    NUMERIC NVARCHAR PRECISION REAL SMALLINT TEXT TIME TIMESTAMP TIMESTAMPTZ TIMEZONE TINYBLOB TINYINT TINYTEXT \
-    UNSIGNED UUID VARBINARY VARCHAR VARYING WITH WITHOUT ZONE";
 
 /// A bit for each storage class.
 const INTEGER: i64 = 1;
@@ -73,13 +68,6 @@ fn with_own_names_resolved(connection: &Connection, mut table: Table) -> Result<
         }
     }
     Ok(table)
-}
-
-fn is_standard(declared: &str) -> bool {
-    let mut words =
-        declared.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
-    let is_known = |word: &str| STANDARD_WORDS.split(' ').any(|it| it.eq_ignore_ascii_case(word));
-    !declared.is_empty() && words.all(is_known)
 }
 
 /// None if the rows give no reason to differ from the name.

@@ -1,6 +1,10 @@
 //! `sync --create` makes what was there: types, defaults, conditions, numbers for new rows, what happens to children;
 //! and it says what B cannot have.
 
+mod databases;
+mod schema;
+mod sites;
+
 use std::sync::atomic::AtomicBool;
 
 use rusqlite::Connection;
@@ -242,5 +246,5 @@ fn a_cycle_of_not_null_keys_arrives_or_is_explained() {
     explains(&b, "every parent");
     assert_eq!(server.sql(name_in(&b), "SELECT count(*) FROM y").trim(), "1500");
     let Some(maria) = mariadb::Server::get() else { return };
-    explains(&maria.database(), "take NULL");
+    explains(&maria.database(), "every parent");
 }

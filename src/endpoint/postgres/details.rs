@@ -1,0 +1,69 @@
+//! Describes a table's plain indexes, and the features that `--create` does not copy.
+
+use std::collections::HashMap;
+
+use super::session::SyncSession;
+use crate::endpoint::table::{Index, IndexColumn, TableDetails};
+use crate::error::Result;
+
+/// Each query returns a table's OID and the description of one feature.
+const UNSUPPORTED: [&str; 12] = [
+    "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
+    "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
+    "SELECT conrelid, pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'x'",
+    "SELECT conrelid, 'DEFERRABLE of ' || conname FROM pg_constraint WHERE contype IN ('p', 'u') AND condeferrable",
+    // These two catalogue columns exist from PostgreSQL 15 on.
+    "SELECT indrelid, 'NULLS NOT DISTINCT of ' || indexrelid::regclass FROM pg_index i \
+        WHERE to_jsonb(i) ->> 'indnullsnotdistinct' = 'true'",
+    "SELECT conrelid, 'the column list in ON DELETE of ' || conname FROM pg_constraint c \
+        WHERE contype = 'f' AND to_jsonb(c) ->> 'confdelsetcols' IS NOT NULL",
+    "SELECT oid, 'row-level security' FROM pg_class WHERE relrowsecurity",
+    "SELECT oid, 'UNLOGGED' FROM pg_class WHERE relpersistence = 'u'",
+    "SELECT ev_class, 'the rule ' || rulename FROM pg_rewrite",
+    "SELECT attrelid, 'GENERATED ALWAYS of ' || attname FROM pg_attribute WHERE attidentity = 'a' AND NOT attisdropped",
+    "SELECT a.attrelid, 'COLLATE ' || quote_ident(l.collname) || ' of ' || a.attname FROM pg_attribute a \
+        JOIN pg_collation l ON l.oid = a.attcollation WHERE l.collname NOT IN ('default', 'C') AND NOT a.attisdropped",
+    "SELECT objoid, 'COMMENT' FROM pg_description WHERE classoid = 'pg_class'::regclass",
+];
+
+/// The details of the tables in this comma-separated list of OIDs. A table without any has no entry.
+pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u32, TableDetails>> {
+    let mut tables: HashMap<u32, TableDetails> = HashMap::new();
+    let features = UNSUPPORTED.join(" UNION ALL ");
+    let sql = format!(
+        "SELECT DISTINCT * FROM ({features}) f(oid, what) WHERE oid IN ({oids}) ORDER BY 1, 2"
+    );
+    for row in session.rows(&sql)? {
+        tables.entry(row.get(0)).or_default().unsupported.push(row.get(1));
+    }
+    for row in session.rows(&indexes(oids))? {
+        let details = tables.entry(row.get(0)).or_default();
+        let is_plain: bool = row.get(2);
+        if !is_plain {
+            details.unsupported.push(format!("an index ({})", row.get::<_, &str>(3)));
+            continue;
+        }
+        let parts = row.get::<_, Vec<String>>(4).into_iter().zip(row.get::<_, Vec<i16>>(5));
+        let columns =
+            parts.map(|(name, options)| IndexColumn { name, is_descending: options != 0 });
+        details.indexes.push(Index { name: row.get(1), columns: columns.collect() });
+    }
+    Ok(tables)
+}
+
+/// In `indoption`, 0 is ASC and 3 is DESC, each with its default order of NULLs.
+fn indexes(oids: &str) -> String {
+    format!(
+        "SELECT i.indrelid, c.relname::text, \
+            m.amname = 'btree' AND i.indpred IS NULL AND i.indexprs IS NULL AND i.indnatts = i.indnkeyatts \
+                AND i.indoption::int2[] <@ '{{0,3}}' AND pg_get_indexdef(c.oid) !~ ' COLLATE ' \
+                AND NOT EXISTS (SELECT 1 FROM pg_opclass o WHERE o.oid = ANY (i.indclass) AND NOT o.opcdefault), \
+            pg_get_indexdef(c.oid), \
+            ARRAY(SELECT a.attname::text FROM unnest(i.indkey::int2[]) WITH ORDINALITY k(n, place) \
+                JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.n ORDER BY k.place), \
+            ARRAY(SELECT unnest(i.indoption::int2[])) \
+         FROM pg_index i JOIN pg_class c ON c.oid = i.indexrelid JOIN pg_am m ON m.oid = c.relam \
+         WHERE i.indrelid IN ({oids}) AND i.indisvalid AND NOT i.indisunique AND NOT i.indisexclusion \
+            AND c.relname !~ '^_syncline_' ORDER BY 1, 2"
+    )
+}

@@ -1,0 +1,34 @@
+//! Describes the indexes of a SQLite table that are not unique.
+
+use rusqlite::Connection;
+
+use super::describe::rows;
+use crate::endpoint::table::{Index, IndexColumn, TableDetails};
+use crate::error::Result;
+
+const INDEXES: &str = "SELECT i.name, i.partial, s.sql FROM pragma_index_list(?) i \
+    JOIN sqlite_schema s ON s.type = 'index' AND s.name = i.name \
+    WHERE NOT i.\"unique\" AND i.name NOT GLOB '_syncline_*' ORDER BY i.name";
+const COLUMNS: &str =
+    "SELECT name, \"desc\", upper(coll) FROM pragma_index_xinfo(?) WHERE key ORDER BY seqno";
+
+pub(super) fn details(connection: &Connection, table: &str) -> Result<TableDetails> {
+    let mut details = TableDetails::default();
+    for (name, is_partial, sql) in rows::<(String, bool, String)>(connection, INDEXES, &[table])? {
+        let parts: Vec<(Option<String>, bool, String)> = rows(connection, COLUMNS, &[&name])?;
+        // Without a COLLATE clause, an index has the collations of its columns.
+        let has_own_collation = parts.iter().any(|(.., collation)| collation != "BINARY")
+            && sql.to_ascii_uppercase().contains("COLLATE");
+        // An expression has no name.
+        let columns = parts
+            .into_iter()
+            .map(|(name, is_descending, _)| Some(IndexColumn { name: name?, is_descending }));
+        match columns.collect() {
+            Some(columns) if !is_partial && !has_own_collation => {
+                details.indexes.push(Index { name, columns })
+            }
+            _ => details.unsupported.push(format!("an index ({sql})")),
+        }
+    }
+    Ok(details)
+}

@@ -1,0 +1,222 @@
+//! Adds the tables and columns that B lacks, or explains how to add them. Nothing is ever dropped or altered.
+
+use crate::codes;
+use crate::endpoint::ddl::{self, parent_of, refers_to_key};
+use crate::endpoint::{Endpoint, Engine, ForeignKey, Table};
+use crate::error::{Error, Result};
+
+use super::compare::Ends;
+use super::event::{Event, Events};
+use super::indexes::{self, PendingIndex};
+use super::options::SyncOptions;
+use super::pair::{Pair, Selection};
+
+/// Creates these tables of A in B. Fails without `--create`.
+pub(super) fn tables(
+    ends: &mut Ends<'_>,
+    missing: &[Table],
+    options: &SyncOptions,
+    events: &mut Events<'_>,
+) -> Result<()> {
+    let engine = ends.1.engine();
+    let is_site = ends.1.site().is_some();
+    let mut tables = detailed(ends, missing.to_vec())?;
+    let existing = ends.1.tables()?;
+    let mut notes = resolve_references(ends.1, &mut tables, &existing);
+    if !options.create {
+        return Err(missing_tables(ends.1, &tables)?);
+    }
+    if tables.iter().any(|table| table.details.is_none() && !table.made_by.is_empty()) {
+        notes.push(format!(
+            "not carried over: indexes, because {} is too old to describe them",
+            ends.0.address()
+        ));
+    }
+    let mut pending = Vec::new();
+    if is_site {
+        notes.extend(tables.iter().filter_map(|table| ddl::left_out_for_site(table, engine)));
+    } else {
+        notes.extend(ddl::left_out(&tables, engine));
+        pending.extend(tables.iter_mut().flat_map(PendingIndex::take_all));
+    }
+    if options.dry_run {
+        for table in &tables {
+            events(Event::Note(&format!("would create {}", table.name)));
+        }
+        ends.1.create_statements(&tables)?;
+    }
+    notes.extend(indexes::postpone(ends, &pending, options)?);
+    if !options.dry_run {
+        // In MySQL, a failed attempt leaves the tables that it had created by then.
+        tables.retain(|table| existing.iter().all(|other| other.name != table.name));
+        ends.1.make(&tables)?;
+    }
+    for note in &notes {
+        events(Event::Note(note));
+    }
+    Ok(())
+}
+
+/// Adds the columns that only A's table has to B's. Fails without `--create`.
+pub(super) fn columns(
+    ends: &mut Ends<'_>,
+    pair: &Pair,
+    options: &SyncOptions,
+    events: &mut Events<'_>,
+) -> Result<()> {
+    let Pair { a, b, .. } = pair;
+    let names = &pair.agreement.only_a;
+    if !options.create {
+        let error = missing_columns(ends.1, pair)?;
+        let hint = format!("pass --create, {}", error.hint_text());
+        return Err(error.hint(hint));
+    }
+    // B may have such a column after all, as a generated column or in another letter case.
+    if names.iter().any(|name| b.column(name).is_some()) {
+        return Err(missing_columns(ends.1, pair)?);
+    }
+    let is_site = ends.1.site().is_some();
+    let mut additions = a.clone();
+    additions.columns.retain(|column| names.contains(&column.name));
+    let mut additions = detailed(ends, vec![additions.clone()])?.pop().unwrap_or(additions);
+    additions.name.clone_from(&b.name);
+    ddl::check_names(std::slice::from_ref(&additions), ends.1.engine())?;
+    let verb = if options.dry_run { "would add" } else { "added" };
+    let mut notes: Vec<String> =
+        names.iter().map(|name| format!("{verb} the column {}.{name}", b.name)).collect();
+    notes.extend(ddl::left_out_of_added_columns(&additions, ends.1.engine(), is_site));
+    if !is_site {
+        let mut pending = PendingIndex::take_all(&mut additions);
+        pending.retain(|pending| pending.covers_any(names));
+        notes.extend(indexes::postpone(ends, &pending, options)?);
+    }
+    if !options.dry_run {
+        match ends.1.add_columns(&additions) {
+            // A gateway of 0.3.0 adds no columns.
+            Err(error) if error.code() == codes::NOT_HERE => {
+                return Err(missing_columns(ends.1, pair)?);
+            }
+            added => added?,
+        }
+    }
+    for note in &notes {
+        events(Event::Note(note));
+    }
+    Ok(())
+}
+
+/// Splits tables into groups that have no foreign keys between them.
+pub(super) fn related_groups(tables: &[Table]) -> Vec<Vec<Table>> {
+    let refers = |child: &Table, parent: &Table| {
+        child.foreign_keys.iter().any(|key| key.parent.eq_ignore_ascii_case(&parent.name))
+    };
+    let mut groups: Vec<Vec<Table>> = Vec::new();
+    for table in tables {
+        let is_related = |group: &mut Vec<Table>| {
+            group.iter().any(|other| refers(table, other) || refers(other, table))
+        };
+        let mut merged: Vec<Table> = groups.extract_if(.., is_related).flatten().collect();
+        merged.push(table.clone());
+        groups.push(merged);
+    }
+    groups
+}
+
+/// Treats each version column that only A has as an ordinary column, so that the tables pair and the column is added.
+pub(super) fn without_missing_versions(
+    ends: &mut Ends<'_>,
+    selection: &Selection,
+) -> Result<Selection> {
+    let of_a = ends.0.tables()?;
+    let of_b = ends.1.tables()?;
+    let mut changed = Selection { versions: Vec::new(), ..selection.clone() };
+    for (name, column) in &selection.versions {
+        let has_column = |table: &Table| {
+            table.name.eq_ignore_ascii_case(name)
+                && table.column(column).is_some_and(|it| !it.generated)
+        };
+        let is_of_table = |listed: &String| {
+            listed.rsplit_once('.').is_some_and(|(table, _)| table.eq_ignore_ascii_case(name))
+        };
+        if !of_a.iter().any(has_column) || of_b.iter().any(has_column) {
+            changed.versions.push((name.clone(), column.clone()));
+        } else if selection.columns.iter().any(is_of_table) {
+            changed.columns.push(format!("{name}.{column}"));
+        }
+    }
+    Ok(changed)
+}
+
+/// A's detailed descriptions, adapted to B.
+fn detailed(ends: &mut Ends<'_>, tables: Vec<Table>) -> Result<Vec<Table>> {
+    let mut tables = ends.0.detailed(tables)?;
+    // MySQL's index names are unique only within their table.
+    if ends.0.engine() == Engine::Mysql && ends.1.engine() != Engine::Mysql {
+        for table in &mut tables {
+            for index in table.details.iter_mut().flat_map(|details| &mut details.indexes) {
+                index.name = format!("{}_{}", table.name, index.name);
+            }
+        }
+    }
+    if ends.1.site().is_some() {
+        tables.iter_mut().for_each(ddl::widen);
+    }
+    Ok(tables)
+}
+
+/// Spells the foreign keys as B needs them. Removes those that B cannot have, and returns a note for each.
+fn resolve_references(b: &dyn Endpoint, tables: &mut [Table], existing: &[Table]) -> Vec<String> {
+    ddl::resolve_references(tables, existing, b.engine());
+    let mut notes = Vec::new();
+    for at in 0..tables.len() {
+        for key in std::mem::take(&mut tables[at].foreign_keys) {
+            if is_kept(b, &key, parent_of(&key, tables, existing)) {
+                tables[at].foreign_keys.push(key);
+                continue;
+            }
+            notes.push(format!(
+                "{}: not carried over: FOREIGN KEY ({}) REFERENCES {}, because B has no matching unique key",
+                tables[at].name,
+                key.columns.join(", "),
+                key.parent
+            ));
+        }
+    }
+    notes
+}
+
+fn is_kept(b: &dyn Endpoint, key: &ForeignKey, parent: Option<&Table>) -> bool {
+    if b.site().is_some() {
+        return parent.is_some_and(|parent| refers_to_key(key, parent));
+    }
+    // B may know a parent that it does not list, for example in another MySQL database.
+    let Some(parent) = parent else { return true };
+    match b.engine() {
+        Engine::Sqlite => true,
+        Engine::Postgres => parent.keys().any(|unique| *unique == key.parent_columns),
+        Engine::Mysql => key.parent_columns.iter().all(|name| parent.column(name).is_some()),
+    }
+}
+
+fn missing_tables(b: &dyn Endpoint, tables: &[Table]) -> Result<Error> {
+    let statements = b.create_statements(tables)?;
+    let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
+    let what = format!("{} has no table {}", b.address(), names.join(", "));
+    Ok(Error::invalid(codes::MISSING_TABLE, what).hint(format!(
+        "--create makes it, --exclude leaves it out; by hand: {}",
+        statements.join("; ")
+    )))
+}
+
+fn missing_columns(target: &dyn Endpoint, pair: &Pair) -> Result<Error> {
+    let Pair { a, b, .. } = pair;
+    let names = &pair.agreement.only_a;
+    let missing = names.iter().filter_map(|name| a.column(name));
+    let statements = missing.map(|column| target.add_column_statement(&b.name, column));
+    let statements = statements.collect::<Result<Vec<_>>>()?;
+    let what = format!("{} in {} lacks {}", b.name, target.address(), names.join(", "));
+    Ok(Error::invalid(codes::COLUMNS_DIFFER, what).hint(format!(
+        "add it ({}), or name the columns to sync with --columns",
+        statements.join("; ")
+    )))
+}
