@@ -10,9 +10,10 @@ use super::exit::{Exit, Failure};
 use super::output::{note, print_line, printable};
 use crate::codes;
 use crate::config::units;
-use crate::endpoint::open::{none_yet, open};
+use crate::endpoint::open::{none_yet, open, open_target};
+use crate::endpoint::site::{Site, SiteView};
 use crate::endpoint::sqlite::Access;
-use crate::endpoint::{Endpoint, Traffic};
+use crate::endpoint::{Endpoint, SkippedKind, Traffic};
 use crate::error::{Error, Result};
 use crate::sync::{Event, NotCompared, Selection};
 
@@ -25,12 +26,17 @@ pub struct SelectionArgs {
     /// Not this table; may be given several times, or with commas.
     #[arg(long, value_name = "TABLE", value_delimiter = ',')]
     pub exclude: Vec<String>,
-    /// Only rows of a table for which an SQL condition holds, on both sides: --where 'orders:year >= 2024'.
+    /// Only rows of a table for which an SQL condition holds, on both sides: --where 'orders:year >= 2024'. If you give
+    /// several for one table, all of them must hold.
     #[arg(long = "where", value_name = "TABLE:SQL")]
     pub filters: Vec<String>,
     /// Only these columns of a table (and its key), separated by commas: --columns orders.state,orders.total.
     #[arg(long, value_name = "TABLE.COLUMN,…", value_delimiter = ',')]
     pub columns: Vec<String>,
+    /// Treats A as one of many sites: only the rows of B with this value are read and written. The column exists only
+    /// in B, where it is part of every key.
+    #[arg(long, value_name = "COLUMN=VALUE")]
+    pub site: Option<Site>,
 }
 
 impl SelectionArgs {
@@ -53,9 +59,10 @@ impl SelectionArgs {
         })
     }
 
-    /// The qualifier that `--where` and `--columns` add to a verdict.
-    pub fn limits(&self) -> &'static str {
-        match (self.filters.is_empty(), self.columns.is_empty()) {
+    /// The qualifier that `--site`, `--where` and `--columns` add to a verdict.
+    pub fn limits(&self) -> String {
+        let site = self.site.as_ref().map_or(String::new(), |site| format!(", for {site}"));
+        site + match (self.filters.is_empty(), self.columns.is_empty()) {
             (true, true) => "",
             (false, true) => ", of the rows that --where names",
             (true, false) => ", of the columns that --columns names",
@@ -76,8 +83,14 @@ pub fn not_compared(skipped: &[NotCompared], computed: &[(&str, &[String])]) -> 
         out += &format!("{table}: computed columns are not compared: {}\n", columns.join(", "));
     }
     for skipped in skipped.iter().filter(|s| s.kind.has_own_rows()) {
+        let advice = match skipped.kind {
+            SkippedKind::UnreadableTable => "grant USAGE on the schema, or use --exclude",
+            SkippedKind::HiddenColumns => "grant SELECT on the whole table, or use --columns",
+            SkippedKind::HiddenTables => "grant SELECT on the whole database, or use --tables",
+            _ => "--exclude leaves it out",
+        };
         let skipped = printable(&skipped.to_string());
-        out += &format!("not compared: {skipped} (--exclude leaves it out)\n");
+        out += &format!("not compared: {skipped} ({advice})\n");
     }
     out
 }
@@ -97,15 +110,18 @@ pub type EndpointPair = (Box<dyn Endpoint>, Box<dyn Endpoint>);
 /// Opens A for reading and B with `b_access`.
 ///
 /// With `is_new`, a missing file B is treated as empty and is not created.
-pub fn open_both(a: &str, b: &str, b_access: Access, is_new: bool) -> Result<EndpointPair> {
+pub fn open_both(a: &str, b: &str, site: Option<&Site>, b_access: Access, is_new: bool) -> Result<EndpointPair> {
     let of = |side: &str, error: Error| {
         Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
             .hint(error.hint_text().to_owned())
     };
     let a = open(a, Access::Read).map_err(|error| of("A", error))?;
-    let b = match open(b, b_access) {
+    let b = match open_target(b, b_access, site) {
         Err(error) if is_new && error.code() == codes::ENDPOINT_NOT_FOUND => {
-            none_yet(b).ok_or(error)
+            none_yet(b).ok_or(error).map(|empty| match site {
+                Some(site) => Box::new(SiteView::owning(empty, site)),
+                None => empty,
+            })
         }
         opened => opened,
     };
@@ -117,6 +133,11 @@ pub fn open_both(a: &str, b: &str, b_access: Access, is_new: bool) -> Result<End
         }
         false => Ok((a, b)),
     }
+}
+
+/// Whether [`open_both`] failed to open A.
+pub fn is_error_of_a(error: &Error) -> bool {
+    error.message().starts_with("A: ")
 }
 
 /// Converts an error to a failure, and prints it as a JSON line if asked. Exit code 1 means "different", so an error

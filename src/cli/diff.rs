@@ -50,7 +50,7 @@ pub fn run(arguments: &DiffArgs) -> Outcome {
 fn compare(arguments: &DiffArgs) -> crate::error::Result<Exit> {
     let selection = arguments.selected.selection(&[])?;
     let (a, b) = target::sides(&arguments.a, &arguments.b, arguments.database.as_deref())?;
-    let mut opened = open_both(&a, &b, Access::Read, false)?;
+    let mut opened = open_both(&a, &b, arguments.selected.site.as_ref(), Access::Read, false)?;
     let mut options = DiffOptions { selection, rows: arguments.rows, ..DiffOptions::default() };
     options.looks.extend(arguments.settle);
     let mut progress = Progress::new(arguments.json);

@@ -8,9 +8,10 @@ use serde::Deserialize;
 
 use super::comparison::SelectionArgs;
 use super::exit::{Exit, Failure, Outcome};
-use super::sync::{SyncCommand, without_secrets};
+use super::sync::{SyncCommand, delete_limit, without_secrets};
 use crate::codes;
 use crate::config::units;
+use crate::endpoint::site::Site;
 use crate::error::{Error, Result};
 use crate::reloading::{self, Reloading, SecretFile};
 use crate::sync::{MaxDelete, SyncOptions};
@@ -33,6 +34,7 @@ struct RawSync {
     exclude: Vec<String>,
     r#where: Vec<String>,
     columns: Vec<String>,
+    site: Option<Site>,
     version_column: Vec<String>,
     every: Option<String>,
     overlap: Option<String>,
@@ -49,6 +51,7 @@ struct RawSync {
 struct ResolvedSync {
     a: Reloading<String>,
     b: Reloading<String>,
+    site: Option<Site>,
     every: Duration,
     options: SyncOptions,
 }
@@ -76,6 +79,9 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
     };
     let defaults = SyncOptions::default();
     let address = |name: &str, text: String, from: Option<String>| match from {
+        Some(_) if !text.is_empty() => {
+            Err(invalid(file, format!("a [[sync]] has both {name} and {name}_file; remove one")))
+        }
         Some(path) => secret(file, &path),
         None if text.is_empty() => {
             Err(invalid(file, format!("a [[sync]] needs {name} or {name}_file")))
@@ -94,17 +100,19 @@ fn resolve(file: &Path, raw: RawSync) -> Result<ResolvedSync> {
         exclude: raw.exclude,
         filters: raw.r#where,
         columns: raw.columns,
+        site: raw.site,
     };
     Ok(ResolvedSync {
         a: address("a", raw.a, raw.a_file)?,
         b: address("b", raw.b, raw.b_file)?,
+        site: selected.site.clone(),
         every: time("every", raw.every.as_ref(), Duration::from_secs(30))?,
         options: SyncOptions {
             selection: selected.selection(&raw.version_column)?,
             create: raw.create,
             overlap: time("overlap", raw.overlap.as_ref(), defaults.overlap)?,
             walk_within: time("walk", raw.walk.as_ref(), defaults.walk_within)?,
-            max_delete: max_delete.map_err(|e| invalid(file, e))?.unwrap_or(defaults.max_delete),
+            max_delete: delete_limit(max_delete.map_err(|e| invalid(file, e))?, raw.yes),
             yes: raw.yes,
             limit_rate: limit.transpose()?,
             state_file: raw.state,
@@ -144,7 +152,7 @@ pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
             .into_iter()
             .map(|sync| {
                 scope.spawn(move || {
-                    let job = SyncCommand { a: sync.a, b: sync.b, options: sync.options, json };
+                    let job = SyncCommand { a: sync.a, b: sync.b, site: sync.site, options: sync.options, json };
                     job.serve(sync.every, stop)
                 })
             })

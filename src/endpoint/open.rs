@@ -27,7 +27,7 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
         #[cfg(not(feature = "mysql"))]
         "mysql" | "mariadb" => Err(left_out("mysql")),
         // The token comes from the environment, never from an argument.
-        "http" | "https" => remote(address, access),
+        "http" | "https" => remote(address, access, None),
         other if address.contains("://") => Err(unknown(other)),
         _ => file(address, access),
     }
@@ -35,7 +35,10 @@ pub fn open(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
 
 /// Opens one site's rows of a central database, directly or through its gateway.
 pub fn open_site(address: &str, access: Access, site: &Site) -> Result<Box<dyn Endpoint>> {
-    Ok(Box::new(SiteView::owning(open(address, access)?, site)))
+    match address.split_once(':') {
+        Some(("http" | "https", _)) => remote(address, access, Some(site)),
+        _ => Ok(Box::new(SiteView::owning(open(address, access)?, site))),
+    }
 }
 
 /// Opens B: the whole database, or one site's rows.
@@ -50,13 +53,13 @@ pub(crate) fn open_target(
     }
 }
 
-fn remote(address: &str, access: Access) -> Result<Box<dyn Endpoint>> {
+fn remote(address: &str, access: Access, site: Option<&Site>) -> Result<Box<dyn Endpoint>> {
     let credentials = Credentials::for_urls(&[address])?;
     let url = match credentials.ca() {
         Some(ca) => format!("{address}?ca={}", ca.display()),
         None => address.to_owned(),
     };
-    Ok(Box::new(HttpEndpoint::open(&url, access, &credentials.login)?))
+    Ok(Box::new(HttpEndpoint::open_site(&url, access, &credentials.login, site)?))
 }
 
 fn file(path: &str, access: Access) -> Result<Box<dyn Endpoint>> {

@@ -14,6 +14,7 @@ pub(crate) mod applying;
 pub(crate) mod digesting;
 pub(crate) mod reading;
 mod shapes;
+mod sites;
 pub(crate) mod versions;
 mod worlds;
 
@@ -37,6 +38,9 @@ pub(crate) trait World {
         let made = self.endpoint().make(std::slice::from_ref(table));
         made.unwrap_or_else(|e| panic!("{e}: {table:?}"));
     }
+
+    /// Called with the rows that a case is about to put into a new table.
+    fn before_filling(&mut self, _plan: &Plan, _rows: &[(Key, Row)]) {}
 
     /// For each row of a table whose key is one integer: the key, and a mark that changes whenever the row is
     /// written, be it with what it holds already. None where nothing can tell.
@@ -111,6 +115,7 @@ fn plan(endpoint: &mut dyn Endpoint, table: &Table) -> Plan {
         key: table.key.len(),
         version: None,
         filter: None,
+        site: None,
     }
 }
 
@@ -153,6 +158,7 @@ fn filled(world: &mut dyn World, table: &Table, rows: &[Vec<Value>]) -> (Plan, T
         true => numbered(&plan, rows),
         false => puts(&plan, rows),
     };
+    world.before_filling(&plan, &rows);
     apply(world.endpoint(), &plan, &rows, &[]).unwrap();
     (plan, rows.into_iter().collect())
 }

@@ -388,6 +388,8 @@ pub(crate) fn tables_are_described_as_they_were_made(world: &mut dyn World) {
     match world.endpoint().create(&[renamed]) {
         // A gateway runs no statements.
         Err(error) if error.message().contains("a gateway runs no statements") => return,
+        // Neither does a site.
+        Err(_) if world.endpoint().site().is_some() => return,
         added => added.unwrap(),
     }
     let described = world.endpoint().tables().unwrap();

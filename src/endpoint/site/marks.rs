@@ -9,7 +9,14 @@ use crate::codes;
 use crate::endpoint::{Batch, Endpoint, Plan, Table};
 use crate::error::{Error, Result};
 
-const PREFIX: &str = "site-table/";
+/// The only state entries outside its own prefix that a site may read. They do not name any site.
+pub(super) const PREFIX: &str = "site-table/";
+
+/// The names of the tables that any site has written.
+pub(crate) fn written_by_sites(endpoint: &mut dyn Endpoint) -> Result<Vec<String>> {
+    let entries = endpoint.state(PREFIX)?;
+    Ok(entries.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX)).map(str::to_owned).collect())
+}
 
 /// The site column by which a table was written, among these state entries.
 fn column_in<'e>(entries: &'e [(String, String)], table: &str) -> Option<&'e str> {
@@ -74,14 +81,14 @@ pub(super) fn refuse_other_writer(
 }
 
 /// The check before a sync: fails if the endpoint has no site, and sites write one of these tables.
-pub(crate) fn refuse_without_site<'t>(
+pub(crate) fn refuse_without_site(
     endpoint: &mut dyn Endpoint,
-    tables: impl IntoIterator<Item = &'t Table>,
+    tables: &[Table],
 ) -> Result<()> {
     if endpoint.site().is_some() {
         return Ok(());
     }
-    let names: Vec<&str> = tables.into_iter().map(|table| table.name.as_str()).collect();
+    let names: Vec<&str> = tables.iter().map(|table| table.name.as_str()).collect();
     refuse_other_writer(endpoint, &names, None)
 }
 

@@ -20,6 +20,7 @@
 //! Left out: B's own triggers and rules, which can change any row.
 
 mod constraints;
+mod create;
 mod marks;
 mod schema;
 mod scope;
@@ -32,7 +33,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub(crate) use constraints::{Constraints, ReferentialAction, UniqueRule};
-pub(crate) use marks::{refuse_unscoped, refuse_without_site};
+pub(crate) use marks::{refuse_unscoped, refuse_without_site, written_by_sites};
 pub(crate) use schema::{Central, SchemaCache};
 pub(crate) use scope::SiteScope;
 pub(crate) use view::SiteView;

@@ -5,11 +5,12 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::{Site, SiteScope, marks, schema};
+use super::{Site, SiteScope, create, marks, schema};
 use crate::codes;
+use crate::endpoint::registry::{self, RegistryReply, RegistryRequest};
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{
-    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Range, Sink,
+    Probe, Summary,    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Range, Sink,
     Skipped, Table, Traffic, canon,
 };
 use crate::error::{Error, Result};
@@ -135,7 +136,7 @@ fn without_site_column(mut table: Table, site: &Site) -> Option<Table> {
     }
     table.foreign_keys.retain(|key| !key.columns.is_empty());
     // The statistics and the DDL describe the table of all sites.
-    Some(Table { rows: None, bytes: None, made_by: Vec::new(), ..table })
+    Some(Table { rows: None, bytes: None, made_by: Vec::new(), details: None, ..table })
 }
 
 fn no_ddl() -> Error {
@@ -218,6 +219,17 @@ impl Endpoint for SiteView<'_> {
         self.inner.nth_key(&plan, after, n)
     }
 
+    fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
+        let plans = probes.iter().map(|probe| match probe.measure.needs_version() {
+            true => self.scoped_with_version(probe.plan),
+            false => self.scoped(probe.plan),
+        });
+        let plans = plans.collect::<Result<Vec<_>>>()?;
+        let parts = probes.iter().zip(&plans);
+        let scoped = parts.map(|(probe, plan)| Probe { plan, measure: probe.measure.clone() });
+        self.inner.survey(&scoped.collect::<Vec<_>>())
+    }
+
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         let (plan, state) = self.prepare_write(batch)?;
         self.inner.apply(&Batch { plan: &plan, state: &state, ..*batch })
@@ -231,7 +243,15 @@ impl Endpoint for SiteView<'_> {
         self.inner.apply_together(&scoped.collect::<Vec<_>>())
     }
 
+    fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
+        registry::require_site(request, &self.site)?;
+        self.inner.registry(request)
+    }
+
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
+        if prefix == marks::PREFIX {
+            return self.inner.state(prefix);
+        }
         let own = self.site.state_prefix();
         let entries = self.inner.state(&format!("{own}{prefix}"))?.into_iter();
         let entries =
@@ -239,12 +259,20 @@ impl Endpoint for SiteView<'_> {
         Ok(entries.collect())
     }
 
-    fn create_statements(&self, _tables: &[Table]) -> Result<Vec<String>> {
-        Err(no_ddl())
+    fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {
+        create::create_statements(&*self.inner, &self.site, tables)
     }
 
-    fn add_column_statement(&self, _table: &str, _column: &Column) -> Result<String> {
-        Err(no_ddl())
+    fn add_column_statement(&self, table: &str, column: &Column) -> Result<String> {
+        create::add_column_statement(&*self.inner, table, column)
+    }
+
+    fn make(&mut self, tables: &[Table]) -> Result<()> {
+        create::make(&mut *self.inner, &self.site, tables)
+    }
+
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        create::add_columns(&mut *self.inner, &self.site, additions)
     }
 
     fn create(&mut self, _statements: &[String]) -> Result<()> {
@@ -279,5 +307,9 @@ impl Endpoint for SiteView<'_> {
 
     fn traffic(&self) -> Traffic {
         self.inner.traffic()
+    }
+
+    fn limit_rate(&mut self, bytes_per_second: Option<u64>) -> bool {
+        self.inner.limit_rate(bytes_per_second)
     }
 }

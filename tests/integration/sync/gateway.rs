@@ -9,13 +9,13 @@ use rusqlite::Connection;
 use crate::support::program::PROGRAM;
 
 /// A gateway; dropping it ends it.
-struct Gateway {
+pub struct Gateway {
     process: Child,
-    url: String,
+    pub url: String,
 }
 
 impl Gateway {
-    fn start(file: &Path, more: &[&str]) -> Gateway {
+    pub fn start(file: &Path, more: &[&str]) -> Gateway {
         let mut process = Command::new(PROGRAM)
             .arg("gateway")
             .arg(file)
@@ -49,7 +49,7 @@ fn run(arguments: &[&str], token: Option<&str>) -> Output {
 }
 
 /// Runs it, and expects this exit; what it printed.
-fn expect(exit: i32, arguments: &[&str], token: Option<&str>) -> String {
+pub fn expect(exit: i32, arguments: &[&str], token: Option<&str>) -> String {
     let output = run(arguments, token);
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8(text).unwrap();

@@ -5,11 +5,22 @@ mod compared;
 mod create;
 mod engines;
 mod gateway;
+mod gateway_links;
+#[cfg(all(feature = "mysql", feature = "postgres"))]
+mod gateway_pool;
 mod kept;
 #[cfg(feature = "mysql")]
 mod mysql;
 mod node_endpoint;
+mod pausing;
 #[cfg(feature = "postgres")]
 mod postgres;
+mod protected_rows;
+pub(crate) mod registry;
 mod related;
+#[cfg(all(feature = "mysql", feature = "postgres"))]
+mod servers;
+mod site_scope;
+#[cfg(feature = "postgres")]
+mod slow_links;
 mod values;

@@ -1,0 +1,103 @@
+//! What `sync` and `diff` check and leave out when B is a central database.
+//!
+//! B's endpoint enforces the rules for sites on every call. The checks here report a refusal before anything is written.
+
+use crate::codes;
+use crate::endpoint::agree::{Wishes, agree};
+use crate::endpoint::site::{refuse_without_site, written_by_sites};
+use crate::endpoint::{Endpoint, Table};
+use crate::error::{Error, Result};
+
+use super::pair::{Pairs, Selection};
+
+/// Receives the name of a table in A, and the reason why it cannot be synced.
+type Refuse<'r> = dyn FnMut(&str, Error) -> Result<()> + 'r;
+
+/// B's address with its site, so that sites that share a state file have separate positions.
+pub(super) fn address_with_site(b: &dyn Endpoint) -> String {
+    match b.site() {
+        Some(site) => format!("{} {}", super::keep::whole_path(b.address()), site.id()),
+        None => b.address().to_owned(),
+    }
+}
+
+/// Passes each table that breaks a rule for sites to `refuse`. Returns B's warnings about the other tables.
+pub(super) fn check(
+    b: &mut dyn Endpoint,
+    pairs: &Pairs,
+    refuse: &mut Refuse<'_>,
+) -> Result<Vec<String>> {
+    let mut tables: Vec<_> = pairs.pairs.iter().map(|pair| (&pair.a, &pair.b)).collect();
+    if let Some(site) = b.site() {
+        // A site does not see B's tables that lack the site column, so these seem to exist only in A.
+        tables.extend(pairs.only_a.iter().map(|table| (table, table)));
+        for (table, _) in tables.iter().filter(|(table, _)| table.column(&site.column).is_some()) {
+            let message = format!(
+                "{} in A has a column {}, but the site column must exist only in B",
+                table.name, site.column
+            );
+            let hint = "choose another name for the site column, and check the order of A and B";
+            refuse(&table.name, Error::invalid(codes::SITE_COLUMN, message).hint(hint))?;
+        }
+    }
+    check_in_b(b, &tables, refuse)
+}
+
+/// Asks B about all tables at once, and bisects to find those that it refuses. Each entry has A's table and B's.
+fn check_in_b(
+    b: &mut dyn Endpoint,
+    tables: &[(&Table, &Table)],
+    refuse: &mut Refuse<'_>,
+) -> Result<Vec<String>> {
+    let of_b: Vec<Table> = tables.iter().map(|(_, table)| (*table).clone()).collect();
+    let error = match refuse_without_site(b, &of_b).and_then(|()| b.warnings(&of_b)) {
+        Err(error) if is_site_refusal(&error) && !tables.is_empty() => error,
+        warnings => return warnings,
+    };
+    if let [(table, _)] = tables {
+        return refuse(&table.name, error).map(|()| Vec::new());
+    }
+    let (first, second) = tables.split_at(tables.len() / 2);
+    Ok([check_in_b(b, first, refuse)?, check_in_b(b, second, refuse)?].concat())
+}
+
+fn is_site_refusal(error: &Error) -> bool {
+    matches!(
+        error.code(),
+        codes::SITE_COLUMN | codes::SITE_KEYS | codes::SITE_REQUIRED | codes::SITE_VALUE
+    )
+}
+
+/// Removes the columns and tables that belong to the centre or to other sites, so that they are no difference.
+///
+/// A table that only B has still counts if the user named it, or if it holds synced rows of this site.
+pub(super) fn ignore_central_schema(
+    b: &mut dyn Endpoint,
+    selection: &Selection,
+    pairs: &mut Pairs,
+) -> Result<()> {
+    if b.site().is_none() {
+        return Ok(());
+    }
+    for pair in &mut pairs.pairs {
+        pair.agreement.only_b.clear();
+    }
+    if pairs.only_b.is_empty() || !selection.tables.is_empty() {
+        return Ok(());
+    }
+    let written = written_by_sites(b)?;
+    for table in std::mem::take(&mut pairs.only_b) {
+        if written.contains(&table.name) && may_have_rows(b, &table)? {
+            pairs.only_b.push(table);
+        }
+    }
+    Ok(())
+}
+
+fn may_have_rows(b: &mut dyn Endpoint, table: &Table) -> Result<bool> {
+    let side = (b.engine(), table);
+    match b.count(&agree(side, side, &Wishes::default())?.b) {
+        Err(error) if is_site_refusal(&error) => Ok(true),
+        count => Ok(count? != Some(0)),
+    }
+}
