@@ -35,6 +35,7 @@ pub fn stop_on_signals() -> Result<Arc<AtomicBool>, Failure> {
                 if set.swap(true, Ordering::Relaxed) {
                     std::process::exit(Exit::No as i32);
                 }
+                crate::net::stop::request();
                 note("\nstopping after this batch; press Ctrl-C again to stop at once");
             }
         });

@@ -7,11 +7,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -24,12 +24,14 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use super::peers::Peers;
-use super::url;
+use super::rate::{LimitedSocket, RateLimit};
 use super::wait::{spawn, wait};
+use super::{stop, url};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// TCP probes detect a server that vanished during a long response.
@@ -118,11 +120,23 @@ impl std::fmt::Display for Lost {
 
 impl std::error::Error for Lost {}
 
+impl Lost {
+    /// Whether the machine answered that nothing listens on the port.
+    pub(crate) fn is_refused(&self) -> bool {
+        *self == unreachable(&io::Error::from_raw_os_error(libc::ECONNREFUSED))
+    }
+}
+
 /// A connection that opens on first use, and reopens after the server has closed it.
 pub struct Line {
     target: Target,
     connector: Connector,
-    open: Option<SendRequest<Full<Bytes>>>,
+    open: Option<OpenConnection>,
+}
+
+struct OpenConnection {
+    sender: SendRequest<Full<Bytes>>,
+    task: JoinHandle<()>,
 }
 
 impl Line {
@@ -145,7 +159,19 @@ impl Line {
         self.connector.bytes.load(Ordering::Relaxed)
     }
 
-    /// Sends a request and waits for the response's head.
+    /// The limit on those bytes.
+    pub(crate) fn rate(&self) -> &RateLimit {
+        &self.connector.rate
+    }
+
+    /// Closes the connection, even in the middle of a request.
+    pub(crate) fn disconnect(&mut self) {
+        if let Some(open) = self.open.take() {
+            open.task.abort();
+        }
+    }
+
+    /// Sends a request and waits for the response's head, until the socket has been silent for `limit`.
     pub fn send(
         &mut self,
         request: Request<Full<Bytes>>,
@@ -153,12 +179,12 @@ impl Line {
     ) -> Result<Response<Incoming>, Lost> {
         let mut is_new = false;
         loop {
-            if self.open.as_ref().is_none_or(SendRequest::is_closed) {
-                self.open = Some(self.connect()?);
+            if self.open.as_ref().is_none_or(|open| open.sender.is_closed()) {
+                self.open = Some(self.connect(limit.min(CONNECT_TIMEOUT))?);
                 is_new = true;
             }
-            let sender = self.open.as_mut().expect("it was just opened");
-            let sent = wait(limit, async {
+            let sender = &mut self.open.as_mut().expect("it was just opened").sender;
+            let sent = wait_while_active(&self.connector.bytes, limit, async {
                 sender.ready().await?;
                 sender.send_request(request.clone()).await
             });
@@ -166,30 +192,72 @@ impl Line {
                 Some(Ok(response)) => return Ok(response),
                 // It was closed while it idled: nothing was sent.
                 Some(Err(error)) if (error.is_canceled() || error.is_closed()) && !is_new => {
-                    self.open = None;
+                    self.disconnect();
                 }
                 Some(Err(error)) => {
-                    self.open = None;
+                    self.disconnect();
                     return Err(Lost::Broken(root_cause(&error)));
                 }
                 None => {
-                    self.open = None;
+                    self.disconnect();
                     return Err(Lost::Broken(TIMED_OUT.into()));
                 }
             }
         }
     }
 
-    fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Lost> {
+    /// The next bytes of a response on this line, or `None` at its end.
+    pub(crate) fn next_chunk(
+        &self,
+        body: &mut Incoming,
+        silence: Duration,
+    ) -> Result<Option<Bytes>, Lost> {
+        wait_while_active(&self.connector.bytes, silence, next_chunk(body))
+            .unwrap_or_else(|| Err(Lost::Broken(TIMED_OUT.into())))
+    }
+
+    fn connect(&self, silence: Duration) -> Result<OpenConnection, Lost> {
         let opening = async {
             let uri = self.target.origin().parse::<Uri>().map_err(|e| unreachable(&e))?;
             let socket = self.connector.clone().connect(uri).await?;
             let (sender, connection) = handshake(socket).await.map_err(|e| unreachable(&e))?;
             // The request in flight reports a connection's error.
-            spawn(async { drop(connection.await) });
-            Ok(sender)
+            Ok(OpenConnection { sender, task: spawn(async { drop(connection.await) }) })
         };
-        wait(CONNECT_TIMEOUT, opening).unwrap_or_else(|| Err(Lost::Unreachable(TIMED_OUT.into())))
+        wait_while_active(&self.connector.bytes, silence, opening)
+            .unwrap_or_else(|| Err(Lost::Unreachable(TIMED_OUT.into())))
+    }
+}
+
+/// Waits for a future. Returns `None` once the counter has not moved for `silence`, or if the process must stop.
+fn wait_while_active<F: Future>(
+    bytes: &AtomicU64,
+    silence: Duration,
+    future: F,
+) -> Option<F::Output> {
+    let mut future = pin!(future);
+    let mut counted = bytes.load(Ordering::Relaxed);
+    let mut active_at = Instant::now();
+    while !stop::is_overdue() {
+        if let Some(output) = wait(silence.min(stop::CHECK_INTERVAL), &mut future) {
+            return Some(output);
+        }
+        let count = bytes.load(Ordering::Relaxed);
+        if count != counted {
+            counted = count;
+            active_at = Instant::now();
+        } else if active_at.elapsed() >= silence {
+            break;
+        }
+    }
+    None
+}
+
+/// A connection that breaks during the handshake says nothing about the certificate.
+fn handshake_failed(error: io::Error) -> Lost {
+    match error.kind() {
+        io::ErrorKind::InvalidData => Lost::Untrusted(error.to_string()),
+        _ => unreachable(&error),
     }
 }
 
@@ -213,6 +281,7 @@ pub(crate) struct Connector {
     tcp: HttpConnector,
     peers: Peers,
     bytes: Arc<AtomicU64>,
+    rate: RateLimit,
 }
 
 impl Connector {
@@ -224,7 +293,7 @@ impl Connector {
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         tcp.set_connect_timeout(timeout);
-        Connector { tcp, peers, bytes: Arc::default() }
+        Connector { tcp, peers, bytes: Arc::default(), rate: RateLimit::default() }
     }
 
     /// Counts the bytes that all its connections send and receive.
@@ -234,14 +303,14 @@ impl Connector {
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<Box<dyn HttpSocket>>, Lost> {
         let stream = self.tcp.call(uri.clone()).await.map_err(|e| unreachable(&e))?.into_inner();
-        let stream = CountingSocket { stream, bytes: self.bytes };
+        let stream = LimitedSocket::new(CountingSocket { stream, bytes: self.bytes }, self.rate);
         if uri.scheme_str() != Some("https") {
             return Ok(TokioIo::new(Box::new(stream)));
         }
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(|e| Lost::Untrusted(e.to_string()))?;
         let tls = TlsConnector::from(self.peers.tls().map_err(Lost::Untrusted)?);
-        let stream = tls.connect(name, stream).await.map_err(|e| Lost::Untrusted(e.to_string()))?;
+        let stream = tls.connect(name, stream).await.map_err(handshake_failed)?;
         Ok(TokioIo::new(Box::new(stream)))
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod aws;
 #[cfg(any(feature = "kafka", feature = "nats"))]
 mod client_certificate;
 pub(crate) mod cluster_folder;
+mod host;
 pub mod http;
 pub(crate) mod http_client;
 #[cfg(feature = "mysql")]
@@ -25,6 +26,8 @@ pub mod mysql;
 mod peers;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+pub(crate) mod rate;
+pub(crate) mod stop;
 mod trust;
 mod url;
 pub(crate) mod verification;
@@ -32,6 +35,7 @@ mod wait;
 
 #[cfg(any(feature = "kafka", feature = "nats"))]
 pub(crate) use client_certificate::present_certificate;
+pub(crate) use host::host_name;
 pub use peers::Peers;
 pub(crate) use trust::first_expiry;
 pub use trust::nobody;

@@ -1,7 +1,7 @@
 //! An endpoint, served to `diff` and `sync` elsewhere: any database beside a `syncline gateway`, or a node's own.
 //!
 //! ```text
-//! POST   /v1/gateway             Hello    a session begins: an endpoint of its own, on a thread of its own
+//! POST   /v1/gateway             Hello    a session begins, in protocol 4 or 3
 //! POST   /v1/gateway/SESSION     Call     what an endpoint can do; the response streams
 //! DELETE /v1/gateway/SESSION              it ends, and its snapshot with it
 //! ```
@@ -10,65 +10,81 @@
 //! default one. It is only read: its clients write it, so that every row is in some commit.
 //!
 //! Bodies are frames ([`crate::endpoint::wire`]). A call's outcome is a frame too; the status only says whether the
-//! call was admitted. A session belongs to the caller that began it, and expires when idle. Sessions are few, because
-//! each may hold a snapshot that blocks a database's cleanup. When a copy is replaced, its sessions end. If a client
-//! abandons a response, the call is interrupted where the engine allows it.
+//! call was admitted. A session belongs to the caller that began it, and expires when idle. When a copy is replaced, its
+//! sessions end.
 //!
-//! Left out: fairness between sessions, and limits on a call's cost: a client that may read rows may read all of
-//! them, under any SQL condition.
+//! A request passes through these modules:
+//!
+//! ```text
+//! transfer ──▶ exchange ──▶ worker ──▶ execute ──▶ reply ──▶ exchange ──▶ transfer
+//!  receives     spools       borrows a connection from the pool  spools     sends
+//! ```
+//!
+//! A site holds a database connection and a thread only while one of its requests runs. It needs no snapshot between
+//! requests, because it is the only writer of its rows. A session without a site keeps its connection during a snapshot.
+//!
+//! Left out: limits on a call's cost, and sessions that survive a restart of the gateway.
 
+mod access;
+mod context;
+mod exchange;
 mod execute;
+mod pool;
+mod reply;
+mod session;
 mod sessions;
+mod spool;
+mod survey;
 #[cfg(test)]
 mod tests;
+mod transfer;
+mod worker;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use futures_util::stream::{self, StreamExt};
 use hyper::StatusCode;
 
 use super::auth::audit::Audit;
 use super::http::body;
 use super::http::handler::ApiRequest;
 use super::http::limits::HttpLimits;
-use super::http::reply::{self, ApiResult};
+use super::http::reply::{self as http_reply, ApiResult};
 use crate::buffers::Share;
 use crate::codes;
-use crate::endpoint::Endpoint;
 use crate::endpoint::sqlite::Access;
+use crate::endpoint::wire::resume::RECEIVED;
 use crate::endpoint::wire::{
-    Frame, FrameReader, FrameWriter, Hello, Kind as FrameKind, PROTOCOL, Welcome,
+    Frame, FrameReader, FrameWriter, Hello, Kind as FrameKind, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
 };
+use crate::endpoint::{Endpoint, Engine};
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
-use sessions::{Owner, Sessions};
+use context::SessionContext;
+use pool::Lease;
+use session::Owner;
+use worker::{Job, Workers};
 
 /// Opens the endpoint that is served.
 pub type Opener = dyn Fn(Access) -> Result<Box<dyn Endpoint>> + Send + Sync;
 
-/// Sessions at a time.
-const SESSIONS: usize = 16;
-/// How long a session may idle: the other side may be busy with its own.
-const IDLE: Duration = Duration::from_secs(600);
-/// A silent call sends a `Waiting` frame this often.
-const HEARTBEAT: Duration = Duration::from_secs(10);
 const BYTES: &str = "application/octet-stream";
 
 /// An endpoint and its sessions.
 pub struct Gateway {
-    open: Arc<Opener>,
     read_only: bool,
+    /// False for a node.
+    serves_sites: bool,
     /// Which copy is opened now.
     generation: Box<dyn Fn() -> u64 + Send + Sync>,
-    sessions: Sessions,
+    workers: Arc<Workers>,
 }
 
 impl Gateway {
     /// Serves the endpoint that `open` opens; `read_only` refuses sessions that write.
     pub fn new(open: Arc<Opener>, read_only: bool) -> Gateway {
         let generation = Box::new(|| 0);
-        Gateway { open, read_only, generation, sessions: Sessions::new(SESSIONS, IDLE) }
+        Gateway { read_only, serves_sites: true, generation, workers: Arc::new(Workers::new(open)) }
     }
 
     /// Serves this node's copy of a database, read-only.
@@ -79,20 +95,29 @@ impl Gateway {
             Access::Write => Err(written_by_clients(&opened.options().name)),
         };
         let generation = Box::new(move || asked.generation());
-        Gateway { generation, ..Gateway::new(Arc::new(open), false) }
+        Gateway { generation, serves_sites: false, ..Gateway::new(Arc::new(open), false) }
     }
 
     /// Ends the sessions that idled for too long.
     pub(super) fn expire(&self, now: Instant) {
-        self.sessions.expire(now, (self.generation)());
+        self.workers.sessions.expire(now, (self.generation)());
+        self.workers.pool.expire(now);
     }
 
     pub(super) fn has_sessions(&self) -> bool {
-        !self.sessions.is_empty()
+        !self.workers.sessions.is_empty()
     }
 
     pub(super) fn clear(&self) {
-        self.sessions.clear();
+        self.workers.sessions.clear();
+    }
+
+    /// Runs `work` on a shared, read-only connection.
+    pub(super) async fn with_endpoint<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut dyn Endpoint) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.workers.with_endpoint(Access::Read, work).await
     }
 
     fn owner(&self, request: &ApiRequest) -> Owner {
@@ -100,8 +125,8 @@ impl Gateway {
     }
 
     pub(super) fn end(&self, session: &str, request: &ApiRequest) -> ApiResult {
-        self.sessions.end(session, &self.owner(request));
-        Ok(reply::full(StatusCode::NO_CONTENT, BYTES, ""))
+        self.workers.sessions.end(session, &self.owner(request));
+        Ok(http_reply::full(StatusCode::NO_CONTENT, BYTES, ""))
     }
 
     pub(super) async fn begin(
@@ -114,60 +139,104 @@ impl Gateway {
         let body = body::read(limits, &request.head.headers, request.body, 4 << 10).await?;
         let frames = frames(&body.bytes, &mut limits.buffers.share())?;
         let hello: Hello = frames.first().and_then(parsed).ok_or_else(malformed)?;
-        if hello.protocol != PROTOCOL {
-            return Err(Error::invalid(
-                codes::GATEWAY_VERSION,
-                "this gateway speaks another protocol",
-            )
-            .hint("the gateway and its client must run the same version of syncline"));
-        }
-        if hello.write && self.read_only {
-            return Err(Error::new(
-                Kind::Forbidden,
-                codes::ENDPOINT_FORBIDDEN,
-                "this gateway is read-only",
-            )
-            .hint("it was started with --read-only"));
-        }
+        self.check(&hello)?;
         let access = if hello.write { Access::Write } else { Access::Read };
-        sessions::authorize(&request.principal, access)?;
-        let begun = self.sessions.begin(self.open.clone(), access, owner).await;
+        access::authorize(&request.principal, access, hello.site.as_ref())?;
+        let begun = self.connect(&hello, access).await.and_then(|(engine, lease)| {
+            let principal = request.principal.clone();
+            let context =
+                SessionContext::new(hello.protocol, access, hello.site, principal, audit.clone());
+            let (name, session) = self.workers.sessions.begin(owner, context)?;
+            if let Some(lease) = lease {
+                session.state().keep(lease, false);
+            }
+            Ok(Welcome { protocol: hello.protocol, session: name, engine })
+        });
         if hello.write {
             let outcome = begun.as_ref().map_or_else(Error::code, |_| "ok");
             audit.record_by(&request.principal, "gateway_write", None, outcome);
         }
-        let (session, engine) = begun?;
-        let welcome = Welcome { protocol: PROTOCOL, session, engine };
         let (mut writer, mut answer) = (FrameWriter::default(), Vec::new());
-        writer.put_json(&mut answer, &welcome)?;
+        writer.put_json(&mut answer, &begun?)?;
         writer.put(&mut answer, FrameKind::End, b"")?;
-        Ok(reply::full(StatusCode::OK, BYTES, answer))
+        Ok(http_reply::full(StatusCode::OK, BYTES, answer))
     }
 
-    /// Answers a call within a session.
+    fn check(&self, hello: &Hello) -> Result<()> {
+        let forbidden = |what| Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, what);
+        let oldest = if hello.site.is_some() { PROTOCOL } else { PREVIOUS_PROTOCOL };
+        if !(oldest..=PROTOCOL).contains(&hello.protocol) {
+            let message =
+                format!("this gateway does not serve this session in protocol {}", hello.protocol);
+            return Err(Error::invalid(codes::GATEWAY_VERSION, message)
+                .hint("upgrade the gateway or its client, whichever is older"));
+        }
+        if hello.write && self.read_only {
+            return Err(
+                forbidden("this gateway is read-only").hint("it was started with --read-only")
+            );
+        }
+        if hello.site.is_some() && !self.serves_sites {
+            return Err(forbidden("a node cannot be the central database of sites")
+                .hint("with --site, B must be a database or a `syncline gateway`"));
+        }
+        Ok(())
+    }
+
+    /// The database's engine, and the connection for a session without a site.
+    async fn connect(&self, hello: &Hello, access: Access) -> Result<(Engine, Option<Lease>)> {
+        if hello.site.is_none() {
+            let (engine, lease) = self.workers.connect(access).await?;
+            return Ok((engine, Some(lease)));
+        }
+        let engine = match self.workers.pool.engine() {
+            Some(engine) => engine,
+            None => self.workers.with_endpoint(access, |endpoint| Ok(endpoint.engine())).await?,
+        };
+        Ok((engine, None))
+    }
+
+    /// Takes a request, or a part of one, and sends the response once the request is complete.
     pub(super) async fn call(
         &self,
         limits: &HttpLimits,
-        audit: &Audit,
         session: &str,
-        request: ApiRequest,
+        mut request: ApiRequest,
     ) -> ApiResult {
-        let (most, owner) = (limits.body, self.owner(&request));
-        let body = body::read(limits, &request.head.headers, request.body, most).await?;
-        let mut share = limits.buffers.share();
-        let frames = frames(&body.bytes, &mut share)?;
-        drop(body);
-        let (audit, who) = (audit.clone(), request.principal.clone());
-        let audit_schema =
-            Box::new(move |outcome: &str| audit.record_by(&who, "schema", None, outcome));
-        let answer = self.sessions.call(session, &owner, frames, audit_schema)?;
-        let pieces = stream::unfold((answer, share), |(mut answer, share)| async {
-            match tokio::time::timeout(HEARTBEAT, answer.pieces.recv()).await {
-                Ok(piece) => Some((piece?, (answer, share))),
-                Err(_) => Some((waiting().into(), (answer, share))),
-            }
-        });
-        Ok(reply::stream(BYTES, pieces.boxed()))
+        let response = self.continue_exchange(limits, session, &mut request).await;
+        if response.as_ref().is_err_and(|error| error.code() != codes::BODY_TIMEOUT) {
+            transfer::discard(limits, &mut request.body).await;
+        }
+        response
+    }
+
+    async fn continue_exchange(
+        &self,
+        limits: &HttpLimits,
+        name: &str,
+        request: &mut ApiRequest,
+    ) -> ApiResult {
+        let session = self.workers.sessions.find(name, &self.owner(request))?;
+        access::authorize(&request.principal, session.access, session.site.as_ref())?;
+        session.state().client = Arc::downgrade(&request.connection);
+        let (exchange, progress) =
+            transfer::receive(&session, limits, &request.head.headers, &mut request.body).await?;
+        if let Some(received) = exchange.partly_received() {
+            let mut response = http_reply::full(StatusCode::ACCEPTED, BYTES, "");
+            response.headers_mut().insert(RECEIVED, received.into());
+            return Ok(response);
+        }
+        exchange.check_resumable(progress.response_offset)?;
+        if let Some(spool) = exchange.take_request() {
+            tokio::spawn(self.workers.clone().run(Job {
+                session: session.clone(),
+                exchange: exchange.clone(),
+                request: spool,
+                principal: request.principal.clone(),
+                buffers: limits.buffers.clone(),
+            }));
+        }
+        Ok(http_reply::stream(BYTES, transfer::response(session, exchange, &progress)))
     }
 }
 
@@ -176,13 +245,6 @@ fn written_by_clients(database: &str) -> Error {
     Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, what).hint(
         "a node can be A, not B: sync into a database of its own, or write here with SQL through the node",
     )
-}
-
-/// Says that the call is still at work.
-fn waiting() -> Vec<u8> {
-    let mut bytes = Vec::new();
-    FrameWriter::default().put(&mut bytes, FrameKind::Waiting, b"").expect("it is short");
-    bytes
 }
 
 fn malformed() -> Error {

@@ -1,236 +1,164 @@
-//! Sessions: each an endpoint on a thread, for endpoints are synchronous.
+//! The table of sessions, and which session gives way when a limit is reached.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Instant;
 
-use bytes::Bytes;
-use tokio::sync::{mpsc as answers, oneshot};
-
-use super::Opener;
-use super::execute::{self, Reply, SchemaAudit};
-use crate::api::auth::grants::Scopes;
-use crate::api::auth::principal::Principal;
-use crate::background::Background;
+use super::context::SessionContext;
+use super::session::{Dedicated, Owner, Session, Status, Turn, expired};
 use crate::change::hex;
 use crate::codes;
-use crate::endpoint::sqlite::Access;
-use crate::endpoint::wire::Frame;
-use crate::endpoint::{Endpoint, Engine, Interrupt};
 use crate::error::{Error, Result};
 
-const QUEUED_CHUNKS: usize = 4;
-/// Calls that may wait for the one before; a client sends one at a time.
-const QUEUE: usize = 2;
+/// Counted separately, so that other clients cannot lock sites out.
+const MAX_SITE_SESSIONS: usize = 8192;
+const MAX_OTHER_SESSIONS: usize = 1024;
+/// For reading and for writing each. This also bounds the spools of one site.
+const MAX_PER_SITE: usize = 4;
 
-/// The caller that began a session, and the copy that it reads. The session is invisible to other callers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Owner {
-    pub principal: Principal,
-    pub generation: u64,
+/// All sessions of a gateway. Lock this table before a session's state.
+#[derive(Default)]
+pub(super) struct Sessions(Mutex<SessionTable>);
+
+#[derive(Default)]
+struct SessionTable {
+    by_name: HashMap<String, Arc<Session>>,
+    last_serial: u64,
 }
 
-struct QueuedCall {
-    frames: Vec<Frame>,
-    reply: Reply,
-    audit_schema: Box<SchemaAudit>,
-}
-
-struct GatewaySession {
-    owner: Owner,
-    access: Access,
-    calls: mpsc::SyncSender<QueuedCall>,
-    /// Calls that wait or run.
-    open: Arc<AtomicUsize>,
-    used: Instant,
-    interrupt: Arc<Interrupt>,
-}
-
-impl Drop for GatewaySession {
-    fn drop(&mut self) {
-        (self.interrupt)();
-    }
-}
-
-/// A call's streamed response. Dropping it early interrupts the call.
-pub(super) struct CallResponse {
-    pub pieces: answers::Receiver<Bytes>,
-    interrupt: Arc<Interrupt>,
-}
-
-impl Drop for CallResponse {
-    fn drop(&mut self) {
-        if !self.pieces.is_closed() {
-            (self.interrupt)();
+impl SessionTable {
+    fn end_where(&mut self, must_end: impl Fn(&Session) -> bool) {
+        for (_, session) in self.by_name.extract_if(|_, session| must_end(session)) {
+            session.state().close(Status::Ended);
         }
     }
-}
 
-/// All sessions of a gateway.
-pub(super) struct Sessions {
-    most: usize,
-    idle: Duration,
-    by_name: Mutex<HashMap<String, GatewaySession>>,
-    /// Includes sessions that are being opened.
-    count: Arc<AtomicUsize>,
-}
-
-/// Freed when the session's thread ends.
-struct SessionSlot(Arc<AtomicUsize>);
-
-impl Drop for SessionSlot {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+    /// If the group has reached its limit, ends its least valuable session among those that `may_end` accepts.
+    fn make_room(
+        &mut self,
+        limit: usize,
+        is_in_group: impl Fn(&Session) -> bool,
+        may_end: impl Fn(&Session) -> bool,
+    ) -> Result<()> {
+        let group = || self.by_name.values().filter(|session| is_in_group(session));
+        if group().count() < limit {
+            return Ok(());
+        }
+        let victim = group().filter(|session| may_end(session)).min_by_key(|session| {
+            let state = session.state();
+            (state.status, state.used)
+        });
+        let serial = victim.ok_or_else(full)?.serial;
+        self.end_where(|session| session.serial == serial);
+        Ok(())
     }
 }
 
 impl Sessions {
-    pub fn new(most: usize, idle: Duration) -> Sessions {
-        Sessions { most, idle, by_name: Mutex::default(), count: Arc::default() }
+    fn table(&self) -> MutexGuard<'_, SessionTable> {
+        self.0.lock().expect("no panic while held")
     }
 
-    fn by_name(&self) -> MutexGuard<'_, HashMap<String, GatewaySession>> {
-        self.by_name.lock().expect("no panic while held")
-    }
-
-    /// Opens an endpoint for a new session; the session's name, and what kind of database it is.
-    pub async fn begin(
-        &self,
-        open: Arc<Opener>,
-        access: Access,
-        owner: Owner,
-    ) -> Result<(String, Engine)> {
-        let slot = self.slot()?;
-        let (opened, is_open) = oneshot::channel();
-        let (calls, queue) = mpsc::sync_channel(QUEUE);
-        let running = Arc::new(AtomicUsize::new(0));
-        let (working, name) = (running.clone(), new_name()?);
-        let work = move |_| {
-            let _place = slot;
-            match open(access) {
-                Err(error) => drop(opened.send(Err(error))),
-                Ok(endpoint) => {
-                    if opened.send(Ok((endpoint.engine(), endpoint.interrupt()))).is_ok() {
-                        serve(endpoint, access, &queue, &working);
-                    }
-                }
-            }
+    /// Adds a session, and returns it with its name.
+    pub fn begin(&self, owner: Owner, context: SessionContext) -> Result<(String, Arc<Session>)> {
+        let name = new_name()?;
+        let mut table = self.table();
+        let has_site = context.site.is_some();
+        let is_sibling = |other: &Session| {
+            has_site && other.site == context.site && other.access == context.access
         };
-        Background::spawn("gateway", work).map(Background::detach).map_err(|e| {
-            Error::retry(codes::SESSIONS_FULL, format!("no thread for another session: {e}"))
-        })?;
-        let (engine, interrupt) = is_open.await.map_err(|_| died())??;
-        let (used, interrupt) = (Instant::now(), Arc::new(interrupt));
-        let session = GatewaySession { owner, access, calls, open: running, used, interrupt };
-        self.by_name().insert(name.clone(), session);
-        Ok((name, engine))
+        let sibling = table.by_name.values().find(|other| is_sibling(other));
+        let turn = sibling.map_or_else(Turn::default, |sibling| sibling.turn.clone());
+        table.make_room(MAX_PER_SITE, is_sibling, |_| true)?;
+
+        let now = Instant::now();
+        table.make_room(
+            if has_site { MAX_SITE_SESSIONS } else { MAX_OTHER_SESSIONS },
+            |other| other.site.is_some() == has_site,
+            |other| other.state().is_abandoned(now) && !is_working(other),
+        )?;
+        table.last_serial += 1;
+        let session = Arc::new(Session::new(table.last_serial, owner, context, turn));
+        table.by_name.insert(name.clone(), session.clone());
+        Ok((name, session))
     }
 
-    fn slot(&self) -> Result<SessionSlot> {
-        let slot = SessionSlot(self.count.clone());
-        if self.count.fetch_add(1, Ordering::Relaxed) < self.most {
-            return Ok(slot);
-        }
-        Err(Error::retry(codes::SESSIONS_FULL, "all sessions of this gateway are taken")
-            .hint("try again when another diff or sync has ended"))
+    pub fn find(&self, name: &str, owner: &Owner) -> Result<Arc<Session>> {
+        let table = self.table();
+        let session = table.by_name.get(name).filter(|session| session.owner == *owner);
+        session.cloned().ok_or_else(expired)
     }
 
-    /// Queues a call for its session.
-    pub fn call(
-        &self,
-        name: &str,
-        owner: &Owner,
-        frames: Vec<Frame>,
-        audit_schema: Box<SchemaAudit>,
-    ) -> Result<CallResponse> {
-        let mut by_name = self.by_name();
-        let session = by_name.get_mut(name).filter(|session| session.owner == *owner);
-        let session = session.ok_or_else(expired)?;
-        authorize(&owner.principal, session.access)?;
-        session.used = Instant::now();
-        let (pieces, answer) = answers::channel(QUEUED_CHUNKS);
-        session.open.fetch_add(1, Ordering::Relaxed);
-        match session.calls.try_send(QueuedCall { frames, reply: Reply::new(pieces), audit_schema })
-        {
-            Ok(()) => Ok(CallResponse { pieces: answer, interrupt: session.interrupt.clone() }),
-            Err(mpsc::TrySendError::Full(_)) => {
-                session.open.fetch_sub(1, Ordering::Relaxed);
-                Err(Error::retry(
-                    codes::SESSION_BUSY,
-                    "this session is still running an earlier call",
-                )
-                .hint("try again when that one has ended"))
-            }
-            Err(mpsc::TrySendError::Disconnected(_)) => {
-                by_name.remove(name);
-                Err(expired())
-            }
-        }
-    }
-
+    /// The record stays until [`Self::expire`] removes it.
     pub fn end(&self, name: &str, owner: &Owner) {
-        let mut by_name = self.by_name();
-        if by_name.get(name).is_some_and(|session| session.owner == *owner) {
-            by_name.remove(name);
+        if let Ok(session) = self.find(name, owner) {
+            session.state().close(Status::Ended);
         }
     }
 
-    /// Ends idle sessions, and those of a replaced copy. A running call counts as use.
-    pub fn expire(&self, now: Instant, generation: u64) {
-        self.by_name().retain(|_, session| {
-            if session.open.load(Ordering::Relaxed) > 0 {
-                session.used = now;
+    /// Makes a session its site's writer. The caller holds the site's turn, so no older session is running a request, and
+    /// none will run another.
+    pub fn replace_older(&self, writer: &Session) {
+        if writer.state().status == Status::SiteWriter {
+            return;
+        }
+        let table = self.table();
+        for other in table.by_name.values().filter(|other| Arc::ptr_eq(&other.turn, &writer.turn)) {
+            let mut state = other.state();
+            if other.serial < writer.serial && state.status != Status::Ended {
+                state.close(Status::Replaced);
+            } else if other.serial == writer.serial && state.status == Status::Open {
+                state.status = Status::SiteWriter;
             }
-            session.owner.generation == generation
-                && now.saturating_duration_since(session.used) < self.idle
+        }
+    }
+
+    /// Frees one dedicated connection if possible: one without a snapshot, or else that of an abandoned session.
+    pub fn reclaim_connection(&self, now: Instant) {
+        let table = self.table();
+        let candidates = table.by_name.values().filter_map(|session| {
+            let state = session.state();
+            let must_end = match state.dedicated {
+                Dedicated::Idle(_) => false,
+                Dedicated::Snapshot(_) | Dedicated::InUse if state.is_abandoned(now) => true,
+                _ => return None,
+            };
+            Some((must_end, state))
+        });
+        match candidates.min_by_key(|(must_end, state)| (*must_end, state.used)) {
+            Some((false, mut state)) => state.dedicated = Dedicated::None,
+            Some((true, mut state)) => state.close(Status::Ended),
+            None => {}
+        }
+    }
+
+    /// Ends idle sessions, and those of a replaced copy.
+    pub fn expire(&self, now: Instant, generation: u64) {
+        self.table().end_where(|session| {
+            session.owner.generation != generation || (session.expire(now) && !is_working(session))
         });
     }
 
     pub fn is_empty(&self) -> bool {
-        self.by_name().is_empty()
+        self.table().by_name.is_empty()
     }
 
-    /// Ends all sessions. A call that cannot be interrupted runs until its next output.
     pub fn clear(&self) {
-        self.by_name().clear();
+        self.table().end_where(|_| true);
     }
 }
 
-/// Answers calls until the session is dropped. A panic ends it, and its response breaks off.
-fn serve(
-    mut endpoint: Box<dyn Endpoint>,
-    access: Access,
-    queue: &mpsc::Receiver<QueuedCall>,
-    open: &AtomicUsize,
-) {
-    while let Ok(QueuedCall { frames, reply, audit_schema }) = queue.recv() {
-        execute::answer(&mut *endpoint, access, &frames, reply, &*audit_schema);
-        open.fetch_sub(1, Ordering::Relaxed);
-    }
+/// The record of a working session must stay, so that the site's next session finds the turn and waits for it.
+fn is_working(session: &Session) -> bool {
+    session.turn.try_lock().is_err()
 }
 
-/// A writing session needs `ddl` on all databases: a sync may create tables, and a gateway's database has no name.
-/// Checked at every call, since a token may lose the scope.
-pub(super) fn authorize(who: &Principal, access: Access) -> Result<()> {
-    match access == Access::Write && !who.everywhere().has(Scopes::DDL) {
-        true => Err(who.denied(Scopes::DDL, Some("*"))),
-        false => Ok(()),
-    }
-}
-
-fn died() -> Error {
-    Error::new(
-        crate::error::Kind::Unknown,
-        codes::INTERNAL,
-        "this session hit an internal error in Syncline",
+pub(super) fn full() -> Error {
+    Error::retry(
+        codes::SESSIONS_FULL,
+        "all sessions or database connections of this gateway are taken",
     )
-    .hint("the gateway's log has the details; please report it")
-}
-
-fn expired() -> Error {
-    Error::retry(codes::SESSION_EXPIRED, "there is no such session, or it idled for too long")
-        .hint("run the same command again")
+    .hint("try again when another diff or sync has ended")
 }
 
 /// A session's name is a secret, so it must be unguessable.

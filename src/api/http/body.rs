@@ -48,7 +48,7 @@ pub(crate) async fn read(
 
 /// Discards up to `most` bytes of a refused body. Most clients send everything before they read, and would lose the
 /// response if the connection closed first.
-async fn discard(body: &mut Incoming, most: usize) {
+pub(crate) async fn discard(body: &mut Incoming, most: usize) {
     let mut passed = 0;
     while passed <= most
         && let Ok(Some(chunk)) = chunk(body).await
@@ -79,7 +79,7 @@ async fn collect(buffers: &Buffers, body: &mut Incoming, most: usize) -> Result<
 }
 
 /// The next bytes of a body; trailers are passed over.
-async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
+pub(crate) async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             Error::invalid(codes::BODY_TRUNCATED, "the request's body broke off").source(error)
@@ -91,7 +91,7 @@ async fn chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
     Ok(None)
 }
 
-fn too_large(most: usize) -> Error {
+pub(crate) fn too_large(most: usize) -> Error {
     Error::new(
         Kind::Invalid,
         codes::BODY_TOO_LARGE,

@@ -1,95 +1,131 @@
 //! A session at a gateway: sends calls and decodes the responses.
 
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
-use serde::Deserialize;
+use hyper::header::HeaderValue;
 use serde::de::DeserializeOwned;
 
 use super::Login;
+use super::failure::{lost_error, missing, parsed};
+use super::transport::{Frames, Transport};
 use crate::codes;
+use crate::endpoint::site::Site;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::{
-    self, Call, Fault, Frame, FrameReader, FrameWriter, Hello, Kind as Piece, PROTOCOL, Welcome,
+    self, Call, FrameWriter, Hello, Kind as Piece, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
 };
 use crate::endpoint::{Engine, Key, Sink, Traffic};
 use crate::error::{Error, Kind, Result};
-use crate::net::http::{Line, Lost, NOT_HTTP, TIMED_OUT, TRY_HTTPS, Target, piece};
+use crate::net::http::{Line, Target};
 
-/// A busy gateway sends heartbeats more often than this.
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most bytes read of an error response.
-const WORDS: usize = 64 << 10;
+const MAX_UNCLOSED: usize = 64;
+
+/// A session that this process could not end because of an outage. It may hold a snapshot, so the next session at the same
+/// address ends it.
+struct UnclosedSession {
+    address: String,
+    path: String,
+}
+
+fn unclosed() -> MutexGuard<'static, Vec<UnclosedSession>> {
+    static UNCLOSED: Mutex<Vec<UnclosedSession>> = Mutex::new(Vec::new());
+    UNCLOSED.lock().expect("no panic while held")
+}
 
 pub(super) struct RemoteSession {
     /// The gateway's, as it may be shown.
     pub address: String,
-    path: String,
-    authorization: Option<HeaderValue>,
+    gateway_path: String,
+    /// Empty until the session has begun.
+    session_path: String,
     write: bool,
-    line: Line,
-    name: String,
+    site: Option<Site>,
+    protocol: u32,
+    transport: Transport,
     /// It holds a snapshot there, which is gone with it.
     pub has_snapshot: bool,
-    round_trips: u64,
 }
 
 type CallBody = [(Piece, Vec<u8>)];
-/// Takes the frames of an answer.
-type Frames<'a> = dyn FnMut(Frame) -> Result<()> + 'a;
 
 impl RemoteSession {
     /// Begins one, and says which engine is behind it.
-    pub fn open(url: &str, access: Access, login: &Login) -> Result<(RemoteSession, Engine)> {
+    pub fn open(
+        url: &str,
+        access: Access,
+        login: &Login,
+        site: Option<&Site>,
+    ) -> Result<(RemoteSession, Engine)> {
         let target = Target::read(url).map_err(|why| {
             Error::invalid(codes::URL_INVALID, format!("this is not the address of a gateway: {why}"))
                 .hint("write http://HOST:PORT or https://HOST[:PORT], and ?ca=FILE for certificates of your own")
         })?;
-        let path = path(&target)?;
+        let gateway_path = path(&target)?;
         let address = url.split('?').next().unwrap_or_default().trim_end_matches('/');
         let address = address.replacen("/v1/databases/", "/", 1);
+        let authorization = authorization(&target, login)?;
+        let line = Line::new(target).map_err(|lost| lost_error(&address, lost))?;
         let mut session = RemoteSession {
-            path,
-            authorization: authorization(&target, login)?,
-            write: access == Access::Write,
-            line: Line::new(target).map_err(|lost| lost_error(&address, lost))?,
+            transport: Transport::new(address.clone(), authorization, line),
             address,
-            name: String::new(),
+            gateway_path,
+            session_path: String::new(),
+            write: access == Access::Write,
+            site: site.cloned(),
+            protocol: PROTOCOL,
             has_snapshot: false,
-            round_trips: 0,
         };
+        session.close_earlier_sessions();
         let engine = session.begin()?;
         Ok((session, engine))
     }
 
-    pub fn traffic(&self) -> Traffic {
-        Traffic { bytes: self.line.bytes(), round_trips: self.round_trips }
+    pub fn protocol(&self) -> u32 {
+        self.protocol
     }
 
+    pub fn traffic(&self) -> Traffic {
+        self.transport.traffic()
+    }
+
+    pub fn limit_rate(&self, bytes_per_second: Option<u64>) {
+        self.transport.limit_rate(bytes_per_second);
+    }
+
+    /// A gateway of 0.3.0 would ignore the site and expose all rows, so a site never falls back to its protocol.
     fn begin(&mut self) -> Result<Engine> {
-        let hello = Hello { protocol: PROTOCOL, write: self.write };
+        match self.hello(PROTOCOL) {
+            Err(error) if error.code() == codes::GATEWAY_VERSION && self.site.is_some() => {
+                let message =
+                    format!("the version of syncline at {} does not support --site", self.address);
+                Err(Error::invalid(codes::GATEWAY_VERSION, message)
+                    .hint("upgrade the gateway first"))
+            }
+            Err(error) if error.code() == codes::GATEWAY_VERSION => self.hello(PREVIOUS_PROTOCOL),
+            begun => begun,
+        }
+    }
+
+    fn hello(&mut self, protocol: u32) -> Result<Engine> {
+        let hello = Hello { protocol, write: self.write, site: self.site.clone() };
         let mut body = Vec::new();
         FrameWriter::default().put_json(&mut body, &hello)?;
-        self.name.clear();
         let mut welcome = None;
-        self.exchange(body.into(), false, &mut |frame| {
+        self.transport.hello(&self.gateway_path, body.into(), &mut |frame| {
             welcome = Some(parsed::<Welcome>(&frame)?);
             Ok(())
         })?;
         let welcome = welcome.ok_or_else(|| missing("a session"))?;
-        if welcome.protocol != PROTOCOL {
+        if welcome.protocol != protocol {
             return Err(Error::invalid(
                 codes::GATEWAY_VERSION,
                 "the gateway speaks another protocol",
             )
-            .hint("the gateway and its client must run the same version of syncline"));
+            .hint("upgrade the gateway or its client, whichever is older"));
         }
-        self.name = welcome.session;
+        self.protocol = protocol;
+        self.session_path = format!("{}/{}", self.gateway_path, welcome.session);
         Ok(welcome.engine)
     }
 
@@ -122,92 +158,58 @@ impl RemoteSession {
             writer.put(&mut body, *kind, payload)?;
         }
         let body = Bytes::from(body);
-        match self.exchange(body.clone(), call.writes(), then) {
-            Err(error) if error.code() == EXPIRED && !self.has_snapshot => {
-                self.begin()?;
-                self.exchange(body, call.writes(), then)
-            }
-            Err(error) if error.code() == EXPIRED => {
-                self.has_snapshot = false;
-                Err(error)
-            }
-            done => done,
+        let expired = match self.exchange(body.clone(), call.writes(), then) {
+            Err(error) if error.code() == codes::SESSION_EXPIRED => error,
+            done => return done,
+        };
+        let may_repeat = match self.site {
+            // Another sync of the site may have written newer rows since this write was prepared.
+            Some(_) => !call.writes(),
+            None => !std::mem::take(&mut self.has_snapshot),
+        };
+        if !may_repeat {
+            return Err(expired);
         }
+        let protocol = self.protocol;
+        self.begin()?;
+        if self.protocol < protocol {
+            return Err(expired);
+        }
+        self.exchange(body, call.writes(), then)
     }
 
-    /// Sends a body, and takes the frames of the answer up to its end.
     fn exchange(&mut self, body: Bytes, writes: bool, then: &mut Frames<'_>) -> Result<()> {
-        let response = self.send(body, writes);
-        let lost = |lost| lost_error(&self.address, lost);
-        let response = response.map_err(lost)?;
-        let (status, mut body) = (response.status(), Response::into_body(response));
-        if status != StatusCode::OK {
-            return Err(refused(&self.address, status, &words(&mut body)));
-        }
-        let mut reader = FrameReader::default();
-        while let Some(bytes) = piece(&mut body, READ_TIMEOUT).map_err(lost)? {
-            reader.push(&bytes);
-            while let Some(frame) = reader.take()? {
-                match frame.kind {
-                    Piece::Waiting => {}
-                    Piece::Fault => return Err(parsed::<Fault>(&frame)?.into_error()),
-                    // The bytes behind it, if any, go with the body; the connection stays usable.
-                    Piece::End => return self.rest(&mut body),
-                    _ => then(frame)?,
-                }
+        match self.protocol {
+            PREVIOUS_PROTOCOL => {
+                self.transport.exchange_once(&self.session_path, body, writes, then)
             }
+            _ => self.transport.exchange(&self.session_path, body, writes, then),
         }
-        Err(lost(Lost::Broken("the response is incomplete".into())))
     }
 
-    /// A gateway or a proxy may close an idle connection just as a request leaves. A call that only reads is then sent
-    /// once more, on a new connection. One that writes may have run, so its caller must compare first.
-    fn send(&mut self, body: Bytes, writes: bool) -> Result<Response<Incoming>, Lost> {
-        let request = self.request(Method::POST, body);
-        let may_repeat = !writes && self.round_trips > 0;
-        self.round_trips += 1;
-        match self.line.send(request.clone(), READ_TIMEOUT) {
-            Err(Lost::Broken(why)) if may_repeat && why != TIMED_OUT && why != NOT_HTTP => {
-                self.round_trips += 1;
-                self.line.send(request, READ_TIMEOUT)
+    fn close_earlier_sessions(&mut self) {
+        let earlier: Vec<_> =
+            unclosed().extract_if(.., |session| session.address == self.address).collect();
+        for session in earlier {
+            self.close(session.path);
+        }
+    }
+
+    fn close(&mut self, path: String) {
+        if !self.transport.delete(&path) {
+            let mut unclosed = unclosed();
+            if unclosed.len() == MAX_UNCLOSED {
+                unclosed.remove(0);
             }
-            sent => sent,
+            unclosed.push(UnclosedSession { address: self.address.clone(), path });
         }
-    }
-
-    /// Reads the end of the body, so that the connection can be used again.
-    fn rest(&self, body: &mut Incoming) -> Result<()> {
-        match piece(body, READ_TIMEOUT) {
-            Ok(None) => Ok(()),
-            Ok(Some(_)) => Err(wire::garbled("unexpected data follows the end")),
-            Err(lost) => Err(lost_error(&self.address, lost)),
-        }
-    }
-
-    fn request(&self, method: Method, body: Bytes) -> Request<Full<Bytes>> {
-        let below = if self.name.is_empty() { "" } else { "/" };
-        let path = format!("{}{below}{}", self.path, self.name);
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = method;
-        *request.uri_mut() =
-            path.parse().expect("it was parsed before, and a session's name is plain");
-        let host =
-            HeaderValue::try_from(self.line.target().authority()).expect("it was parsed before");
-        request.headers_mut().insert(HOST, host);
-        if let Some(authorization) = &self.authorization {
-            request.headers_mut().insert(AUTHORIZATION, authorization.clone());
-        }
-        request
     }
 }
 
-const EXPIRED: &str = codes::SESSION_EXPIRED;
-
 impl Drop for RemoteSession {
-    /// Lets the gateway's snapshot go; if that fails, it expires by itself.
     fn drop(&mut self) {
-        if !self.name.is_empty() {
-            let _ = self.line.send(self.request(Method::DELETE, Bytes::new()), CLOSE_TIMEOUT);
+        if !self.session_path.is_empty() {
+            self.close(self.session_path.clone());
         }
     }
 }
@@ -244,94 +246,4 @@ fn authorization(target: &Target, login: &Login) -> Result<Option<HeaderValue>> 
     })?;
     value.set_sensitive(true);
     Ok(Some(value))
-}
-
-fn parsed<T: DeserializeOwned>(frame: &Frame) -> Result<T> {
-    serde_json::from_slice(&frame.payload).map_err(|_| missing("something known"))
-}
-
-pub(super) fn missing(what: &str) -> Error {
-    wire::garbled(&format!("{what} was expected"))
-}
-
-/// The beginning of a response that is not in frames.
-fn words(body: &mut Incoming) -> Vec<u8> {
-    let mut words = Vec::new();
-    while let Ok(Some(bytes)) = piece(body, CLOSE_TIMEOUT) {
-        words.extend_from_slice(&bytes);
-        if words.len() > WORDS {
-            break;
-        }
-    }
-    words
-}
-
-/// The error for a refusal by the gateway, or by a proxy in front of it.
-fn refused(address: &str, status: StatusCode, words: &[u8]) -> Error {
-    #[derive(Deserialize)]
-    struct Said {
-        code: String,
-        message: String,
-        hint: String,
-    }
-    #[derive(Deserialize)]
-    struct Body {
-        error: Said,
-    }
-    let Ok(Body { error: said }) = serde_json::from_slice::<Body>(words) else {
-        return refused_by_proxy(address, status);
-    };
-    let (kind, code) = match (status.as_u16(), said.code.as_str()) {
-        (_, codes::AUTH_REQUIRED) => (Kind::Forbidden, codes::ENDPOINT_LOGIN),
-        (404, codes::NOT_FOUND) => return no_gateway(address, &said.message),
-        (404, codes::DATABASE_UNKNOWN) => (Kind::Invalid, codes::ENDPOINT_NOT_FOUND),
-        (_, code @ EXPIRED) => (Kind::Retry, wire::known_code(code)),
-        (408 | 429 | 503, code) => (Kind::Unavailable, wire::known_code(code)),
-        (500.., code) => (Kind::Unknown, wire::known_code(code)),
-        (403, code) => (Kind::Forbidden, wire::known_code(code)),
-        (_, code) => (Kind::Invalid, wire::known_code(code)),
-    };
-    Error::new(kind, code, said.message).hint(said.hint)
-}
-
-fn refused_by_proxy(address: &str, status: StatusCode) -> Error {
-    let why = format!("it answered {status}");
-    match status.as_u16() {
-        413 => Error::invalid(
-            codes::BODY_TOO_LARGE,
-            format!("a proxy at {address} refuses a request of this size"),
-        )
-        .hint("raise its limit (client_max_body_size in nginx) to the limits.request behind it"),
-        502..=504 => lost_error(address, Lost::Broken(why)),
-        _ => no_gateway(address, &why),
-    }
-}
-
-fn no_gateway(address: &str, why: &str) -> Error {
-    Error::invalid(codes::ENDPOINT_NOT_FOUND, format!("there is no gateway at {address}: {why}")).hint(
-        "start one beside the database: syncline gateway ENDPOINT --listen ADDR; a node needs no gateway",
-    )
-}
-
-fn lost_error(address: &str, lost: Lost) -> Error {
-    match lost {
-        Lost::Unreachable(why) => Error::unavailable(
-            codes::ENDPOINT_UNREACHABLE,
-            format!("{address} cannot be reached: {why}"),
-        )
-        .hint("does `syncline gateway` or a node run there, and is this its address?"),
-        Lost::Untrusted(why) => Error::invalid(
-            codes::ENDPOINT_TLS_REFUSED,
-            format!("the certificate of {address} could not be verified: {why}"),
-        )
-        .hint("check that the gateway uses https; for a private CA, append ?ca=FILE to the URL"),
-        Lost::Broken(why) if why == NOT_HTTP => {
-            lost_error(address, Lost::Unreachable(why)).hint(TRY_HTTPS)
-        }
-        Lost::Broken(why) => Error::unavailable(
-            codes::GATEWAY_LOST,
-            format!("the connection to {address} broke: {why}"),
-        )
-        .hint("run the same command again: it compares first, and does what is still to be done"),
-    }
 }

@@ -18,6 +18,7 @@ use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::error::{Error, Result};
 use crate::net::mysql::MysqlPlace;
+use crate::net::rate::RateLimit;
 use crate::net::wait;
 
 /// How long the server may be silent: it may have to sort a large table before the first row.
@@ -54,13 +55,21 @@ pub(super) struct MysqlSession {
     connection: Option<Conn>,
     snapshot: Snapshot,
     server: ServerInfo,
+    /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
+    pub rate: RateLimit,
 }
 
 impl MysqlSession {
     pub fn open(place: MysqlPlace, access: Access) -> Result<MysqlSession> {
         let server = ServerInfo { is_maria: false, version: (0, 0, 0), packet: 0 };
-        let mut session =
-            MysqlSession { place, access, connection: None, snapshot: Snapshot::None, server };
+        let mut session = MysqlSession {
+            place,
+            access,
+            connection: None,
+            snapshot: Snapshot::None,
+            rate: RateLimit::default(),
+            server,
+        };
         session.connect()?;
         Ok(session)
     }
@@ -142,11 +151,13 @@ impl MysqlSession {
 
     /// Runs a statement without parameters, unprepared.
     pub fn run(&mut self, sql: &str) -> Result<()> {
+        self.rate.pace(sql.len());
         self.ask(async |connection| connection.query_drop(sql).await)
     }
 
     /// Runs a statement; gives how many rows it found.
     pub fn execute(&mut self, sql: &str, arguments: Vec<Sql>) -> Result<u64> {
+        self.rate.pace(sql.len() + wire_size(&arguments));
         self.ask(async |connection| {
             connection.exec_drop(sql, arguments).await?;
             Ok(connection.affected_rows())
@@ -172,10 +183,12 @@ impl MysqlSession {
         arguments: Vec<Sql>,
         each: &mut dyn FnMut(&SqlRow) -> Result<()>,
     ) -> Result<()> {
+        self.rate.pace(sql.len() + wire_size(&arguments));
         let arguments = match arguments.is_empty() {
             true => mysql_async::Params::Empty,
             false => mysql_async::Params::Positional(arguments),
         };
+        let rate = self.rate.clone();
         let connection = self.connected()?;
         let mut result = match wait(READ_TIMEOUT, connection.exec_iter(sql, arguments)) {
             Some(Ok(result)) => result,
@@ -186,6 +199,7 @@ impl MysqlSession {
             match wait(READ_TIMEOUT, result.next()) {
                 Some(Ok(None)) => return Ok(()),
                 Some(Ok(Some(row))) => {
+                    rate.pace(wire_size((0..row.len()).filter_map(|i| row.as_ref(i))));
                     if let Err(error) = each(&row) {
                         drop(result);
                         self.abandon();
@@ -257,6 +271,14 @@ impl MysqlSession {
         Ok(())
     }
 
+    /// Begins a snapshot at the moment when this SELECT reads its first row.
+    pub fn begin_at_read(&mut self, select: &str) -> Result<()> {
+        self.end()?;
+        self.run("START TRANSACTION READ ONLY")?;
+        self.snapshot = Snapshot::Open;
+        self.run(select).inspect_err(|_| drop(self.end()))
+    }
+
     pub fn end(&mut self) -> Result<()> {
         match std::mem::replace(&mut self.snapshot, Snapshot::None) {
             Snapshot::Open => self.run("ROLLBACK"),
@@ -267,7 +289,8 @@ impl MysqlSession {
     pub fn unchecked<T>(&mut self, work: impl FnOnce(&mut MysqlSession) -> Result<T>) -> Result<T> {
         self.run("SET foreign_key_checks = 0")?;
         let done = work(self);
-        self.run("SET foreign_key_checks = 1")?;
+        // A connection without the checks must never be used again.
+        self.run("SET foreign_key_checks = 1").inspect_err(|_| self.lose())?;
         done
     }
 
@@ -304,6 +327,12 @@ fn dial(place: &MysqlPlace) -> Result<Conn> {
 
 fn silent(place: &MysqlPlace) -> Error {
     unreachable_at(&place.to_string(), "it does not answer")
+}
+
+/// About how many bytes a packet with these values takes.
+fn wire_size<'a>(values: impl IntoIterator<Item = &'a Sql>) -> usize {
+    const PACKET_OVERHEAD: usize = 6;
+    PACKET_OVERHEAD + values.into_iter().map(|value| value.bin_len() as usize).sum::<usize>()
 }
 
 fn as_text(value: &Sql) -> Option<String> {

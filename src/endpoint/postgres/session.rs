@@ -13,23 +13,25 @@ use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::SinkExt;
+use futures_util::future::{maybe_done, try_join_all};
+use futures_util::{FutureExt, SinkExt};
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{CopyOutStream, Row};
+use tokio_postgres::{CopyOutStream, Row, SimpleQueryMessage};
 
 use super::failure::ERRORS;
+use super::locks::LOCK_TIMEOUT;
 use super::tuples::{TupleFields, Tuples};
 use crate::endpoint::Traffic;
 use crate::endpoint::sqlite::Access;
 use crate::error::Result;
 use crate::net;
 use crate::net::postgres::{DriverResult, PostgresPlace, PostgresSession};
+use crate::net::rate::RateLimit;
 
 /// The longest wait for the next row. TCP keepalive detects a dead server much earlier.
 const READ_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// How long a batch's statement may take on the server; ours waits a little longer.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(120);
-const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of an abandoned result to drain before cancelling it.
 const DRAIN_BYTES: usize = 1 << 20;
 const UNDO: &str = "ROLLBACK TO reading; RELEASE reading";
@@ -41,6 +43,8 @@ pub(super) struct SyncSession {
     place: PostgresPlace,
     open: Option<TransactionKind>,
     traffic: Traffic,
+    /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
+    pub rate: RateLimit,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -75,18 +79,23 @@ pub(super) fn quote_array<'a>(texts: impl IntoIterator<Item = &'a str>) -> Strin
     quote(&array)
 }
 
+fn copy_statement(select: &str) -> String {
+    format!("COPY ({select}) TO STDOUT (FORMAT binary)")
+}
+
 impl SyncSession {
     /// Connects. A session that is only to read can do nothing else.
     pub fn open(place: &PostgresPlace, access: Access) -> Result<SyncSession> {
         let inner = PostgresSession::open(place, &ERRORS, None)?;
         let (place, traffic) = (place.clone(), Traffic::default());
-        let mut session = SyncSession { inner, place, open: None, traffic };
+        let mut session =
+            SyncSession { inner, place, open: None, rate: RateLimit::default(), traffic };
         session.set_up(access)?;
         Ok(session)
     }
 
     fn set_up(&mut self, access: Access) -> Result<()> {
-        // Never override a database's own read-only setting.
+        // Never override a database's own read-only setting. JIT would take longer than the catalogue queries do.
         let read_only = match access {
             Access::Read => "SET default_transaction_read_only = on; ",
             Access::Write => "",
@@ -97,7 +106,7 @@ impl SyncSession {
              SET client_encoding = 'UTF8'; SET standard_conforming_strings = on; \
              SET datestyle = 'ISO, YMD'; SET timezone = 'UTC'; SET intervalstyle = 'postgres'; \
              SET extra_float_digits = 3; SET bytea_output = 'hex'; SET row_security = off; \
-             SET client_min_messages = warning; SET default_transaction_deferrable = off",
+             SET jit = off; SET client_min_messages = warning; SET default_transaction_deferrable = off",
             LOCK_TIMEOUT.as_millis()
         ))
     }
@@ -119,14 +128,48 @@ impl SyncSession {
         self.inner.wait(STATEMENT_TIMEOUT + self.place.limit(), call)
     }
 
+    fn count_bytes(&mut self, bytes: usize) {
+        self.traffic.bytes += bytes as u64;
+        self.rate.pace(bytes);
+    }
+
     fn count_request(&mut self, sql: &str) {
-        self.traffic.bytes += sql.len() as u64;
+        self.count_bytes(sql.len());
         self.traffic.round_trips += 1;
     }
 
     pub fn batch(&mut self, sql: &str) -> Result<()> {
         self.count_request(sql);
         self.wait(self.inner.client.batch_execute(sql))
+    }
+
+    /// Like `batch`, but inside a transaction it does not wait for the result. A failure aborts the transaction, so the
+    /// next statement fails too.
+    fn send_ahead(&mut self, sql: &str) -> Result<()> {
+        if self.open.is_none() || self.is_lost() {
+            return self.batch(sql);
+        }
+        self.traffic.bytes += sql.len() as u64;
+        // The first poll queues the request. The driver discards a response that nobody waits for.
+        let _ = self.inner.client.batch_execute(sql).now_or_never();
+        Ok(())
+    }
+
+    /// Like `batch`, for a statement that reads a whole table.
+    pub fn long_batch(&mut self, sql: &str) -> Result<()> {
+        self.count_request(sql);
+        self.inner.wait(READ_TIMEOUT, self.inner.client.batch_execute(sql))
+    }
+
+    /// Runs several statements, and returns the first column of the rows that they select.
+    pub fn texts(&mut self, sql: &str) -> Result<Vec<Option<String>>> {
+        self.count_request(sql);
+        let messages = self.wait(self.inner.client.simple_query(sql))?;
+        let values = messages.iter().filter_map(|message| match message {
+            SimpleQueryMessage::Row(row) => Some(row.get(0).map(str::to_owned)),
+            _ => None,
+        });
+        Ok(values.collect())
     }
 
     pub fn rows(&mut self, sql: &str) -> Result<Vec<Row>> {
@@ -142,7 +185,9 @@ impl SyncSession {
     /// Like `execute`, but returns the rows.
     pub fn rows_over(&mut self, sql: &str, columns: &[Vec<Option<String>>]) -> Result<Vec<Row>> {
         let parameters = self.bind_columns(sql, columns);
-        self.wait(self.inner.client.query_typed(sql, &parameters))
+        let rows = self.wait(self.inner.client.query_typed(sql, &parameters))?;
+        self.rate.pace(rows.iter().map(Row::raw_size_bytes).sum());
+        Ok(rows)
     }
 
     fn bind_columns<'c>(
@@ -152,7 +197,7 @@ impl SyncSession {
     ) -> Vec<(&'c (dyn ToSql + Sync), Type)> {
         self.count_request(sql);
         let sent = columns.iter().flatten().flatten().map(String::len).sum::<usize>();
-        self.traffic.bytes += sent as u64;
+        self.count_bytes(sent);
         columns.iter().map(|column| (column as _, Type::TEXT_ARRAY)).collect()
     }
 
@@ -164,16 +209,17 @@ impl SyncSession {
         Ok(())
     }
 
-    /// Begins a write transaction, with lock and statement timeouts.
-    pub fn begin_batch(&mut self) -> Result<()> {
+    /// Begins a write transaction, and runs these LOCK statements.
+    pub fn begin_batch(&mut self, locks: &str) -> Result<()> {
         self.rollback()?;
-        let limit = STATEMENT_TIMEOUT.as_millis();
-        self.batch(&format!(
-            "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL statement_timeout = {limit}; \
-             SET CONSTRAINTS ALL DEFERRED"
-        ))?;
+        // Under a rate limit, the COPY of a large row can take any time. Our own timeouts still apply.
+        let limit = if self.rate.get().is_some() { 0 } else { STATEMENT_TIMEOUT.as_millis() };
         self.open = Some(TransactionKind::Batch);
-        Ok(())
+        let begun = self.batch(&format!(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL statement_timeout = {limit}; \
+             SET CONSTRAINTS ALL DEFERRED; {locks}"
+        ));
+        begun.inspect_err(|_| drop(self.rollback()))
     }
 
     /// Commits, with these statements before.
@@ -199,12 +245,12 @@ impl SyncSession {
     ///
     /// The statistics of a table that is being filled are stale, so the planner would scan it for every batch.
     pub fn by_index<T>(&mut self, work: impl FnOnce(&mut SyncSession) -> Result<T>) -> Result<T> {
-        self.batch("SET enable_seqscan = off")?;
+        self.send_ahead("SET enable_seqscan = off")?;
         let done = work(self);
         // What has failed in a batch is rolled back with it.
         match &done {
             Err(_) if self.is_lost() || self.open == Some(TransactionKind::Batch) => {}
-            _ => self.batch("SET enable_seqscan = on")?,
+            _ => self.send_ahead("SET enable_seqscan = on")?,
         }
         done
     }
@@ -217,11 +263,48 @@ impl SyncSession {
         self.count_request(select);
         match self.open {
             Some(TransactionKind::Snapshot) => {
-                self.batch("SAVEPOINT reading")?;
+                self.send_ahead("SAVEPOINT reading")?;
                 self.in_savepoint("RELEASE reading", |session| session.stream_out(select, each))
             }
             _ => self.stream_out(select, each),
         }
+    }
+
+    /// Runs many queries in one pipeline, and passes each row on with its query's index. A failed query aborts
+    /// the open snapshot.
+    pub fn copy_out_all(
+        &mut self,
+        selects: &[String],
+        each: &mut dyn FnMut(usize, TupleFields<'_>) -> Result<()>,
+    ) -> Result<()> {
+        if selects.is_empty() {
+            return Ok(());
+        }
+        let copies: Vec<String> = selects.iter().map(|select| copy_statement(select)).collect();
+        self.count_request(&copies.concat());
+        let client = self.inner.client.clone();
+        let statements = self.wait(try_join_all(copies.iter().map(|copy| client.prepare(copy))))?;
+        // All requests are queued first. Responses must then be read in the same order, or the connection would stall.
+        let mut requests = Vec::new();
+        for statement in &statements {
+            let mut request = Box::pin(maybe_done(client.copy_out(statement)));
+            request.as_mut().now_or_never();
+            requests.push(request);
+        }
+        for (at, mut request) in requests.into_iter().enumerate() {
+            let started = async {
+                request.as_mut().await;
+                request.as_mut().take_output().expect("the request has completed")
+            };
+            let mut stream = pin!(self.inner.wait(READ_TIMEOUT, started)?);
+            let mut tuples = Tuples::default();
+            while let Some(message) = self.inner.next(READ_TIMEOUT, stream.as_mut())? {
+                self.traffic.bytes += message.len() as u64 + 5;
+                tuples.feed(&message, &mut |fields| each(at, fields))?;
+            }
+            tuples.finish()?;
+        }
+        Ok(())
     }
 
     /// Like `copy_out`, for a SELECT with an untrusted filter. EXPLAIN of `probe` validates the filter without running
@@ -259,7 +342,7 @@ impl SyncSession {
         let read = work(self);
         match &read {
             _ if self.is_lost() => {}
-            Ok(()) => self.batch(end)?,
+            Ok(()) => self.send_ahead(end)?,
             Err(_) => self.batch(UNDO)?,
         }
         read
@@ -270,11 +353,11 @@ impl SyncSession {
         select: &str,
         each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
-        let copy = format!("COPY ({select}) TO STDOUT (FORMAT binary)");
+        let copy = copy_statement(select);
         let mut stream = pin!(self.inner.wait(READ_TIMEOUT, self.inner.client.copy_out(&copy))?);
         let mut tuples = Tuples::default();
         while let Some(message) = self.inner.next(READ_TIMEOUT, stream.as_mut())? {
-            self.traffic.bytes += message.len() as u64 + 5;
+            self.count_bytes(message.len() + 5);
             if let Err(error) = tuples.feed(&message, each) {
                 self.stop(&mut stream);
                 return Err(error);
@@ -305,7 +388,10 @@ impl SyncSession {
         let mut taken = 0;
         while taken < bytes {
             match self.inner.next(READ_TIMEOUT, stream.as_mut()) {
-                Ok(Some(message)) => taken += message.len(),
+                Ok(Some(message)) => {
+                    taken += message.len();
+                    self.count_bytes(message.len());
+                }
                 Ok(None) => return Some(true),
                 Err(_) => return Some(false),
             }
@@ -323,9 +409,14 @@ impl SyncSession {
         self.count_request(copy);
         // If the sink is dropped unfinished, the server discards all of its rows.
         let mut sink = pin!(self.wait(self.inner.client.copy_in::<_, Bytes>(copy))?);
-        let mut feed = |chunk: Vec<u8>| {
-            self.traffic.bytes += chunk.len() as u64;
-            self.inner.wait(STATEMENT_TIMEOUT, sink.feed(Bytes::from(chunk)))
+        let mut feed = |chunk: Vec<u8>| -> Result<()> {
+            let mut chunk = Bytes::from(chunk);
+            while !chunk.is_empty() {
+                let slice = chunk.split_to(self.rate.slice(chunk.len()));
+                self.count_bytes(slice.len());
+                self.inner.wait(STATEMENT_TIMEOUT, sink.feed(slice))?;
+            }
+            Ok(())
         };
         let mut chunk = Vec::with_capacity(CHUNK);
         for row in rows {

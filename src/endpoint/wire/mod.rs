@@ -18,11 +18,14 @@
 //!
 //! Lengths are checked before allocating, and a frame that decompresses to more than [`MOST`] is refused.
 //!
-//! Left out: versions other than [`PROTOCOL`], and protection from a dishonest peer. A client with the token is
-//! trusted.
+//! Protocol 4 adds sites, and requests that resume after a broken connection. It also sends batches by
+//! column (`columns`), and avoids repeating what the other side has (`unchanged`).
 
 mod call;
+mod columns;
 mod parts;
+pub(crate) mod unchanged;
+pub(crate) mod resume;
 
 use std::io::{Read, Write};
 
@@ -35,6 +38,7 @@ use crate::codes;
 pub use crate::wire_error::WireError as Fault;
 pub(crate) use crate::wire_error::known_code;
 pub use call::{Call, Hello, Welcome};
+pub(crate) use columns::{decode_columns, encode_puts};
 pub use parts::{
     RowsWriter, decode_chunks, decode_keys, decode_ranges, decode_rows, encode_chunks, encode_keys,
     encode_ranges,
@@ -43,7 +47,9 @@ pub use parts::{
 use crate::error::{Error, Result};
 
 /// The protocol version.
-pub const PROTOCOL: u32 = 3;
+pub const PROTOCOL: u32 = 4;
+/// The protocol of release 0.3.0, which gateways and clients also speak.
+pub(crate) const PREVIOUS_PROTOCOL: u32 = 3;
 /// The largest frame, compressed or not.
 pub const MOST: usize = 256 << 20;
 /// Rows and chunks are sent in frames of about this size.
@@ -74,12 +80,14 @@ pub enum Kind {
     End = 7,
     /// An error, which ends the response.
     Fault = 8,
+    /// The rows of a batch, column by column.
+    Columns = 9,
 }
 
 impl Kind {
     fn of(byte: u8) -> Option<Kind> {
         use Kind::*;
-        [Json, Keys, Ranges, Rows, Chunks, Waiting, End, Fault]
+        [Json, Keys, Ranges, Rows, Chunks, Waiting, End, Fault, Columns]
             .into_iter()
             .find(|kind| *kind as u8 == byte)
     }
@@ -143,13 +151,16 @@ impl FrameWriter {
     }
 }
 
-/// The original length and the compressed bytes; `None` if that is no shorter, as with digests.
+/// The original length and the compressed bytes; `None` if that is no shorter.
 fn folded(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
-    if payload.len() < WORTH || kind == Kind::Chunks {
+    if payload.len() < WORTH {
         return None;
     }
     let begin = (payload.len() as u32).to_be_bytes().to_vec();
-    let mut encoder = DeflateEncoder::new(begin, Compression::fast());
+    // Streams of rows and very large values must not make the processor the bottleneck.
+    let is_bulk = kind == Kind::Rows || payload.len() > 1 << 20;
+    let level = if is_bulk { Compression::fast() } else { Compression::new(4) };
+    let mut encoder = DeflateEncoder::new(begin, level);
     encoder.write_all(payload).ok()?;
     encoder.finish().ok().filter(|folded| folded.len() < payload.len())
 }
@@ -176,6 +187,8 @@ pub struct FrameReader {
     bytes: Vec<u8>,
     at: usize,
     place: u64,
+    /// The encoded size of the frames taken, without heartbeats.
+    taken_bytes: u64,
 }
 
 impl FrameReader {
@@ -189,6 +202,14 @@ impl FrameReader {
     /// Whether some bytes wait that are no whole frame.
     pub fn is_within_a_frame(&self) -> bool {
         self.at < self.bytes.len()
+    }
+
+    /// The offset from which a broken response continues. Drops a partial frame head, which may belong to a heartbeat.
+    pub(crate) fn resume(&mut self) -> u64 {
+        if self.bytes.len() - self.at < HEAD {
+            self.bytes.truncate(self.at);
+        }
+        self.taken_bytes + (self.bytes.len() - self.at) as u64
     }
 
     /// The most bytes that the next frame can have once it is decompressed; 0 if it is cut.
@@ -221,6 +242,9 @@ impl FrameReader {
         }
         let payload = if tag & DEFLATED == 0 { sent.to_vec() } else { unfolded(sent)? };
         self.at += HEAD + length;
+        if kind != Kind::Waiting {
+            self.taken_bytes += (HEAD + length) as u64;
+        }
         self.place = self.place.max(place);
         Ok(Some(Frame { kind, payload }))
     }
@@ -263,6 +287,27 @@ mod tests {
             changed[place.index(bytes.len())] ^= 1 << bit;
             prop_assert!(frames(&changed, piece).is_err());
             prop_assert!(frames(&bytes[..place.index(bytes.len())], piece).ok() != Some(wanted));
+        }
+    }
+
+    #[test]
+    fn a_response_with_heartbeats_resumes_at_any_byte() {
+        let (mut writer, mut stored, mut sent) = (FrameWriter::default(), Vec::new(), Vec::new());
+        for payload in [b"one", b"two"] {
+            writer.put(&mut sent, Kind::Waiting, b"").unwrap();
+            let start = sent.len();
+            writer.put(&mut sent, Kind::Rows, payload).unwrap();
+            stored.extend_from_slice(&sent[start..]);
+        }
+        for cut in 0..=sent.len() {
+            let mut reader = FrameReader::default();
+            reader.push(&sent[..cut]);
+            let mut taken = Vec::from_iter(std::iter::from_fn(|| reader.take().unwrap()));
+            let offset = reader.resume() as usize;
+            reader.push(&stored[offset..]);
+            taken.extend(std::iter::from_fn(|| reader.take().unwrap()));
+            taken.retain(|frame| frame.kind != Kind::Waiting);
+            assert_eq!(taken, frames(&stored, 99).unwrap(), "cut at {cut}");
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod backups;
 mod deployment;
+mod gateways;
 mod mirror;
 mod own_disks;
 mod placed;

@@ -2,12 +2,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use super::super::sessions::{Owner, Sessions};
 use super::{Served, customers, open, over, plan_of, server};
-use crate::api::auth::grants::Grants;
-use crate::api::auth::principal::{Identity, Principal};
 use crate::api::{Logins, Tls, Tokens};
 use crate::endpoint::http::{HttpEndpoint, Login};
 use crate::endpoint::sqlite::Access;
@@ -81,40 +77,6 @@ fn errors_come_through() {
     assert!(error.message().contains("no such table"), "{error}");
     plan.table = "customers".into();
     assert!(endpoint.digest(&plan, &[Range::ALL], 4).is_ok(), "the session goes on");
-}
-
-#[test]
-fn sessions_end_by_idling_and_are_nobody_elses() {
-    let directory = tempfile::tempdir().unwrap();
-    let opener = over(&customers(directory.path(), "a.db", 3));
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let sessions = Sessions::new(2, Duration::from_secs(5));
-    let of = |principal, generation| Owner { principal, generation };
-    let (mine, stranger) = (
-        of(Principal::anyone(), 7),
-        of(Principal::new("b", Identity::Token([1; 32]), Grants::ALL), 7),
-    );
-    let begin = || runtime.block_on(sessions.begin(opener.clone(), Access::Read, mine.clone()));
-    let (first, _) = begin().unwrap();
-    let (second, _) = begin().unwrap();
-    assert_eq!(begin().unwrap_err().code(), "SESSIONS_FULL");
-    let call = |name: &str, who: &Owner| {
-        sessions.call(name, who, Vec::new(), Box::new(|_| ())).map(|_| ()).map_err(|e| e.code())
-    };
-    assert_eq!(call(&first, &stranger), Err("SESSION_EXPIRED"));
-    sessions.end(&first, &stranger);
-    assert_eq!(call(&first, &mine), Ok(()));
-    sessions.end(&first, &mine);
-    assert_eq!(call(&first, &mine), Err("SESSION_EXPIRED"));
-    assert_eq!(call(&second, &of(Principal::anyone(), 8)), Err("SESSION_EXPIRED"), "another copy");
-    sessions.expire(Instant::now() + Duration::from_secs(4), 7);
-    sessions.expire(Instant::now() + Duration::from_secs(60), 7);
-    assert_eq!(call(&second, &mine), Err("SESSION_EXPIRED"));
-    let until = Instant::now() + Duration::from_secs(10);
-    while begin().is_err() {
-        assert!(Instant::now() < until, "a session that ended gives its place back");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 /// A new session takes the place of one that expired, but not of its snapshot.

@@ -138,7 +138,7 @@ fn asked(url: &str) -> Result<(Vec<Vec<Chunk>>, Vec<Key>, u64)> {
 }
 
 /// Every byte of a short talk is changed once, and the line is cut at each: there is an error, or the response that
-/// there is without harm. Some bytes may be other ones, as those of the date.
+/// there is without harm. Some bytes may be other ones, as those of the date. A cut is never an error.
 #[test]
 fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     let directory = tempfile::tempdir().unwrap();
@@ -153,9 +153,11 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
                 let proxy = Proxy::before(served.address);
                 for place in (worker..bytes).step_by(8 * stride) {
                     for (there, back) in harms(place) {
-                        proxy.harm(there, back);
+                        proxy.harm_once(there, back);
                         match asked(&proxy.url()) {
-                            Err(_) => {
+                            Err(error) => {
+                                let is_cut = [there, back].contains(&Harm::Cut(place));
+                                assert!(!is_cut, "a cut at {place} was not resumed: {error}");
                                 errors.fetch_add(1, Ordering::SeqCst);
                             }
                             Ok(got) => assert_eq!((&got.0, &got.1), (digest, keys), "{place}"),
@@ -165,9 +167,9 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
             });
         }
     });
-    // Half of all bytes go one way; of these all but few matter.
+    // Each byte was changed once, and most bytes matter.
     let errors = errors.into_inner() as u64;
-    assert!(errors > bytes / stride as u64, "only {errors} errors for {bytes} bytes");
+    assert!(errors > bytes / 2 / stride as u64, "only {errors} errors for {bytes} bytes");
 }
 
 #[test]
@@ -183,12 +185,13 @@ fn a_connection_that_closes_as_a_call_leaves_costs_no_read_and_repeats_no_write(
     let mut table = endpoint.tables().unwrap().remove(0);
     table.name = "copy".into();
     proxy.close_at_next_request();
-    assert_eq!(endpoint.make(&[table]).unwrap_err().code(), "GATEWAY_LOST");
-    assert_eq!(endpoint.tables().unwrap().len(), 1);
+    endpoint.make(&[table]).unwrap();
+    assert_eq!(endpoint.tables().unwrap().len(), 2);
 }
 
-fn harms(place: u64) -> [(Harm, Harm); 3] {
+fn harms(place: u64) -> [(Harm, Harm); 4] {
     [
+        (Harm::Cut(place), Harm::None),
         (Harm::None, Harm::Turn(place)),
         (Harm::None, Harm::Cut(place)),
         (Harm::Turn(place), Harm::None),

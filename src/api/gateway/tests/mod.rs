@@ -6,6 +6,9 @@ mod far;
 mod line;
 mod node;
 mod proxy;
+mod resuming;
+mod sessions;
+mod sites;
 mod writing;
 
 use std::net::SocketAddr;

@@ -3,15 +3,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::super::Gateway;
-use super::super::sessions::{Owner, Sessions};
 use super::{Served, open, plan_of};
-use crate::api::auth::principal::Principal;
 use crate::api::{Logins, Server, Tokens};
 use crate::change::Value;
 use crate::endpoint::http::{HttpEndpoint, Login};
 use crate::endpoint::sqlite::Access;
-use crate::endpoint::wire::{Call, FrameReader, FrameWriter, Kind as Piece, encode_ranges};
 use crate::endpoint::{Endpoint, Plan, Range};
 use crate::engine::{Database, DatabaseOptions, FullMode, RequestOptions, WorkingCopy};
 use crate::error::Kind;
@@ -79,7 +75,7 @@ fn texts(endpoint: &mut dyn Endpoint, plan: &Plan) -> Vec<String> {
     texts
 }
 
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     let until = Instant::now() + SOON;
     while !is_so() {
         assert!(Instant::now() < until, "{what}");
@@ -278,47 +274,4 @@ fn a_snapshot_that_ended_holds_no_checkpoint_back() {
         grow();
         log() < 4 << 20
     });
-}
-
-/// A condition that never ends keeps neither its thread nor its snapshot once its client has left.
-#[test]
-fn what_nobody_waits_for_is_interrupted() {
-    let directory = tempfile::tempdir().unwrap();
-    let node = Node::writer(directory.path());
-    let forever = "(WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
-                   SELECT count(*) FROM n) > 0";
-    let plan = Plan { filter: Some(forever.into()), ..plan_of(&mut node.open()) };
-    let opener = Gateway::of(&node.database).open;
-    let sessions = Sessions::new(1, SOON);
-    let owner = Owner { principal: Principal::anyone(), generation: 1 };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let begin = || runtime.block_on(sessions.begin(opener.clone(), Access::Read, owner.clone()));
-    let (name, _) = begin().unwrap();
-    let ask = |call: &Call| {
-        let (mut writer, mut bytes) = (FrameWriter::default(), Vec::new());
-        writer.put_json(&mut bytes, call).unwrap();
-        writer.put(&mut bytes, Piece::Ranges, &encode_ranges(&[Range::ALL])).unwrap();
-        sessions
-            .call(
-                &name,
-                &owner,
-                super::super::frames(&bytes, &mut Default::default()).unwrap(),
-                Box::new(|_| ()),
-            )
-            .unwrap()
-    };
-    let endless = ask(&Call::Digest { plan: plan.clone(), bits: 64 });
-    std::thread::sleep(Duration::from_millis(50));
-    drop(endless);
-    let mut next = ask(&Call::Tables);
-    let answer = runtime.block_on(async { tokio::time::timeout(SOON, next.pieces.recv()).await });
-    let mut reader = FrameReader::default();
-    reader.push(&answer.expect("the call before has ended").unwrap());
-    assert_eq!(reader.take().unwrap().unwrap().kind, Piece::Json);
-    // Ending a session interrupts its call.
-    let endless = ask(&Call::Digest { plan, bits: 64 });
-    std::thread::sleep(Duration::from_millis(50));
-    sessions.end(&name, &owner);
-    wait_until("the thread gives its place back", || begin().is_ok());
-    drop(endless);
 }

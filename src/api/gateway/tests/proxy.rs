@@ -13,14 +13,21 @@ pub(super) enum Harm {
     Turn(u64),
     /// The line is cut before this byte.
     Cut(u64),
+    /// Nothing passes from this byte on, but the connection stays open.
+    Stall(u64),
+}
+
+/// The harm on the way to the server and back.
+struct Schedule {
+    next: [Harm; 2],
+    later: [Harm; 2],
 }
 
 /// Passes connections on.
 pub(super) struct Proxy {
     address: SocketAddr,
     bytes: Arc<AtomicU64>,
-    /// To the server, and back.
-    harm: Arc<Mutex<[Harm; 2]>>,
+    harm: Arc<Mutex<Schedule>>,
     closes: Arc<AtomicBool>,
 }
 
@@ -28,7 +35,8 @@ impl Proxy {
     pub fn before(server: SocketAddr) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (bytes, harm) = (Arc::<AtomicU64>::default(), Arc::new(Mutex::new([Harm::None; 2])));
+        let bytes = Arc::<AtomicU64>::default();
+        let harm = Arc::new(Mutex::new(Schedule { next: [Harm::None; 2], later: [Harm::None; 2] }));
         let closes = Arc::<AtomicBool>::default();
         let proxy =
             Proxy { address, bytes: bytes.clone(), harm: harm.clone(), closes: closes.clone() };
@@ -36,7 +44,8 @@ impl Proxy {
             for client in listener.incoming() {
                 let client = client.unwrap();
                 let Ok(server) = TcpStream::connect(server) else { return };
-                let [there, back] = *harm.lock().unwrap();
+                let schedule = &mut *harm.lock().unwrap();
+                let [there, back] = std::mem::replace(&mut schedule.next, schedule.later);
                 pass(&client, &server, there, &bytes, closes.clone());
                 pass(&server, &client, back, &bytes, Arc::default());
             }
@@ -49,7 +58,12 @@ impl Proxy {
     }
 
     pub fn harm(&self, there: Harm, back: Harm) {
-        *self.harm.lock().unwrap() = [there, back];
+        *self.harm.lock().unwrap() = Schedule { next: [there, back], later: [there, back] };
+    }
+
+    /// Harms only the next connection.
+    pub fn harm_once(&self, there: Harm, back: Harm) {
+        self.harm.lock().unwrap().next = [there, back];
     }
 
     /// Closes the connection on which the next request arrives, as if the server had closed it a moment before.
@@ -73,6 +87,7 @@ fn pass(
     let (mut from, mut to, count) =
         (from.try_clone().unwrap(), to.try_clone().unwrap(), count.clone());
     std::thread::spawn(move || {
+        let _ = to.set_nodelay(true);
         let mut buffer = [0; 16 << 10];
         let mut at = 0;
         while let Ok(read @ 1..) = from.read(&mut buffer) {
@@ -86,11 +101,14 @@ fn pass(
                     within(place).into_iter().for_each(|i| buffer[i as usize] ^= 1)
                 }
                 Harm::Cut(place) => within(place).into_iter().for_each(|i| length = i as usize),
+                Harm::Stall(place) => length = read.min(place.saturating_sub(at) as usize),
                 Harm::None => {}
             }
             at += read as u64;
             count.fetch_add(length as u64, Ordering::SeqCst);
-            if to.write_all(&buffer[..length]).is_err() || length < read {
+            if to.write_all(&buffer[..length]).is_err()
+                || (length < read && matches!(harm, Harm::Cut(_)))
+            {
                 break;
             }
         }

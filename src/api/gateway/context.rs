@@ -1,0 +1,57 @@
+//! What the calls of one session share.
+
+use crate::api::auth::audit::Audit;
+use crate::api::auth::principal::Principal;
+use crate::endpoint::site::Site;
+use crate::endpoint::sqlite::Access;
+use crate::endpoint::wire::Call;
+
+/// The state of a session between its requests. A gateway keeps thousands of these, so keep it small.
+pub(super) struct SessionContext {
+    pub protocol: u32,
+    pub access: Access,
+    /// The site to whose rows every call is limited.
+    pub site: Option<Site>,
+    /// The sender of the running request, with the scopes that its token has now.
+    pub principal: Principal,
+    pub audit: Audit,
+    /// While this is set, a session without a site keeps its database connection.
+    pub has_snapshot: bool,
+    /// Set once the session is accepted as its site's writer. The site's older writing sessions then run no more requests.
+    pub is_site_writer: bool,
+}
+
+impl SessionContext {
+    pub fn new(
+        protocol: u32,
+        access: Access,
+        site: Option<Site>,
+        principal: Principal,
+        audit: Audit,
+    ) -> SessionContext {
+        SessionContext {
+            protocol,
+            access,
+            site,
+            principal,
+            audit,
+            has_snapshot: false,
+            is_site_writer: false,
+        }
+    }
+
+    /// Records how a call that is about to run affects the session.
+    pub fn record(&mut self, call: &Call) {
+        match call {
+            Call::Begin | Call::BeginApart => self.has_snapshot = true,
+            Call::End | Call::Registry { .. } => self.has_snapshot = false,
+            Call::Apply { .. } | Call::ApplyTogether { .. } | Call::Make { .. }
+                if self.access == Access::Write =>
+            {
+                self.has_snapshot = false;
+                self.is_site_writer = true;
+            }
+            _ => {}
+        }
+    }
+}
