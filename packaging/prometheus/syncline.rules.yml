@@ -290,6 +290,22 @@ groups:
           summary: "{{ $labels.database }} is blocked by a prepared transaction"
           description: "Writes are blocked until the deciding database is available, or an operator ends the transaction."
           runbook: docs/two-phase-commit.md#a-prepared-transaction-is-stuck
+      - alert: SynclineSiteNeedsAttention
+        expr: syncline_site_problem > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.site }} has the problem {{ $labels.problem }}"
+          description: "The central database may lack rows of this site. `syncline sites` shows the reason."
+          runbook: docs/runbook.md#a-site-needs-attention
+      - alert: SynclineSitesUnknown
+        expr: syncline_sites_up == 0 or (syncline_sites == 0 and max_over_time(syncline_sites[1d]) > 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The gateway {{ $labels.instance }} does not know the state of its sites"
+          description: "The gateway cannot read its database, or the records of all sites have disappeared."
+          runbook: docs/runbook.md#a-site-needs-attention
       - alert: SynclineCertificateExpiresSoon
         expr: syncline_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

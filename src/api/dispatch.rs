@@ -104,6 +104,9 @@ async fn handle(
         return Err(upgrade_dropped());
     }
     let uri = head.uri.clone();
+    // A gateway has no admin address.
+    let is_gateway_scrape = node.gateway.is_some() && uri.path() == "/metrics";
+    let listener = if is_gateway_scrape { Listener::Operators } else { listener };
     let found = routes::find(listener, &head.method, uri.path(), wants_socket);
     log.route = found.route();
     let principal = authenticate(node, &found, &head, connection.peer)?;
@@ -154,6 +157,13 @@ fn authenticate(
 
 /// The one place that enforces a route's permission.
 fn authorize(node: &Node, matched: &MatchedRoute<'_>, principal: &Principal) -> Result<()> {
+    if principal.site().is_some() {
+        // The gateway checks the site and the scopes of each session and call.
+        return match matched.route {
+            Route::SessionBegin | Route::SessionCall | Route::SessionEnd => Ok(()),
+            _ => Err(principal.denied_to_site("use this route", "use a token without --site")),
+        };
+    }
     let default = || node.default.as_ref().map(|database| database.options().name.as_str());
     let (wanted, scopes, place) = match matched.permission {
         Permission::Public | Permission::Token | Permission::Hello => return Ok(()),
@@ -271,7 +281,7 @@ async fn dispatch_cold(
         Route::TransactionPhase => hrana::spanning::answer_phase(node, database()?, call).await,
         Route::TransactionEnd => admin::end_transaction(node, database()?, item, call).await,
         Route::SessionBegin => gateway()?.begin(&node.limits, &node.audit, call).await,
-        Route::SessionCall => gateway()?.call(&node.limits, &node.audit, item, call).await,
+        Route::SessionCall => gateway()?.call(&node.limits, item, call).await,
         Route::SessionEnd => gateway()?.end(item, &call),
         Route::Metrics => metrics::render(node).await,
         Route::Status => admin::status(node, &call).await,

@@ -212,7 +212,8 @@ impl Server {
         let fit = connections_that_fit(self.databases.len());
         let as_endpoint =
             |(name, database): (&String, _)| (name.clone(), Arc::new(Gateway::of(database)));
-        let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins);
+        let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins)
+            .accepts_site_tokens(self.gateway.is_some());
         Ok(Node {
             endpoints: self.databases.iter().map(as_endpoint).collect(),
             histories: Histories::of(&self.databases),

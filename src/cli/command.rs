@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use super::{
     arguments, backup, cluster, conflicts, database, diff, end, examples, forward, gateway, help,
-    import, init, lock, sync, token,
+    import, init, lock, sites, sync, token,
 };
 
 /// Replicates SQLite databases, and compares and syncs SQLite, PostgreSQL and MySQL.
@@ -83,6 +83,10 @@ pub enum Command {
     Restore(backup::RestoreArgs),
     /// Writes the configurations, certificates and tokens of a cluster.
     Init(init::InitArgs),
+    /// Lists the sites that sync into a central database, with problems first.
+    ///
+    /// Exits with 1 if a site is overdue or has a problem, or if there is no site.
+    Sites(sites::SitesArgs),
 }
 
 #[cfg(test)]

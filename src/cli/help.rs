@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Back up", &["backup", "restore", "export"]),
     ("Recover", &["held", "conflicts", "resolve"]),
     ("Locks and transactions", &["lock", "end"]),
-    ("Compare and sync, without a node", &["diff", "sync", "gateway"]),
+    ("Compare and sync, without a node", &["diff", "sync", "gateway", "sites"]),
 ];
 
 /// The help template for the subcommands of `program`.

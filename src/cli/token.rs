@@ -15,6 +15,7 @@ use crate::api::{Entry, Grants, TokenFile, check_name, hash_of};
 use crate::change::{Clock, SystemClock, Timestamp, hex};
 use crate::codes;
 use crate::config::{Auth, units};
+use crate::endpoint::site::Site;
 use crate::net::cluster_folder::{ClusterFolder, TOKENS, node_file, unusable};
 
 #[derive(Debug, Args)]
@@ -34,6 +35,9 @@ pub enum TokenAction {
         /// PREFIX* for those whose names have this prefix. May be given several times.
         #[arg(long = "scope", value_name = "SCOPES", required = true, value_parser = grants)]
         scopes: Vec<Grants>,
+        /// Binds the token to one site's rows at a gateway. Give it *:write to sync, or *:ddl to sync with --create.
+        #[arg(long, value_name = "COLUMN=VALUE")]
+        site: Option<Site>,
         /// When it expires: a time from now, such as 30d, or a date, such as 2027-01-31.
         #[arg(long, value_name = "WHEN", value_parser = expiry)]
         expires: Option<Timestamp>,
@@ -73,8 +77,12 @@ pub struct TokenFileArgs {
 }
 
 fn grants(text: &str) -> Result<Grants, String> {
-    Grants::parse(text)
-        .map_err(|why| format!("{why}; such as main:read,write, tenant_*:write or *:admin"))
+    let grants = Grants::parse(text)
+        .map_err(|why| format!("{why}; such as main:read,write, tenant_*:write or *:admin"))?;
+    if grants.site().is_some() {
+        return Err("name the site with --site".into());
+    }
+    Ok(grants)
 }
 
 fn expiry(text: &str) -> Result<Timestamp, String> {
@@ -176,11 +184,16 @@ fn note_copies(paths: &[PathBuf]) {
 
 pub fn run(arguments: &TokenArgs) -> Outcome {
     match &arguments.action {
-        TokenAction::Create { name, scopes, expires, place } => {
+        TokenAction::Create { name, scopes, site, expires, place } => {
             check_name(name).map_err(|_| bad_name(name))?;
             refuse_past(*expires)?;
             let none = Grants::default();
-            let grants = scopes.iter().fold(none, Grants::and);
+            let mut grants = scopes.iter().fold(none, Grants::and);
+            if let Some(site) = site {
+                grants = grants.bound_to(site.clone()).map_err(|why| {
+                    Failure::new(Exit::Usage, codes::AUTH_SITE, why, "write --scope '*:write'")
+                })?;
+            }
             create(Entry { name: name.clone(), grants, hash: [0; 32], expires: *expires }, place)
         }
         TokenAction::List { place, json } => list(place, *json),
@@ -244,9 +257,11 @@ fn list(place: &TokenFileArgs, json: bool) -> Outcome {
         for entry in &entries {
             let (scopes, expires) = (entry.grants.to_string(), entry.expires.map(short));
             let expired = entry.has_expired(now);
-            print_line(
-                json!({"type": "token", "name": entry.name, "scopes": scopes, "expires": expires, "expired": expired}),
-            )?;
+            let mut line = json!({"type": "token", "name": entry.name, "scopes": scopes, "expires": expires, "expired": expired});
+            if let Some(site) = entry.grants.site() {
+                line["site"] = json!(site);
+            }
+            print_line(line)?;
         }
         return Ok(Exit::Yes);
     }

@@ -16,11 +16,17 @@
 //! | `replicate` | other nodes, the change feed, snapshots, `diff` and `sync` |
 //! | `admin` | operators: everything |
 //!
+//! A part `site(COLUMN=VALUE)` binds the scopes to one site of a gateway's database. The binding is a part of the scopes,
+//! and has no `:`, so that a release without sites rejects the token instead of ignoring the binding.
+//!
 //! Left out: scopes on tables and columns. A view hides nothing, since a caller that reads it may read its tables.
 
 use std::fmt;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use crate::api::names::check_name;
+use crate::endpoint::site::Site;
 use crate::engine::Rights;
 use crate::protocol::order::placement::name_in;
 
@@ -88,23 +94,33 @@ impl fmt::Display for Scopes {
     }
 }
 
+/// The characters of a site that are percent-encoded.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'=').remove(b'_').remove(b'-').remove(b'.');
+
 /// Scopes by database.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Grants {
     everywhere: Scopes,
     /// Each is a name, or a prefix followed by `*`.
     databases: Vec<(String, Scopes)>,
+    /// With a site, the scopes apply to that site's rows at a gateway, and to no database.
+    site: Option<Site>,
 }
 
 impl Grants {
     /// Everything, everywhere.
-    pub const ALL: Grants = Grants { everywhere: Scopes::ALL, databases: Vec::new() };
+    pub const ALL: Grants = Grants { everywhere: Scopes::ALL, databases: Vec::new(), site: None };
 
     /// Parses `main:read,write;tenant_*:read` or `*:admin`. An error never quotes the input, which may be a misplaced
     /// token.
     pub fn parse(text: &str) -> Result<Grants, &'static str> {
         let mut grants = Grants::default();
+        let mut sites = Vec::new();
         for part in text.split(';') {
+            if let Some(site) = part.trim().strip_prefix("site(") {
+                sites.push(parse_site(site).ok_or("write a site as site(COLUMN=VALUE)")?);
+                continue;
+            }
             let (database, words) =
                 part.split_once(':').ok_or("it names no database: write DATABASE:SCOPE")?;
             let named = words.split(',').map(|word| Scopes::named(word.trim()));
@@ -112,7 +128,29 @@ impl Grants {
             let scopes = scopes.into_iter().fold(Scopes::default(), Scopes::or);
             grants.add(database.trim(), scopes)?;
         }
-        Ok(grants)
+        sites.into_iter().try_fold(grants, Grants::bound_to)
+    }
+
+    /// Limits these scopes to the rows of one site.
+    pub(crate) fn bound_to(self, site: Site) -> Result<Grants, &'static str> {
+        if self.site.is_some() {
+            return Err("a token can be bound to only one site");
+        }
+        if !self.databases.is_empty() || self.everywhere == Scopes::default() {
+            return Err(
+                "a site's token needs scopes on `*`, because a gateway's database has no name",
+            );
+        }
+        Ok(Grants { site: Some(site), ..self })
+    }
+
+    pub(crate) fn site(&self) -> Option<&Site> {
+        self.site.as_ref()
+    }
+
+    /// The scopes on the rows of [`Self::site`].
+    pub(crate) fn site_scopes(&self) -> Scopes {
+        self.everywhere
     }
 
     fn add(&mut self, database: &str, scopes: Scopes) -> Result<(), &'static str> {
@@ -134,8 +172,9 @@ impl Grants {
         Ok(())
     }
 
-    /// The union of both.
+    /// The union of both. If either is bound to a site, the result is bound to the first such site.
     pub fn and(mut self, other: &Grants) -> Grants {
+        self.site = self.site.or_else(|| other.site.clone());
         self.everywhere = self.everywhere.or(other.everywhere);
         for (name, scopes) in &other.databases {
             self.add(name, *scopes).expect("its name was checked");
@@ -145,15 +184,22 @@ impl Grants {
 
     /// The scopes on every database.
     pub fn everywhere(&self) -> Scopes {
-        self.everywhere
+        if self.site.is_some() { Scopes::default() } else { self.everywhere }
     }
 
     /// The scopes on `database`. Nodes address a placed database as `NAME@ID`, which counts as `NAME`.
     pub fn on(&self, database: &str) -> Scopes {
+        if self.site.is_some() {
+            return Scopes::default();
+        }
         let name = name_in(database);
         let matching = self.databases.iter().filter(|(pattern, _)| covers(pattern, name));
         matching.fold(self.everywhere, |all, (_, scopes)| all.or(*scopes))
     }
+}
+
+fn parse_site(text: &str) -> Option<Site> {
+    crate::net::decoded(text.strip_suffix(')')?).ok()?.parse().ok()
 }
 
 fn covers(pattern: &str, name: &str) -> bool {
@@ -170,13 +216,34 @@ impl fmt::Display for Grants {
         let everywhere =
             (self.everywhere != Scopes::default()).then(|| format!("*:{}", self.everywhere));
         let databases = self.databases.iter().map(|(name, scopes)| format!("{name}:{scopes}"));
-        f.write_str(&everywhere.into_iter().chain(databases).collect::<Vec<_>>().join(";"))
+        let site = self.site.as_ref().map(Site::to_string);
+        let site = site.map(|site| format!("site({})", utf8_percent_encode(&site, ESCAPED)));
+        f.write_str(
+            &everywhere.into_iter().chain(databases).chain(site).collect::<Vec<_>>().join(";"),
+        )
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_binding_survives_any_value_and_grants_no_database() {
+        let site: Site = "shop=Köln 1;*:admin)%".parse().unwrap();
+        let grants = Grants::parse("*:admin").unwrap().bound_to(site.clone()).unwrap();
+        let text = grants.to_string();
+        // Release 0.3.0 rejects a part without a colon.
+        assert_eq!(text, "*:admin;site(shop=K%C3%B6ln%201%3B%2A%3Aadmin%29%25)");
+        assert_eq!(Grants::parse(&text).unwrap().site(), Some(&site));
+        assert_eq!(Grants::default().and(&grants), grants);
+        assert_eq!(grants.on("main").or(grants.everywhere()), Scopes::default());
+        for wrong in
+            ["site(a=b)", "*:read;site(a)", "*:read;site(a=b);site(a=c)", "site(a=b);main:read"]
+        {
+            assert!(Grants::parse(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn a_scope_includes_others_and_is_for_its_database() {

@@ -75,6 +75,7 @@ pub(crate) struct RequestGuard {
     logins: Logins,
     failures: Failures<IpAddr>,
     audit: Audit,
+    accepts_site_tokens: bool,
 }
 
 impl RequestGuard {
@@ -91,6 +92,12 @@ impl RequestGuard {
         logins.audit_changes(audit.clone());
         self.logins = logins;
         self.audit = audit;
+        self
+    }
+
+    /// Only a gateway can limit a token to its site.
+    pub fn accepts_site_tokens(mut self, accepts: bool) -> RequestGuard {
+        self.accepts_site_tokens = accepts;
         self
     }
 
@@ -112,6 +119,9 @@ impl RequestGuard {
             (Logins::Signed(jwt), Some(token)) => jwt.subject(token, SystemClock.now()),
         };
         match (holder, token) {
+            (Ok(holder), _) if holder.site().is_some() && !self.accepts_site_tokens => {
+                Err(auth_required("this token is bound to a site, so only a gateway accepts it"))
+            }
             (Ok(holder), Some(token)) => Ok(holder.with_token(token).with_audit(&self.audit)),
             (Ok(holder), None) => Ok(holder),
             (Err(why), _) => Err(auth_required(why)),

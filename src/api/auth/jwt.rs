@@ -8,7 +8,7 @@
 //! | claim | |
 //! | --- | --- |
 //! | `sub` | the name, of at most 200 bytes; streams and sessions stay bound to it |
-//! | `scopes` | as the file of tokens has them |
+//! | `scopes` | as the file of tokens has them, including a binding to a site |
 //! | `exp` | needed: good until then, in seconds since 1970, and at most for a year (366 days) |
 //! | `nbf` | good from then on, if it is there; a minute of another clock is forgiven |
 //! | `aud` | for whom the token is: one name or a list. Needed where an audience is configured, else not looked at |

@@ -14,6 +14,7 @@ use subtle::ConstantTimeEq;
 use super::audit::Audit;
 use super::grants::{Grants, Scopes};
 use crate::codes;
+use crate::endpoint::site::Site;
 use crate::engine::{Caller, Database, Rights};
 use crate::error::{Error, Kind, Result};
 
@@ -113,6 +114,24 @@ impl Principal {
     /// The `Authorization` header for forwarded requests.
     pub fn authorization(&self) -> Option<&HeaderValue> {
         self.authorization.as_ref()
+    }
+
+    /// The site to which its token is bound. Such a caller has no scopes on any database.
+    pub fn site(&self) -> Option<&Site> {
+        self.account.grants.site()
+    }
+
+    /// Its scopes on the rows of [`Self::site`].
+    pub fn site_scopes(&self) -> Scopes {
+        self.account.grants.site_scopes()
+    }
+
+    /// Audits an action that a site's token may not take, and returns its error.
+    pub fn denied_to_site(&self, action: &str, hint: &str) -> Error {
+        self.audit.denied(self, None, codes::AUTH_SITE);
+        let site = self.site().map(Site::to_string).unwrap_or_default();
+        let message = format!("this token is bound to {site}, and cannot {action}");
+        Error::new(Kind::Forbidden, codes::AUTH_SITE, message).hint(hint.to_owned())
     }
 
     /// Its scopes on every database.

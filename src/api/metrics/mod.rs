@@ -11,8 +11,8 @@
 //! ```
 //!
 //! [`table`] lists every metric. The reference page is generated from it, and a test compares it with real nodes.
-//! Nodes' names are the only labels that come from outside. They come and go, and the recorder never forgets a
-//! series, so they are rendered here.
+//! The names of nodes and sites are the only labels that come from outside. They come and go, and the recorder never
+//! forgets a series, so they are rendered here.
 //!
 //! Left out: histograms of each statement's time (a request's is there), and pushing to a gateway.
 
@@ -23,6 +23,7 @@ mod followers;
 mod http;
 mod mirrors;
 mod queues;
+mod sites;
 mod table;
 
 pub(super) use http::{answered, forwarded, refused, route_label};
@@ -144,6 +145,9 @@ pub(super) async fn render(node: &Node) -> ApiResult {
         }
         let own = super::admin::placed::health(node, &Principal::anyone()).await?;
         cluster::render_placed(&mut text, &status.placed, &own);
+    }
+    if let Some(gateway) = &node.gateway {
+        sites::render(&mut text, gateway).await;
     }
     let trust = node.peers.clone();
     let ca_expires = blocking(move || Ok(trust.ca_expires())).await?;

@@ -68,6 +68,10 @@ impl Scrape {
     fn of(node: &Node) -> Scrape {
         let (status, text) = request(node.admin, "GET", "/metrics", "").unwrap();
         assert_eq!(status, 200, "{text}");
+        Scrape::parse(text)
+    }
+
+    fn parse(text: String) -> Scrape {
         let lines = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
         let series = lines.map(Series::read).collect();
         Scrape { text, series }
@@ -171,6 +175,7 @@ fn what_nodes_answer_is_what_the_reference_lists() {
         with_queues(dir.path(), &writer).iter().flat_map(|scrape| described(scrape, &table)),
     );
     met.extend(described(&of_mirror(dir.path()), &table));
+    met.extend(described(&Scrape::parse(crate::sync::registry::gateway_metrics()), &table));
     let listed: BTreeSet<_> = table.keys().cloned().collect();
     assert_eq!(met, listed, "what is met, and what is listed");
 }

@@ -41,6 +41,14 @@ fn claims_say_who_and_what_and_until_when() {
 }
 
 #[test]
+fn the_scopes_can_bind_a_token_to_a_site() {
+    let north =
+        hs256(r#"{"sub":"n","scopes":"*:write;site(site=north)","exp":1700000060}"#).unwrap();
+    assert_eq!(north.site().unwrap().value, "north");
+    assert!(north.site_scopes().has(Scopes::WRITE) && !north.on("main").has(Scopes::ALL));
+}
+
+#[test]
 fn what_lacks_a_claim_or_is_not_of_now_does_not_come_in() {
     let refused = [
         (r#"{"sub":"web","scopes":"main:read"}"#, "lacks"),

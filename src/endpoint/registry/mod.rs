@@ -1,0 +1,237 @@
+//! The registry of sites: a record in B for each site, with the site's source and the result of its last round.
+//!
+//! ```text
+//!   sync --site    Claim ─▶ the round ─▶ Report       a second source is refused before it writes
+//!   sites          List, Release, Forget
+//! ```
+//!
+//! Requests are answered where the database connection is, so each costs one round trip to a gateway. A record is an
+//! entry of `_syncline_sync`, and changes by compare-and-swap. A gateway therefore keeps nothing in memory, and several
+//! gateways and direct clients can share one B.
+//!
+//! Every time in a record comes from B's clock. Sites send only durations, and their text is cut to a fixed length.
+//!
+//! [`ownership`] decides which source may write, and [`record`] judges a site's health.
+
+pub(crate) mod ownership;
+pub(crate) mod record;
+
+use serde::{Deserialize, Serialize};
+
+use super::Endpoint;
+use super::site::Site;
+use crate::codes;
+use crate::error::{Error, Kind, Result};
+use ownership::{Claim, Verdict};
+use record::{SiteRecord, SiteReport};
+
+const PREFIX: &str = "registry/";
+/// Only the processes of one site compete for its record, so few attempts are needed.
+const MAX_ATTEMPTS: usize = 10;
+const MAX_TEXT_BYTES: usize = 300;
+
+/// A request of [`Endpoint::registry`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RegistryRequest(pub(crate) Operation);
+
+/// The reply to a [`RegistryRequest`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RegistryReply(serde_json::Value);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Operation {
+    /// Lists one site, or all sites.
+    List(Option<Site>),
+    Claim(Site, Claim),
+    Report(Site, SiteReport),
+    /// Lets the next source that claims the site have it.
+    Release(Site),
+    /// Removes the site's record. Its rows stay.
+    Forget(Site),
+}
+
+impl Operation {
+    /// `None` stands for all sites.
+    fn site(&self) -> Option<&Site> {
+        match self {
+            Operation::List(site) => site.as_ref(),
+            Operation::Claim(site, _)
+            | Operation::Report(site, _)
+            | Operation::Release(site)
+            | Operation::Forget(site) => Some(site),
+        }
+    }
+
+    pub fn writes(&self) -> bool {
+        !matches!(self, Operation::List(_))
+    }
+
+    /// The event's name in a gateway's audit log, if the operation is an operator's decision.
+    pub fn audited(&self) -> Option<&'static str> {
+        match self {
+            Operation::Release(_) => Some("site_release"),
+            Operation::Forget(_) => Some("site_forget"),
+            Operation::List(_) | Operation::Claim(..) | Operation::Report(..) => None,
+        }
+    }
+
+    /// Sends the operation to `b`. `List` returns a [`SiteList`], `Claim` a [`ClaimReply`], and the others `()`.
+    pub fn send<T: serde::de::DeserializeOwned>(self, b: &mut dyn Endpoint) -> Result<T> {
+        let reply = b.registry(&RegistryRequest(self))?;
+        serde_json::from_value(reply.0)
+            .map_err(|_| super::wire::garbled("a reply about sites was expected"))
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SiteList {
+    /// B's clock, in seconds of Unix time.
+    pub now: u64,
+    pub sites: Vec<SiteRecord>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ClaimReply {
+    pub verdict: Verdict,
+    /// The tables for which the record lists a problem.
+    pub tables: Vec<String>,
+}
+
+/// What the registry needs from an engine, besides [`Endpoint::state`].
+pub(super) trait RecordStore: Endpoint {
+    /// The database's clock, in seconds of Unix time.
+    fn clock(&mut self) -> Result<u64>;
+
+    /// Commits the change atomically. Returns false, with nothing changed, if the entry is not as expected.
+    fn swap(&mut self, name: &str, swap: Swap<'_>) -> Result<bool>;
+}
+
+/// A conditional change of one entry.
+#[derive(Clone, Copy)]
+pub(super) enum Swap<'a> {
+    /// Expects no entry. Creates the table if necessary, even while other sessions do the same.
+    Insert {
+        new: &'a str,
+    },
+    Update {
+        old: &'a str,
+        new: &'a str,
+    },
+    /// Expects an entry with any value.
+    Delete,
+}
+
+pub(super) fn answer(
+    store: &mut dyn RecordStore,
+    request: &RegistryRequest,
+) -> Result<RegistryReply> {
+    store.end()?;
+    match &request.0 {
+        Operation::List(site) => list(store, site.as_ref()).map(reply),
+        Operation::Claim(site, claim) => update(store, site, |record, now| ClaimReply {
+            verdict: record.ownership.claim(claim, now),
+            tables: record.tables.iter().map(|table| table.table.clone()).collect(),
+        }),
+        Operation::Report(site, report) => {
+            update(store, site, |record, now| record.report(report, now))
+        }
+        Operation::Release(site) => {
+            require_record(store, site)?;
+            update(store, site, |record, _| record.ownership.release())
+        }
+        Operation::Forget(site) => {
+            require_record(store, site)?;
+            store.swap(&entry_name(site), Swap::Delete)?;
+            Ok(reply(()))
+        }
+    }
+}
+
+fn reply(value: impl Serialize) -> RegistryReply {
+    RegistryReply(serde_json::to_value(value).expect("replies have only strings as keys"))
+}
+
+/// All names have the same length, so none is a prefix of another.
+fn entry_name(site: &Site) -> String {
+    format!("{PREFIX}{}", site.id())
+}
+
+fn list(store: &mut dyn RecordStore, site: Option<&Site>) -> Result<SiteList> {
+    let entries = store.state(&site.map_or(PREFIX.to_owned(), entry_name))?;
+    let sites = entries.iter().map(|(name, text)| parse(name, text)).collect::<Result<_>>()?;
+    Ok(SiteList { now: store.clock()?, sites })
+}
+
+fn require_record(store: &mut dyn RecordStore, site: &Site) -> Result<()> {
+    if store.state(&entry_name(site))?.is_empty() {
+        return Err(Error::invalid(codes::SITE_UNKNOWN, format!("B has no record of {site}"))
+            .hint("`syncline sites B` lists the sites"));
+    }
+    Ok(())
+}
+
+fn update<T: Serialize>(
+    store: &mut dyn RecordStore,
+    site: &Site,
+    change: impl Fn(&mut SiteRecord, u64) -> T,
+) -> Result<RegistryReply> {
+    let name = entry_name(site);
+    for _ in 0..MAX_ATTEMPTS {
+        let old = store.state(&name)?.pop().map(|(_, text)| text);
+        let before = match &old {
+            Some(text) => parse(&name, text)?,
+            None => SiteRecord::new(site.clone()),
+        };
+        let mut record = before.clone();
+        let result = change(&mut record, store.clock()?);
+        let new = &serde_json::to_string(&record).expect("a record has only strings as keys");
+        let swap = old.as_deref().map_or(Swap::Insert { new }, |old| Swap::Update { old, new });
+        if record == before || store.swap(&name, swap)? {
+            return Ok(reply(result));
+        }
+    }
+    Err(Error::retry(codes::SITE_BUSY, format!("other syncs keep changing the record of {site}"))
+        .hint("run the same command again"))
+}
+
+fn parse(name: &str, text: &str) -> Result<SiteRecord> {
+    serde_json::from_str(text).map_err(|error| {
+        Error::corrupt(codes::STATE_CORRUPT, format!("a site's record does not parse: {error}"))
+            .hint(format!(
+                "delete the row '{name}' from _syncline_sync in B; the site's next round writes a new record"
+            ))
+    })
+}
+
+/// Cuts text from a site to a fixed length. Replaces characters that could move the cursor or reorder a line.
+pub(crate) fn bounded(text: &str) -> String {
+    let mut out = String::new();
+    for c in text.chars() {
+        if out.len() + c.len_utf8() > MAX_TEXT_BYTES {
+            out.push('…');
+            break;
+        }
+        let reorders = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        out.push(if c.is_control() || reorders { ' ' } else { c });
+    }
+    out
+}
+
+/// Refuses a request in a site's session that concerns any other site.
+pub(super) fn require_site(request: &RegistryRequest, site: &Site) -> Result<()> {
+    if request.0.site().map(Site::id) == Some(site.id()) {
+        return Ok(());
+    }
+    let message = format!("this session is limited to {site}");
+    Err(Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, message)
+        .hint("open a session without a site to see the other sites"))
+}
+
+pub(super) fn unsupported(address: &str) -> Error {
+    Error::invalid(codes::GATEWAY_VERSION, format!("{address} keeps no records of sites"))
+        .hint("name the central database itself, or upgrade its gateway")
+}
+
+#[cfg(test)]
+mod tests;
