@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Something that can be queried as a table can, and is none that `diff` and `sync` read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "WireSkipped", into = "WireSkipped")]
 pub struct Skipped {
     /// Its name, as a table's would be.
     pub name: String,
@@ -25,12 +26,41 @@ pub enum SkippedKind {
     ForeignTable,
     /// A table of a module's in SQLite, for full-text search for instance. It may hold the only copy of its rows.
     VirtualTable,
+    /// A PostgreSQL table in a schema on which the user lacks USAGE.
+    UnreadableTable,
+    /// A MySQL table with columns that the user may not read. Its visible columns are compared.
+    HiddenColumns,
+    /// Any tables that MySQL hides from a user without SELECT on the whole database. The name is `*`.
+    HiddenTables,
+}
+
+/// [`Skipped`] as a gateway sends it. A 0.3.0 client fails on a kind that it does not know, but ignores unknown fields.
+/// It takes the newer kinds for virtual tables, which also keep it from reporting "equal".
+#[derive(Serialize, Deserialize)]
+struct WireSkipped {
+    name: String,
+    kind: SkippedKind,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    exact_kind: Option<SkippedKind>,
+}
+
+impl From<Skipped> for WireSkipped {
+    fn from(Skipped { name, kind }: Skipped) -> WireSkipped {
+        let released = if kind.has_own_rows() { SkippedKind::VirtualTable } else { kind };
+        WireSkipped { name, kind: released, exact_kind: (kind != released).then_some(kind) }
+    }
+}
+
+impl From<WireSkipped> for Skipped {
+    fn from(wire: WireSkipped) -> Skipped {
+        Skipped { name: wire.name, kind: wire.exact_kind.unwrap_or(wire.kind) }
+    }
 }
 
 impl SkippedKind {
     /// Whether it may have rows that no table of this database has.
     pub fn has_own_rows(self) -> bool {
-        self == SkippedKind::VirtualTable
+        !matches!(self, Self::View | Self::MaterializedView | Self::ForeignTable)
     }
 }
 
@@ -41,6 +71,9 @@ impl fmt::Display for SkippedKind {
             SkippedKind::MaterializedView => "materialized view",
             SkippedKind::ForeignTable => "foreign table",
             SkippedKind::VirtualTable => "virtual table",
+            SkippedKind::UnreadableTable => "table of a schema without USAGE",
+            SkippedKind::HiddenColumns => "table with unreadable columns",
+            SkippedKind::HiddenTables => "possibly incomplete list of tables",
         })
     }
 }

@@ -17,21 +17,24 @@
 //! Foreign keys are enforced, and triggers run. `session_replication_role` would turn off both.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
-use super::encode;
 use super::failure::{forbidden, is_taken, refused, value_taken, would_cascade};
 use super::guard::{self, at};
 use super::placeholders::set_placeholders;
 use super::read::{RowLocation, TableReader, tid};
 use super::relation::{IncomingKey, Planned, Relation};
 use super::session::{SyncSession, quote};
+use super::{encode, locks, sequences};
 use crate::change::{Value, quoted};
 use crate::codes;
+use crate::endpoint::table::list;
 use crate::endpoint::{Applied, Batch, Key, OnDelete, Plan, Row};
 use crate::error::{Error, Kind, Result};
 
-const STATE: &str =
-    "CREATE TABLE IF NOT EXISTS _syncline_sync (name text PRIMARY KEY, value text NOT NULL)";
+/// Without the lock, all but one of several concurrent creators would fail. The collation lets the index find prefixes.
+pub(super) const STATE: &str = "SELECT pg_advisory_xact_lock(hashtext('_syncline_sync')); \
+    CREATE TABLE IF NOT EXISTS _syncline_sync (name text COLLATE \"C\" PRIMARY KEY, value text NOT NULL)";
 /// From this batch size on, check first whether the table has any rows in the batch's key range.
 const MANY: usize = 200;
 
@@ -69,6 +72,25 @@ pub(super) struct RowUpdate {
     pub new: Vec<Value>,
 }
 
+/// Applies each batch to its relation, all in one transaction.
+pub(super) fn together(
+    session: &mut SyncSession,
+    relations: &[Arc<Relation>],
+    batches: &[Batch<'_>],
+) -> Result<Vec<Applied>> {
+    let parts = relations.iter().zip(batches);
+    let locks = parts.clone().map(|(relation, batch)| locks::for_writing(relation, batch));
+    session.begin_batch(&locks.collect::<String>())?;
+    let applied = parts
+        .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
+        .collect::<Result<Vec<_>>>()
+        .and_then(|applied| session.commit("").map(|()| applied));
+    applied.inspect_err(|_| {
+        // The first error counts, whatever becomes of the session.
+        let _ = session.rollback();
+    })
+}
+
 impl BatchWriter<'_> {
     /// Applies the batch, and tries other strategies after a unique conflict.
     pub fn run(&mut self) -> Result<Applied> {
@@ -92,20 +114,20 @@ impl BatchWriter<'_> {
     }
 
     /// Applies the batch in the caller's transaction.
-    pub fn run_uncommitted(&mut self) -> Result<Applied> {
+    fn run_uncommitted(&mut self) -> Result<Applied> {
         let applied = self
             .in_transaction(PostgresStrategy::InPlace)
             .map_err(|error| self.explained(error))?;
-        let state = self.state_sql()?;
+        let state = state_sql(self.session, self.batch)?;
         self.session.batch(&state)?;
         Ok(applied)
     }
 
     fn try_to(&mut self, strategy: PostgresStrategy) -> Result<Applied> {
-        self.session.begin_batch()?;
+        self.session.begin_batch(&locks::for_writing(self.relation, self.batch))?;
         let applied = self.in_transaction(strategy);
         let applied = applied.and_then(|applied| {
-            let state = self.state_sql()?;
+            let state = state_sql(self.session, self.batch)?;
             self.session.commit(&state)?;
             Ok(applied)
         });
@@ -160,13 +182,16 @@ impl BatchWriter<'_> {
             }
             PostgresStrategy::Placeholders => {
                 self.delete(&work.delete)?;
-                set_placeholders(self.session, self.relation, &columns, &mut work.update)?;
+                set_placeholders(self.session, self.relation, plan, &mut work.update)?;
                 self.update(&columns, &work.update)?;
                 self.insert(&columns, &work.insert)?;
             }
         }
         self.verify_stored(&columns, work.written())?;
-        self.advance_sequences(&columns, &work)?;
+        // A central table's sequence belongs to no site, and one site's ids must not use it up.
+        if plan.site.is_none() {
+            self.advance_sequences(&columns, &work)?;
+        }
         Ok(Applied {
             inserted: work.insert.len() as u64,
             updated: work.update.len() as u64,
@@ -234,9 +259,14 @@ impl BatchWriter<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        let copy = format!("COPY {} ({}) FROM STDIN", self.relation.sql, names(columns));
+        let site = self.batch.plan.site.as_ref();
+        let names = columns.iter().map(|(column, _)| &column.name);
+        let names: Vec<_> = names.chain(site.map(|site| &site.column)).cloned().collect();
+        let copy = format!("COPY {} ({}) FROM STDIN", self.relation.sql, list(&names));
         let written = self.session.copy_in(&copy, rows, |text, values| {
-            encode::add_row(text, &encode::row(self.relation, columns, values)?);
+            let mut row = encode::row(self.relation, columns, values)?;
+            row.extend(site.map(|site| Some(site.value.clone())));
+            encode::add_row(text, &row);
             Ok(())
         })?;
         self.must_be(written, rows.len())
@@ -373,49 +403,36 @@ impl BatchWriter<'_> {
     /// Advances the columns' sequences past the written values, never backwards.
     fn advance_sequences(&mut self, columns: &[Planned<'_>], work: &BatchChanges) -> Result<()> {
         for (place, (_, storage)) in columns.iter().enumerate() {
-            let Some(sequence) = &storage.sequence else { continue };
-            let numbers = work.written().filter_map(|row| match row[place] {
-                Value::Integer(n) => Some(n),
-                _ => None,
-            });
-            let Some(most) = numbers.max() else { continue };
-            let sequence_text = quote(sequence);
-            self.session.rows(&format!(
-                "SELECT setval({sequence_text}::regclass, {most}) FROM {sequence} s, pg_sequence q \
-                 WHERE q.seqrelid = {sequence_text}::regclass AND q.seqincrement > 0 \
-                    AND {most} <= q.seqmax AND {most} >= q.seqmin \
-                    AND (s.last_value < {most} OR s.last_value = {most} AND NOT s.is_called)"
-            ))?;
+            for sequence in &storage.sequences {
+                sequences::advance(self.session, sequence, work.written().map(|row| &row[place]))?;
+            }
         }
         Ok(())
     }
+}
 
-    fn state_sql(&mut self) -> Result<String> {
-        let mut statements = Vec::new();
-        if !self.batch.state.is_empty() && !has_state(self.session)? {
-            statements.push(STATE.to_owned());
-        }
-        for (name, value) in self.batch.state {
-            let name = quote(name);
-            statements.push(match value {
-                Some(value) => format!(
-                    "INSERT INTO _syncline_sync VALUES ({name}, {0}) \
-                     ON CONFLICT (name) DO UPDATE SET value = {0}",
-                    quote(value)
-                ),
-                None => format!("DELETE FROM _syncline_sync WHERE name = {name}"),
-            });
-        }
-        Ok(statements.join("; "))
+/// The statements that write a batch's state entries.
+pub(super) fn state_sql(session: &mut SyncSession, batch: &Batch<'_>) -> Result<String> {
+    let mut statements = Vec::new();
+    if !batch.state.is_empty() && !has_state(session)? {
+        statements.push(STATE.to_owned());
     }
+    for (name, value) in batch.state {
+        let name = quote(name);
+        statements.push(match value {
+            Some(value) => format!(
+                "INSERT INTO _syncline_sync VALUES ({name}, {0}) \
+                 ON CONFLICT (name) DO UPDATE SET value = {0}",
+                quote(value)
+            ),
+            None => format!("DELETE FROM _syncline_sync WHERE name = {name}"),
+        });
+    }
+    Ok(statements.join("; "))
 }
 
 fn hash_of(key: &[u8]) -> &[u8] {
     &key[..key.len().saturating_sub(4)]
-}
-
-fn names(columns: &[Planned<'_>]) -> String {
-    columns.iter().map(|(column, _)| quoted(&column.name)).collect::<Vec<_>>().join(", ")
 }
 
 /// The columns in which any row differs.
@@ -424,7 +441,7 @@ fn changed(changes: &[RowUpdate]) -> Vec<usize> {
     (0..columns).filter(|place| changes.iter().any(|c| c.old[*place] != c.new[*place])).collect()
 }
 
-fn has_state(session: &mut SyncSession) -> Result<bool> {
+pub(super) fn has_state(session: &mut SyncSession) -> Result<bool> {
     let sql = "SELECT 1 WHERE to_regclass(quote_ident(current_schema()) || '._syncline_sync') IS NOT NULL";
     Ok(!session.rows(sql)?.is_empty())
 }
@@ -434,8 +451,8 @@ pub(super) fn state(session: &mut SyncSession, prefix: &str) -> Result<Vec<(Stri
         return Ok(Vec::new());
     }
     let sql = format!(
-        "SELECT name, value FROM _syncline_sync WHERE starts_with(name, {}) ORDER BY name COLLATE \"C\"",
-        quote(prefix)
+        "SELECT name, value FROM _syncline_sync WHERE name LIKE {} ORDER BY name COLLATE \"C\"",
+        quote(&(prefix.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_") + "%"))
     );
     Ok(session.rows(&sql)?.iter().map(|row| (row.get(0), row.get(1))).collect())
 }

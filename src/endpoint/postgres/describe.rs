@@ -2,22 +2,26 @@
 //!
 //! A partitioned table is one table, and its partitions are none. Left out: views, foreign tables, tables of
 //! PostgreSQL's own schemas, temporary ones, and ours; so is the column by which a node addresses the rows of a
-//! table without a key. Tables of schemas that the user may not enter are not listed; those that he may not read
-//! are, and say so when they are read.
+//! table without a key. Tables in schemas without USAGE are reported as skipped. Tables without SELECT are listed, and
+//! fail when they are read.
+//!
+//! No query here locks a table, so sizes come from the planner's statistics.
 
 use std::collections::HashMap;
 
 use tokio_postgres::Row;
 
 use super::base::Base;
+use super::locks::MAY_LOCK;
 use super::relation::{ColumnStorage, IncomingKey, Relation};
+use super::sequences;
 use super::session::{SyncSession, quote};
 use crate::change::quoted;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
 use crate::error::Result;
 
 /// A table's display name, and its name in SQL.
-const NAME: &str = "CASE WHEN n.nspname = current_schema() THEN c.relname::text \
+pub(super) const NAME: &str = "CASE WHEN n.nspname = current_schema() THEN c.relname::text \
                     ELSE n.nspname || '.' || c.relname END";
 const SQL: &str = "format('%I.%I', n.nspname, c.relname)";
 
@@ -61,12 +65,14 @@ fn tables(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>
     let named = name.map_or("true".into(), |name| format!("{NAME} = {}", quote(name)));
     let sql = format!(
         "SELECT c.oid, {NAME}, {SQL}, c.relkind = 'p', \
-            (SELECT sum(greatest(l.reltuples, 0))::int8 FROM pg_partition_tree(c.oid) t \
-                JOIN pg_class l ON l.oid = t.relid WHERE l.relkind = 'r' HAVING min(l.reltuples) >= 0), \
-            (SELECT sum(pg_total_relation_size(t.relid))::int8 FROM pg_partition_tree(c.oid) t), \
+            size.tuples, size.bytes, \
             ARRAY(SELECT r.rulename::text FROM pg_rewrite r WHERE r.ev_class = c.oid \
-                AND r.ev_type <> '1' AND r.ev_enabled IN ('O', 'A') ORDER BY 1) \
+                AND r.ev_type <> '1' AND r.ev_enabled IN ('O', 'A') ORDER BY 1), \
+            {MAY_LOCK}, has_table_privilege(c.oid, 'INSERT, UPDATE, DELETE') \
          FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+         LEFT JOIN (SELECT coalesce(pg_partition_root(oid)::oid, oid) AS root, sum(reltuples::int8)::int8 AS tuples, \
+                nullif(sum(relpages), 0) * current_setting('block_size')::int8 AS bytes \
+            FROM pg_class WHERE relkind = 'r' AND reltuples >= 0 GROUP BY 1) size ON size.root = c.oid \
          WHERE c.relkind IN ('r', 'p') AND NOT c.relispartition AND n.nspname !~ '^pg_' \
             AND n.nspname <> 'information_schema' AND c.relname !~ '^_syncline_' \
             AND has_schema_privilege(n.oid, 'USAGE') AND {named} ORDER BY 2"
@@ -74,19 +80,22 @@ fn tables(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>
     Ok(session.rows(&sql)?.iter().map(relation).collect())
 }
 
-/// Views, materialized ones, and tables of other servers; but none that belongs to an extension.
+/// Views, materialized ones, and tables of other servers, unless an extension owns them; and tables in schemas without
+/// USAGE.
 pub(super) fn skipped(session: &mut SyncSession) -> Result<Vec<Skipped>> {
     let sql = format!(
         "SELECT {NAME}, c.relkind::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
-         WHERE c.relkind IN ('v', 'm', 'f') AND NOT c.relispartition AND n.nspname !~ '^pg_' \
+         WHERE NOT c.relispartition AND n.nspname !~ '^pg_' \
             AND n.nspname <> 'information_schema' AND c.relname !~ '^_syncline_' \
-            AND has_schema_privilege(n.oid, 'USAGE') AND NOT EXISTS (SELECT 1 FROM pg_depend d \
-                WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e') ORDER BY 1"
+            AND (c.relkind IN ('r', 'p') AND NOT has_schema_privilege(n.oid, 'USAGE') \
+            OR c.relkind IN ('v', 'm', 'f') AND NOT EXISTS (SELECT 1 FROM pg_depend d \
+                WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e')) ORDER BY 1"
     );
     let kind = |kind: &str| match kind {
         "v" => SkippedKind::View,
         "m" => SkippedKind::MaterializedView,
-        _ => SkippedKind::ForeignTable,
+        "f" => SkippedKind::ForeignTable,
+        _ => SkippedKind::UnreadableTable,
     };
     let skipped = |row: &Row| Skipped { name: row.get(0), kind: kind(row.get(1)) };
     Ok(session.rows(&sql)?.iter().map(skipped).collect())
@@ -108,6 +117,7 @@ fn relation(row: &Row) -> Relation {
             rows,
             bytes,
             made_by: Vec::new(),
+            details: None,
         },
         oid: oid(row, 0),
         sql: row.get(2),
@@ -115,6 +125,12 @@ fn relation(row: &Row) -> Relation {
         storage: Vec::new(),
         referenced: Vec::new(),
         rules: row.get(6),
+        may_lock: row.get(7),
+        may_write: row.get(8),
+        lockable_parents: Vec::new(),
+        lockable_children: Vec::new(),
+        partition_keys: Vec::new(),
+        snapshot_condition: None,
     }
 }
 
@@ -134,19 +150,16 @@ fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
             a.attgenerated <> '', a.attidentity = 'a', coalesce(NOT l.collisdeterministic, false), \
             coalesce(l.collname IN ('C', 'POSIX') OR l.collprovider = 'd' AND e.datcollate IN ('C', 'POSIX') \
                 AND coalesce(to_jsonb(e) ->> 'datlocprovider', 'c') = 'c', false), \
-            (SELECT s.oid::regclass::text FROM pg_depend p JOIN pg_class s ON s.oid = p.objid \
-                WHERE p.classid = 'pg_class'::regclass AND p.refclassid = 'pg_class'::regclass \
-                AND p.refobjid = a.attrelid AND p.refobjsubid = a.attnum AND p.deptype IN ('a', 'i') \
-                AND CASE s.relkind WHEN 'S' THEN has_sequence_privilege(s.oid, 'SELECT') \
-                    AND has_sequence_privilege(s.oid, 'UPDATE') ELSE false END LIMIT 1), \
-            has_column_privilege(a.attrelid, a.attnum, 'SELECT'), b.typtype = 'e' \
+            sequences.settable, \
+            has_column_privilege(a.attrelid, a.attnum, 'SELECT'), b.typtype = 'e', sequences.manual \
          FROM pg_attribute a LEFT JOIN d ON d.oid = a.atttypid \
             AND EXISTS (SELECT 1 FROM pg_type x WHERE x.oid = d.base AND x.typtype <> 'd') \
          JOIN pg_type b ON b.oid = coalesce(d.base, a.atttypid) \
          LEFT JOIN pg_collation l ON l.oid = a.attcollation \
-         JOIN pg_database e ON e.datname = current_database() \
+         JOIN pg_database e ON e.datname = current_database() {} \
          WHERE a.attrelid IN ({}) AND a.attnum > 0 AND NOT a.attisdropped AND a.attname <> '{ROWID}' \
          ORDER BY a.attrelid, a.attnum",
+        sequences::JOIN,
         of.oids
     );
     for row in session.rows(&sql)? {
@@ -182,7 +195,8 @@ fn column(row: &Row) -> (Column, ColumnStorage) {
         scale,
         bytewise: row.get(10),
         identity: row.get(8),
-        sequence: row.get(11),
+        sequences: row.get(11),
+        manual_sequence: row.get("manual"),
         readable: row.get(12),
         verbatim: base != Base::Other || under == "citext" || row.get(13),
     };
@@ -232,36 +246,54 @@ fn keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     Ok(())
 }
 
-fn foreign_keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
+/// A key on a partition, or to a partition, counts for the partitioned table. Keys between whole tables come first.
+fn foreign_keys_sql(oids: &str) -> String {
     let names = |table: &str, numbers: &str| {
         format!(
             "ARRAY(SELECT a.attname::text FROM unnest(f.{numbers}) WITH ORDINALITY k(n, place) \
                 JOIN pg_attribute a ON a.attrelid = f.{table} AND a.attnum = k.n ORDER BY k.place)"
         )
     };
-    let sql = format!(
-        "SELECT f.conrelid, f.confrelid, f.conname::text, {}, {}, f.confdeltype::text, f.confupdtype::text, \
-            (SELECT {NAME} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = f.confrelid), \
-            (SELECT {SQL} FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = f.conrelid) \
-         FROM pg_constraint f WHERE f.contype = 'f' AND f.conparentid = 0 \
-            AND (f.conrelid IN ({oids}) OR f.confrelid IN ({oids})) ORDER BY f.conrelid, f.conname",
+    let class = "FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid";
+    format!(
+        "SELECT child, parent, f.conname::text, {}, {}, f.confdeltype::text, f.confupdtype::text, \
+            (SELECT {NAME} {class} = parent), (SELECT {SQL} {class} = f.conrelid), \
+            (SELECT {SQL} {class} = f.confrelid AND c.relispartition) AS parent_partition, \
+            (SELECT {SQL} {class} = f.confrelid AND {MAY_LOCK}) AS lockable_parent, \
+            (SELECT {SQL} {class} = f.conrelid AND {MAY_LOCK}) AS lockable_child, \
+            child <> f.conrelid OR parent <> f.confrelid AS of_partition \
+         FROM pg_constraint f, LATERAL (SELECT coalesce(pg_partition_root(f.conrelid)::oid, f.conrelid) AS child, \
+            coalesce(pg_partition_root(f.confrelid)::oid, f.confrelid) AS parent) roots \
+         WHERE f.contype = 'f' AND f.conparentid = 0 AND (child IN ({oids}) OR parent IN ({oids})) \
+         ORDER BY of_partition, f.conrelid, f.conname",
         names("conrelid", "conkey"),
         names("confrelid", "confkey"),
-        oids = of.oids,
-    );
-    for row in session.rows(&sql)? {
-        let (child, parent) = (oid(&row, 0), oid(&row, 1));
+    )
+}
+
+fn foreign_keys(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
+    for row in session.rows(&foreign_keys_sql(&of.oids))? {
         let reference = reference(&row);
-        if let Some(place) = of.places.get(&child) {
-            of.relations[*place].table.foreign_keys.push(ForeignKey {
+        if let Some(place) = of.places.get(&oid(&row, 0)) {
+            let child = &mut of.relations[*place];
+            let key = ForeignKey {
                 columns: reference.columns.clone(),
                 parent: row.get(7),
                 parent_columns: reference.parent_columns.clone(),
                 on_delete: reference.on_delete,
-            });
+            };
+            if !child.table.foreign_keys.contains(&key) {
+                if row.get("of_partition") {
+                    child.partition_keys.push(key.clone());
+                }
+                child.table.foreign_keys.push(key);
+                child.lockable_parents.extend(row.get::<_, Option<String>>("lockable_parent"));
+            }
         }
-        if let Some(place) = of.places.get(&parent) {
-            of.relations[*place].referenced.push(reference);
+        if let Some(place) = of.places.get(&oid(&row, 1)) {
+            let parent = &mut of.relations[*place];
+            parent.referenced.push(reference);
+            parent.lockable_children.extend(row.get::<_, Option<String>>("lockable_child"));
         }
     }
     Ok(())
@@ -277,6 +309,7 @@ fn reference(row: &Row) -> IncomingKey {
         name: row.get(2),
         child: oid(row, 0),
         child_sql: row.get(8),
+        parent_partition: row.get("parent_partition"),
         columns: row.get(3),
         parent_columns: row.get(4),
         on_delete: then(deleted),
@@ -298,7 +331,7 @@ fn triggers(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     Ok(())
 }
 
-/// Triggers and rules that will run when rows are written.
+/// Triggers and rules that will run when rows are written, and sequences that will not advance.
 pub(super) fn warnings(relation: &Relation) -> Vec<String> {
     let (name, sql) = (&relation.table.name, &relation.sql);
     let triggers = relation.table.triggers.iter().map(|trigger| {
@@ -315,5 +348,13 @@ pub(super) fn warnings(relation: &Relation) -> Vec<String> {
             quoted(rule)
         )
     });
-    triggers.chain(rules).collect()
+    let columns = relation.table.columns.iter().zip(&relation.storage);
+    let sequences = columns.filter_map(|(column, storage)| {
+        Some(format!(
+            "{name}.{}: sync cannot advance {}; call setval before an application inserts rows into B",
+            column.name,
+            storage.manual_sequence.as_ref()?
+        ))
+    });
+    triggers.chain(rules).chain(sequences).collect()
 }

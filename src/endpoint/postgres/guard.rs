@@ -44,7 +44,7 @@ pub(super) fn check(
             "SELECT {} WHERE EXISTS (SELECT 1 FROM {} c JOIN {} p ON {same} WHERE {}{stays})",
             quote(&reference.name),
             reference.child_sql,
-            relation.from(),
+            reference.parent_partition.clone().unwrap_or_else(|| relation.from()),
             at("p.", places),
         );
         if !session.rows(&sql)?.is_empty() {

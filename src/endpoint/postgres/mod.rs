@@ -25,37 +25,50 @@ mod apply;
 mod base;
 mod canonical;
 mod create;
+mod cursor;
 mod definition;
 mod describe;
+mod details;
 mod encode;
 mod failure;
 mod guard;
 mod literal;
+mod locks;
 mod placeholders;
 mod read;
 mod read_back;
+mod registry;
 mod relation;
+mod sequences;
 mod session;
+mod snapshot;
+mod site;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod tuples;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
+use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
+use super::table::Index;
+use super::registry::{RegistryReply, RegistryRequest};
 use super::{
-    Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Sink, Skipped, Table, Traffic,
+    Probe, Summary,    Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Sink, Skipped, Table, Traffic,
 };
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::postgres::PostgresPlace;
 use apply::BatchWriter;
+use locks::{WRITE_RETRY_LIMIT, retry_while_locked};
 use read::TableReader;
 use relation::Relation;
 use session::SyncSession;
+use snapshot::PinnedTables;
 
 /// A database on a PostgreSQL server.
 pub struct PostgresEndpoint {
@@ -67,12 +80,10 @@ pub struct PostgresEndpoint {
     before: Traffic,
     relations: HashMap<String, Arc<Relation>>,
     leaves: Leaves,
+    schema_cache: SchemaCache,
     /// Tables whose keys PostgreSQL does not give in canonical order.
     unordered: HashSet<String>,
-    /// Tables that are locked, and known to be visible to the open snapshot.
-    pinned: HashSet<u32>,
-    /// Tables that were rewritten under an earlier snapshot, as SQL names them. The next one locks them first.
-    rewritten: BTreeSet<String>,
+    pinned: PinnedTables,
 }
 
 impl PostgresEndpoint {
@@ -90,9 +101,9 @@ impl PostgresEndpoint {
             before,
             relations,
             leaves,
+            schema_cache: SchemaCache::default(),
             unordered,
-            pinned: HashSet::new(),
-            rewritten: BTreeSet::new(),
+            pinned: PinnedTables::default(),
         })
     }
 
@@ -103,7 +114,9 @@ impl PostgresEndpoint {
                 return Err(failure::lost("its snapshot is gone"));
             }
             let gone = self.traffic();
+            let rate = self.session.rate.get();
             self.session = SyncSession::open(&self.place, self.access)?;
+            self.session.rate.set(rate);
             self.before = gone;
             self.relations.clear();
         }
@@ -129,7 +142,7 @@ impl PostgresEndpoint {
     fn readable(&mut self, plan: &Plan) -> Result<Arc<Relation>> {
         let relation = self.relation(&plan.table)?;
         match relation.planned(plan)?.iter().all(|(_, storage)| storage.readable) {
-            true => self.pin(&relation).map(|()| relation),
+            true => self.pin(relation),
             false => {
                 self.relations.remove(&plan.table);
                 Err(failure::forbidden(
@@ -141,21 +154,20 @@ impl PostgresEndpoint {
     }
 
     /// Fails if the open snapshot cannot see the table's rows. From then on, its lock keeps the table as it is.
-    fn pin(&mut self, relation: &Relation) -> Result<()> {
-        if !self.session.is_in_transaction() || self.pinned.contains(&relation.oid) {
+    fn pin(&mut self, relation: Arc<Relation>) -> Result<Arc<Relation>> {
+        if !self.session()?.is_in_transaction() {
+            return Ok(relation);
+        }
+        self.pin_all(std::slice::from_ref(&relation))?;
+        Ok(self.pinned.get(relation.oid).expect("it was just pinned"))
+    }
+
+    /// Pins several tables in one round trip, if a snapshot is open.
+    fn pin_all(&mut self, relations: &[Arc<Relation>]) -> Result<()> {
+        if !self.session()?.is_in_transaction() {
             return Ok(());
         }
-        let rows = self.session()?.rows(&relation.is_rewritten_sql())?;
-        if rows.first().is_some_and(|row| !row.get::<_, bool>(0)) {
-            self.pinned.insert(relation.oid);
-            return Ok(());
-        }
-        self.rewritten.insert(relation.sql.clone());
-        let message = format!(
-            "{} was truncated, rewritten or replaced while it was being compared",
-            relation.table.name
-        );
-        Err(Error::retry(codes::ENDPOINT_CONFLICT, message).hint("run the same command again"))
+        self.pinned.pin(&mut self.session, relations).inspect_err(|_| self.relations.clear())
     }
 
     fn may_write(&self) -> Result<()> {
@@ -172,7 +184,6 @@ impl PostgresEndpoint {
     fn forget(&mut self) {
         self.leaves.forget();
         self.relations.clear();
-        self.pinned.clear();
     }
 }
 
@@ -183,6 +194,10 @@ impl Endpoint for PostgresEndpoint {
 
     fn engine(&self) -> Engine {
         Engine::Postgres
+    }
+
+    fn central(&mut self) -> Option<&mut dyn Central> {
+        Some(self)
     }
 
     fn tables(&mut self) -> Result<Vec<Table>> {
@@ -196,14 +211,9 @@ impl Endpoint for PostgresEndpoint {
 
     fn begin(&mut self) -> Result<Horizon> {
         self.end()?;
-        let rewritten = std::mem::take(&mut self.rewritten);
-        let session = self.session()?;
-        session.begin_snapshot()?;
-        // LOCK takes no snapshot, so the one below sees what the job has loaded.
-        for table in rewritten {
-            session.batch(&format!("LOCK TABLE {table} IN ACCESS SHARE MODE"))?;
-        }
-        let rows = session.rows(
+        self.session()?;
+        self.pinned.begin(&mut self.session)?;
+        let rows = self.session.rows(
             "SELECT txid_snapshot_xmin(s), txid_snapshot_xmax(s) FROM txid_current_snapshot() s",
         )?;
         let row = rows.first().ok_or_else(|| failure::lost("it gave no answer"))?;
@@ -264,7 +274,9 @@ impl Endpoint for PostgresEndpoint {
         if plan.filter.is_some() {
             return Ok(None);
         }
-        let sql = format!("SELECT count(*) FROM {}", self.readable(plan)?.from());
+        let relation = self.readable(plan)?;
+        let condition = plan.where_clause(relation.snapshot_condition.as_slice());
+        let sql = format!("SELECT count(*) FROM {}{condition}", relation.from());
         let rows = self.session()?.rows(&sql)?;
         Ok(rows.first().map(|row| row.get::<_, i64>(0) as u64))
     }
@@ -276,6 +288,10 @@ impl Endpoint for PostgresEndpoint {
         reader.nth_key(&mut self.session, &mut self.unordered, after, n)
     }
 
+    fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
+        survey::survey(self, probes)
+    }
+
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.may_write()?;
         self.leaves.forget();
@@ -283,8 +299,16 @@ impl Endpoint for PostgresEndpoint {
             true => Ok(()),
             false => Err(error),
         })?;
+        if !batch.plan.has_table() {
+            let session = self.session()?;
+            let sql = apply::state_sql(session, batch)?;
+            retry_while_locked(WRITE_RETRY_LIMIT, || session.batch(&sql))?;
+            return Ok(Applied::default());
+        }
+        refuse_unscoped(self, &[*batch])?;
         let relation = self.readable(batch.plan)?;
-        let applied = BatchWriter { session: self.session()?, relation: &relation, batch }.run();
+        let mut writer = BatchWriter { session: self.session()?, relation: &relation, batch };
+        let applied = retry_while_locked(WRITE_RETRY_LIMIT, || writer.run());
         if applied.is_err() {
             self.forget();
         }
@@ -293,22 +317,25 @@ impl Endpoint for PostgresEndpoint {
 
     fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
         self.may_write()?;
-        self.leaves.forget();
+        self.end()?;
+        refuse_unscoped(self, batches)?;
         let relations = batches.iter().map(|batch| self.readable(batch.plan));
         let relations = relations.collect::<Result<Vec<_>>>()?;
         let session = self.session()?;
-        session.begin_batch()?;
-        let parts = relations.iter().zip(batches);
-        let applied = parts
-            .map(|(relation, batch)| BatchWriter { session, relation, batch }.run_uncommitted())
-            .collect::<Result<Vec<_>>>()
-            .and_then(|applied| session.commit("").map(|()| Some(applied)));
+        let attempt = || apply::together(session, &relations, batches);
+        let applied = retry_while_locked(WRITE_RETRY_LIMIT, attempt).map(Some);
         if applied.is_err() {
-            // The first error counts, whatever becomes of the session.
-            let _ = session.rollback();
             self.forget();
         }
         applied
+    }
+
+    fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
+        super::registry::answer(self, request)
+    }
+
+    fn server_instance(&mut self) -> Result<Option<String>> {
+        registry::server_instance(self.session()?)
     }
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
@@ -327,11 +354,27 @@ impl Endpoint for PostgresEndpoint {
         Ok(create::add_column_statement(table, column))
     }
 
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        self.create(&[create::add_columns_statement(additions)?])
+    }
+
+    fn add_index(&mut self, table: &str, index: &Index) -> Result<()> {
+        self.may_write()?;
+        self.end()?;
+        let oid = self.relation(table)?.oid;
+        let session = self.session()?;
+        let details = details::details(session, &oid.to_string())?.remove(&oid).unwrap_or_default();
+        if details.indexes.iter().any(|other| other.columns == index.columns) {
+            return Ok(());
+        }
+        let sql = index.statement(table, Engine::Postgres);
+        retry_while_locked(WRITE_RETRY_LIMIT, || session.long_batch(&sql))
+    }
+
     fn create(&mut self, statements: &[String]) -> Result<()> {
         self.may_write()?;
         self.end()?;
-        // Statements in one request run as one transaction.
-        self.session()?.batch(&statements.join(";\n")).map_err(create::explained)
+        create::run(self.session()?, statements)
     }
 
     fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
@@ -346,5 +389,14 @@ impl Endpoint for PostgresEndpoint {
             bytes: self.before.bytes + now.bytes,
             round_trips: self.before.round_trips + now.round_trips,
         }
+    }
+
+    fn unordered_tables(&mut self) -> Option<&mut HashSet<String>> {
+        Some(&mut self.unordered)
+    }
+
+    fn limit_rate(&mut self, bytes_per_second: Option<u64>) -> bool {
+        self.session.rate.set(bytes_per_second);
+        true
     }
 }

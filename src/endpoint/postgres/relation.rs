@@ -2,7 +2,7 @@
 
 use super::base::Base;
 use crate::codes;
-use crate::endpoint::{OnDelete, Plan, PlannedColumn, Table, Type};
+use crate::endpoint::{ForeignKey, OnDelete, Plan, PlannedColumn, Table, Type};
 use crate::error::{Error, Result};
 
 #[derive(Debug, Clone)]
@@ -19,6 +19,18 @@ pub(super) struct Relation {
     pub referenced: Vec<IncomingKey>,
     /// Rules that rewrite what is written to it.
     pub rules: Vec<String>,
+    /// The user may run LOCK TABLE on it.
+    pub may_lock: bool,
+    /// The user has a write privilege on the whole table.
+    pub may_write: bool,
+    /// The tables that it refers to and that the user may lock, as SQL names them.
+    pub lockable_parents: Vec<String>,
+    /// The same for the tables that refer to it.
+    pub lockable_children: Vec<String>,
+    /// Those of `table.foreign_keys` that are declared on a partition, or refer to one.
+    pub partition_keys: Vec<ForeignKey>,
+    /// Limits reads to the partitions that the open snapshot knows.
+    pub snapshot_condition: Option<String>,
 }
 
 /// What is in a column.
@@ -39,8 +51,10 @@ pub(super) struct ColumnStorage {
     pub bytewise: bool,
     /// GENERATED ALWAYS AS IDENTITY.
     pub identity: bool,
-    /// The sequence that belongs to it, as SQL names it, if the user may read and set it.
-    pub sequence: Option<String>,
+    /// The sequences that it uses and the user may set, as SQL names them.
+    pub sequences: Vec<String>,
+    /// Describes a sequence that it uses, but that cannot be advanced.
+    pub manual_sequence: Option<String>,
     pub readable: bool,
 }
 
@@ -48,9 +62,12 @@ pub(super) struct ColumnStorage {
 #[derive(Debug, Clone)]
 pub(super) struct IncomingKey {
     pub name: String,
+    /// The child, or its partitioned table if the child is a partition.
     pub child: u32,
     /// The child as SQL names it.
     pub child_sql: String,
+    /// The partition that the key refers to, as SQL names it; `None` for the whole table.
+    pub parent_partition: Option<String>,
     pub columns: Vec<String>,
     pub parent_columns: Vec<String>,
     pub on_delete: OnDelete,
@@ -67,21 +84,6 @@ impl Relation {
     /// What follows FROM. The rows of tables that inherit from this one are theirs.
     pub fn from(&self) -> String {
         if self.partitioned { self.sql.clone() } else { format!("ONLY {}", self.sql) }
-    }
-
-    /// A query that locks the table, and says whether its files or its name have changed since the snapshot began.
-    /// PostgreSQL shows such a table as empty. `pg_class` is read in the snapshot, while the functions see the present.
-    pub fn is_rewritten_sql(&self) -> String {
-        let Relation { oid, partitioned, .. } = self;
-        let name = self.sql.replace('\\', "\\\\").replace('\'', "''");
-        format!(
-            "WITH RECURSIVE tree(oid) AS (SELECT {oid}::oid UNION \
-             SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid WHERE {partitioned}) \
-             SELECT EXISTS (SELECT FROM {} LIMIT 0) OR E'{name}'::regclass::oid <> {oid}::oid OR EXISTS (\
-             SELECT FROM pg_class JOIN tree ON tree.oid = pg_class.oid \
-             WHERE relfilenode <> 0 AND relfilenode IS DISTINCT FROM pg_relation_filenode(tree.oid))",
-            self.from()
-        )
     }
 
     pub fn planned<'a>(&'a self, plan: &'a Plan) -> Result<Vec<Planned<'a>>> {

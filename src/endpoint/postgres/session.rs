@@ -18,6 +18,7 @@ use futures_util::{FutureExt, SinkExt};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{CopyOutStream, Row, SimpleQueryMessage};
 
+use super::cursor;
 use super::failure::ERRORS;
 use super::locks::LOCK_TIMEOUT;
 use super::tuples::{TupleFields, Tuples};
@@ -190,6 +191,16 @@ impl SyncSession {
         Ok(rows)
     }
 
+    /// Like `rows`, for a FETCH, which may have to sort a whole table first. Also returns the size of the rows.
+    pub fn fetch(&mut self, sql: &str) -> Result<(Vec<Row>, usize)> {
+        const ROW_OVERHEAD: usize = 7;
+        self.count_request(sql);
+        let rows = self.inner.wait(READ_TIMEOUT, self.inner.client.query_typed(sql, &[]))?;
+        let bytes = rows.iter().map(|row| row.raw_size_bytes() + ROW_OVERHEAD).sum();
+        self.count_bytes(bytes);
+        Ok((rows, bytes))
+    }
+
     fn bind_columns<'c>(
         &mut self,
         sql: &str,
@@ -280,6 +291,12 @@ impl SyncSession {
         if selects.is_empty() {
             return Ok(());
         }
+        if self.rate.get().is_some() {
+            for (at, select) in selects.iter().enumerate() {
+                self.stream_out(select, &mut |fields| each(at, fields))?;
+            }
+            return Ok(());
+        }
         let copies: Vec<String> = selects.iter().map(|select| copy_statement(select)).collect();
         self.count_request(&copies.concat());
         let client = self.inner.client.clone();
@@ -353,6 +370,9 @@ impl SyncSession {
         select: &str,
         each: &mut dyn FnMut(TupleFields<'_>) -> Result<()>,
     ) -> Result<()> {
+        if let Some(rate) = self.rate.get() {
+            return cursor::read(self, select, rate, each);
+        }
         let copy = copy_statement(select);
         let mut stream = pin!(self.inner.wait(READ_TIMEOUT, self.inner.client.copy_out(&copy))?);
         let mut tuples = Tuples::default();
@@ -388,10 +408,7 @@ impl SyncSession {
         let mut taken = 0;
         while taken < bytes {
             match self.inner.next(READ_TIMEOUT, stream.as_mut()) {
-                Ok(Some(message)) => {
-                    taken += message.len();
-                    self.count_bytes(message.len());
-                }
+                Ok(Some(message)) => taken += message.len(),
                 Ok(None) => return Some(true),
                 Err(_) => return Some(false),
             }
