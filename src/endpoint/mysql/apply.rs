@@ -13,7 +13,7 @@ use super::failure::{DUPLICATE, code};
 use super::read::{StoredRow, found};
 use super::session::MysqlSession;
 use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
-use super::{guard, multiset, order, reinsert, state};
+use super::{guard, multiset, order, reinsert, site, state};
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
 
@@ -29,6 +29,10 @@ enum MysqlStrategy {
 
 pub(super) fn apply(session: &mut MysqlSession, batch: &Batch<'_>) -> Result<Applied> {
     state::prepare(session, batch.state)?;
+    if !batch.plan.has_table() {
+        session.transaction(|session| state::keep(session, batch.state))?;
+        return Ok(Applied::default());
+    }
     let applied = apply_in(session, batch, MysqlStrategy::InPlace);
     let is_alone = batch.puts.len() + batch.deletes.len() == 1;
     match &applied {
@@ -55,17 +59,45 @@ fn apply_in(
     batch: &Batch<'_>,
     strategy: MysqlStrategy,
 ) -> Result<Applied> {
+    site::set_isolation(session, batch.plan)?;
+    session.transaction(|session| write_batch(session, batch, strategy))
+}
+
+/// Applies a batch in the caller's transaction.
+pub(super) fn apply_uncommitted(session: &mut MysqlSession, batch: &Batch<'_>) -> Result<Applied> {
+    write_batch(session, batch, MysqlStrategy::InPlace)
+}
+
+/// Inserts the rows whose keys the table lacks, and returns those keys. A table without a key gets no rows.
+pub(super) fn insert_missing<'a>(
+    session: &mut MysqlSession,
+    plan: &Plan,
+    puts: &'a [Put],
+) -> Result<Vec<&'a Key>> {
+    if plan.is_multiset() {
+        return Ok(Vec::new());
+    }
+    let mut changes = PendingWrites::of(session, plan, puts, &mut Applied::default())?;
+    changes.different.clear();
+    insert_rows(session, plan, &changes.missing)?;
+    verify(session, plan, &changes)?;
+    Ok(changes.written().map(|(key, _)| key).collect())
+}
+
+fn write_batch(
+    session: &mut MysqlSession,
+    batch: &Batch<'_>,
+    strategy: MysqlStrategy,
+) -> Result<Applied> {
     // Rows that the filter hides can still conflict.
     let plan = &Plan { filter: None, ..batch.plan.clone() };
-    session.transaction(|session| {
-        let mut applied = Applied::default();
-        match plan.is_multiset() {
-            true => multiset::apply(session, plan, batch, &mut applied)?,
-            false => apply_keyed(session, plan, batch, strategy, &mut applied)?,
-        }
-        state::keep(session, batch.state)?;
-        Ok(applied)
-    })
+    let mut applied = Applied::default();
+    match plan.is_multiset() {
+        true => multiset::apply(session, plan, batch, &mut applied)?,
+        false => apply_keyed(session, plan, batch, strategy, &mut applied)?,
+    }
+    state::keep(session, batch.state)?;
+    Ok(applied)
 }
 
 fn apply_keyed(
@@ -171,12 +203,12 @@ impl<'a> PendingWrites<'a> {
 fn insert_rows(session: &mut MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<()> {
     let rows = puts.iter().map(|(_, row)| to_send(session, plan, row));
     let rows = rows.collect::<Result<Vec<_>>>()?;
-    insert(session, &plan.table, &plan.names(), rows)
+    insert(session, plan, &plan.names(), rows)
 }
 
 fn inserts(session: &MysqlSession, plan: &Plan, puts: &[&Put]) -> Result<Vec<BoundSql>> {
     let names = plan.names();
-    let sql: Rc<str> = format!("{}{}", into(&plan.table, &names), places(&names)).into();
+    let sql: Rc<str> = format!("{}{}", into(plan, &names), places(plan, &names)).into();
     puts.iter().map(|(_, row)| Ok((Rc::clone(&sql), to_send(session, plan, row)?))).collect()
 }
 
@@ -194,7 +226,8 @@ fn updates(
     }
     let set = others.iter().map(|column| format!("{} = ?", quoted(&column.name)));
     let set = set.collect::<Vec<_>>().join(", ");
-    let sql = format!("UPDATE {} SET {set} WHERE {}", quoted(&plan.table), order::is_key(key));
+    let condition = order::is_key(key) + &plan.and_site();
+    let sql = format!("UPDATE {} SET {set} WHERE {condition}", quoted(&plan.table));
     let sql: Rc<str> = sql.into();
     let update = |((_, row), found): &(&Put, StoredRow)| {
         let mut values = to_send(session, plan, row)?.split_off(plan.key);

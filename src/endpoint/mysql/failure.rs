@@ -89,7 +89,7 @@ fn of_server(server: ServerError) -> Error {
         (1040 | 1203 | 1226, _) => Error::unavailable(codes::ENDPOINT_UNREACHABLE, said).hint(LATER),
         (1205 | 1213 | 1020 | 1412 | 1317 | 1615 | 1969 | 3024, _) | (_, "40") => {
             Error::retry(codes::ENDPOINT_BUSY, said)
-                .hint("the write conflicted with another transaction; try again")
+                .hint("the statement conflicted with another transaction; try again")
         }
         (1021 | 1114, _) => Error::unavailable(codes::DISK_FULL, said)
             .hint("free space on the server's disk, and run the same command again"),

@@ -9,7 +9,7 @@
 //! MySQL changes some values on their way in without an error: it rounds decimals, cuts fractions of seconds
 //! and blanks, clips times, and takes digits for the number of a word of an ENUM. So what was written is read
 //! back before it is committed, and a row that is not as it must be is refused. Foreign keys are enforced, and
-//! cannot be deferred; a delete that would cascade is refused ([`guard`]).
+//! cannot be deferred ([`cycle`]); a delete that would cascade is refused ([`guard`]).
 //!
 //! How keys sort is in [`order`], what types mean in [`declared`].
 //!
@@ -20,14 +20,19 @@
 mod apply;
 mod catalogue;
 mod create;
+mod cycle;
 mod declared;
 mod failure;
 mod guard;
+mod indexes;
+mod hidden;
 mod multiset;
 mod order;
 mod read;
+mod registry;
 mod reinsert;
 mod session;
+mod site;
 mod state;
 mod swaps;
 mod value;
@@ -42,7 +47,10 @@ use self::session::MysqlSession;
 use self::swaps::TablesAtStart;
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
+use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
+use super::table::Index;
+use super::registry::{RegistryReply, RegistryRequest};
 use super::{Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Sink, Skipped, Table};
 use crate::error::Result;
 use crate::net::mysql::MysqlPlace;
@@ -52,10 +60,10 @@ pub struct MysqlEndpoint {
     address: String,
     session: MysqlSession,
     leaves: Leaves,
+    schema_cache: SchemaCache,
     /// Tables whose keys the server does not give in canonical order.
     unordered: HashSet<String>,
-    /// Set while a snapshot is open.
-    at_start: Option<TablesAtStart>,
+    at_start: TablesAtStart,
 }
 
 impl MysqlEndpoint {
@@ -64,12 +72,12 @@ impl MysqlEndpoint {
         let place = MysqlPlace::read(url)?;
         let address = format!("mysql://{place}");
         let session = MysqlSession::open(place, access)?;
-        let (leaves, unordered) = Default::default();
-        Ok(MysqlEndpoint { address, session, leaves, unordered, at_start: None })
+        let (leaves, schema_cache, unordered) = Default::default();
+        Ok(MysqlEndpoint { address, session, leaves, schema_cache, unordered, at_start: TablesAtStart::default() })
     }
 
     fn pin(&mut self, plan: &Plan) -> Result<()> {
-        self.at_start.as_mut().map_or(Ok(()), |tables| tables.pin(&mut self.session, &plan.table))
+        self.at_start.pin(&mut self.session, &plan.table)
     }
 
     fn dialect(&self) -> Dialect {
@@ -87,24 +95,27 @@ impl Endpoint for MysqlEndpoint {
         Engine::Mysql
     }
 
+    fn central(&mut self) -> Option<&mut dyn Central> {
+        Some(self)
+    }
+
     fn tables(&mut self) -> Result<Vec<Table>> {
         catalogue::tables(&mut self.session)
     }
 
     fn skipped(&mut self) -> Result<Vec<Skipped>> {
-        catalogue::skipped(&mut self.session)
+        Ok([catalogue::skipped(&mut self.session)?, hidden::skipped(&mut self.session)?].concat())
     }
 
     fn begin(&mut self) -> Result<Horizon> {
         self.end()?;
-        self.at_start = Some(TablesAtStart::read(&mut self.session)?);
-        self.session.begin()?;
+        self.at_start.begin(&mut self.session)?;
         Ok(Horizon::Untold)
     }
 
     fn end(&mut self) -> Result<()> {
         self.leaves.forget();
-        self.at_start = None;
+        self.at_start.end();
         self.session.end()
     }
 
@@ -118,7 +129,8 @@ impl Endpoint for MysqlEndpoint {
             return Ok(None);
         }
         self.pin(plan)?;
-        let sql = format!("SELECT count(*) FROM {}", declared::quoted(&plan.table));
+        let of_site = plan.where_clause(&[]);
+        let sql = format!("SELECT count(*) FROM {}{of_site}", declared::quoted(&plan.table));
         let lines = self.session.texts(&sql, &[])?;
         Ok(lines.first().and_then(|line| line[0].as_ref()?.parse().ok()))
     }
@@ -159,7 +171,22 @@ impl Endpoint for MysqlEndpoint {
 
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.end()?;
+        refuse_unscoped(self, &[*batch])?;
         apply::apply(&mut self.session, batch)
+    }
+
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+        self.end()?;
+        refuse_unscoped(self, batches)?;
+        cycle::apply(&mut self.session, batches).map(Some)
+    }
+
+    fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
+        super::registry::answer(self, request)
+    }
+
+    fn server_instance(&mut self) -> Result<Option<String>> {
+        registry::server_instance(&mut self.session)
     }
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
@@ -167,8 +194,11 @@ impl Endpoint for MysqlEndpoint {
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
-        let session = &mut self.session;
-        tables.into_iter().map(|table| catalogue::detailed(session, table)).collect()
+        let detailed = |mut table: Table| {
+            table.details = Some(indexes::details(&mut self.session, &table.name)?);
+            catalogue::detailed(&mut self.session, table)
+        };
+        tables.into_iter().map(detailed).collect()
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {
@@ -179,10 +209,22 @@ impl Endpoint for MysqlEndpoint {
         Ok(create::add_column_statement(table, column, self.dialect()))
     }
 
+    fn make(&mut self, tables: &[Table]) -> Result<()> {
+        self.create(&create::atomic_statements(tables, self.dialect())?)
+    }
+
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        self.create(&[create::add_columns_statement(additions, self.dialect())?])
+    }
+
+    fn add_index(&mut self, table: &str, index: &Index) -> Result<()> {
+        self.end()?;
+        indexes::add(&mut self.session, table, index)
+    }
+
     fn create(&mut self, statements: &[String]) -> Result<()> {
         self.end()?;
-        // A table may refer to one that is not selected.
-        self.session.unchecked(|session| statements.iter().try_for_each(|sql| session.run(sql)))
+        create::run(&mut self.session, statements)
     }
 
     fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
@@ -200,5 +242,14 @@ impl Endpoint for MysqlEndpoint {
             }
         }
         Ok(warnings)
+    }
+
+    fn unordered_tables(&mut self) -> Option<&mut HashSet<String>> {
+        Some(&mut self.unordered)
+    }
+
+    fn limit_rate(&mut self, bytes_per_second: Option<u64>) -> bool {
+        self.session.rate.set(bytes_per_second);
+        true
     }
 }

@@ -1,48 +1,88 @@
-//! Notices a table that `RENAME TABLE` has swapped in under an open snapshot.
+//! Notices a table or partition that was swapped in under an open snapshot.
 //!
 //! The server refuses to read a table that was truncated, rebuilt or created since. But a table that existed before, was
 //! filled afterwards and then took the name just looks empty. Without the privilege PROCESS, only its creation time tells.
 //!
-//! Left out: two tables with the same creation time, which has a resolution of one second.
+//! EXCHANGE PARTITION does not even change that time. So we distrust a partitioned table if the server has run any ALTER
+//! TABLE since the snapshot began. Later snapshots lock such a table before they begin, and need no check.
+//!
+//! Left out: two tables with the same creation time, which has a resolution of one second; an exchange that was already
+//! waiting when the snapshot began; and the unpartitioned table of an exchange.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::declared::quoted;
 use super::session::MysqlSession;
 use crate::codes;
 use crate::error::{Error, Result};
 
-const CREATED: &str = "SELECT table_name, CAST(create_time AS CHAR) FROM information_schema.tables \
-    WHERE table_schema = DATABASE()";
+const CREATED: &str = "SELECT table_name, CAST(create_time AS CHAR), create_options LIKE '%partitioned%' \
+    FROM information_schema.tables WHERE table_schema = DATABASE()";
 
-/// The tables as they were just before a snapshot began.
+/// The tables as they were just before the open snapshot began.
+#[derive(Default)]
 pub(super) struct TablesAtStart {
-    created: HashMap<String, Option<String>>,
-    /// These are locked, and known to be the same.
-    pinned: HashSet<String>,
+    /// The creation times of the tables that the snapshot has not locked yet.
+    unpinned: HashMap<String, Option<String>>,
+    partitioned: HashSet<String>,
+    /// How many ALTER TABLE statements the server had run. It is read only if there are partitioned tables.
+    alter_count: Option<String>,
+    /// Tables that made an earlier snapshot fail.
+    lock_first: BTreeSet<String>,
 }
 
 impl TablesAtStart {
-    pub fn read(session: &mut MysqlSession) -> Result<TablesAtStart> {
-        let lines = session.texts(CREATED, &[])?;
-        let created = lines.iter().filter_map(|line| Some((line[0].clone()?, line[1].clone())));
-        Ok(TablesAtStart { created: created.collect(), pinned: HashSet::new() })
-    }
-
-    /// Fails if another table has this name now. From then on, the snapshot's lock keeps it as it is.
-    pub fn pin(&mut self, session: &mut MysqlSession, table: &str) -> Result<()> {
-        let Some(before) = self.created.get(table).filter(|_| !self.pinned.contains(table)) else {
-            return Ok(());
-        };
-        session.texts(&format!("SELECT 1 FROM {} LIMIT 0", quoted(table)), &[])?;
-        let now = session.texts(&format!("{CREATED} AND table_name = ?"), &[table])?;
-        if !now.iter().any(|line| line[1] == *before) {
-            let message = format!("{table} was altered or replaced while it was being compared");
-            return Err(
-                Error::retry(codes::ENDPOINT_CONFLICT, message).hint("run the same command again")
-            );
+    /// Records the tables, and begins a snapshot.
+    pub fn begin(&mut self, session: &mut MysqlSession) -> Result<()> {
+        let mut created = HashMap::new();
+        for line in session.texts(CREATED, &[])? {
+            let name = line[0].clone().unwrap_or_default();
+            if line[2].as_deref() == Some("1") {
+                self.partitioned.insert(name.clone());
+            }
+            created.insert(name, line[1].clone());
         }
-        self.pinned.insert(table.into());
+        if !self.partitioned.is_empty() {
+            self.alter_count = alter_count(session)?;
+        }
+        self.lock_first.retain(|table| created.contains_key(table));
+        created.retain(|table, _| !self.lock_first.contains(table));
+        // A statement locks all of its tables before it reads any.
+        let read = |table: &String| format!("(SELECT 1 FROM {} LIMIT 1)", quoted(table));
+        let reads: Vec<String> = self.lock_first.iter().map(read).collect();
+        match reads.is_empty() {
+            true => session.begin()?,
+            false => session.begin_at_read(&reads.join(" UNION ALL "))?,
+        }
+        self.unpinned = created;
         Ok(())
     }
+
+    pub fn end(&mut self) {
+        self.unpinned.clear();
+        self.partitioned.clear();
+    }
+
+    /// Fails if the table may have been swapped. From then on, the snapshot's lock keeps it as it is.
+    pub fn pin(&mut self, session: &mut MysqlSession, table: &str) -> Result<()> {
+        let Some(before) = self.unpinned.get(table) else { return Ok(()) };
+        session.texts(&format!("SELECT 1 FROM {} LIMIT 0", quoted(table)), &[])?;
+        let now = session.texts(&format!("{CREATED} AND table_name = ?"), &[table])?;
+        let change = if !now.iter().any(|line| line[1] == *before) {
+            "was altered or replaced"
+        } else if self.partitioned.contains(table) && alter_count(session)? != self.alter_count {
+            "may have had a partition exchanged"
+        } else {
+            self.unpinned.remove(table);
+            return Ok(());
+        };
+        self.lock_first.insert(table.into());
+        let message = format!("{table} {change} while it was being compared");
+        Err(Error::retry(codes::ENDPOINT_CONFLICT, message).hint("run the same command again"))
+    }
+}
+
+fn alter_count(session: &mut MysqlSession) -> Result<Option<String>> {
+    let lines = session.texts("SHOW GLOBAL STATUS LIKE 'Com_alter_table'", &[])?;
+    Ok(lines.first().and_then(|line| line[1].clone()))
 }
