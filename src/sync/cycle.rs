@@ -3,8 +3,9 @@
 //! Their rows go to B in one transaction, before the tables' ordinary turns. Those then find the rows equal and save
 //! the positions; if B refused the transaction, they write what they can and hold the rest.
 //!
-//! Left out: deletes, and MySQL, which can skip the checks but not defer them.
+//! Left out: deletes.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::codes;
@@ -16,8 +17,11 @@ use super::compare::{Ends, LOOKED_UP};
 use super::deferred::takes_null;
 use super::event::{Event, Events};
 use super::fill::wanted;
+use super::give_way::is_contention;
 use super::held::{Fault, Held, fault};
+use super::hidden::take_contested;
 use super::job::TableJob;
+use super::pair::Pair;
 use super::parents::place_of;
 
 /// The most bytes of rows in one transaction; they are kept in memory.
@@ -38,21 +42,33 @@ impl Cycle {
         for (at, pair) in pairs.iter().enumerate().filter(|_| b != Engine::Sqlite) {
             let keys = &pair.b.foreign_keys;
             let end = keys.iter().filter_map(|key| place_of(&pairs, key)).fold(at, usize::max) + 1;
-            let blocks = |key: &ForeignKey| {
-                place_of(&pairs, key) > Some(at)
-                    && !key.columns.iter().any(|name| takes_null(pair, name))
-            };
             match cycles.last_mut() {
                 Some(cycle) if cycle.tables.contains(&at) => {
                     cycle.tables.end = cycle.tables.end.max(end)
                 }
-                _ if keys.iter().any(blocks) => {
+                _ if needs_later_table(&pairs, at) => {
                     cycles.push(Cycle { tables: at..end, failure: None })
                 }
                 _ => {}
             }
         }
         cycles
+    }
+
+    /// The tables that need a later one, and their ancestors. Tables that only depend on the cycle stay out of its
+    /// transaction, so that their size and their bad rows cannot make it fail.
+    fn members(&self, jobs: &[TableJob<'_>]) -> BTreeSet<usize> {
+        let pairs: Vec<_> = jobs.iter().map(|job| job.pair).collect();
+        let mut pending: Vec<usize> =
+            self.tables.clone().filter(|at| needs_later_table(&pairs, *at)).collect();
+        let mut members = BTreeSet::new();
+        while let Some(at) = pending.pop() {
+            if self.tables.contains(&at) && members.insert(at) {
+                let keys = pairs[at].b.foreign_keys.iter();
+                pending.extend(keys.filter_map(|key| place_of(&pairs, key)));
+            }
+        }
+        members
     }
 
     pub fn put(
@@ -62,14 +78,20 @@ impl Cycle {
         writing: &mut WriteContext<'_>,
     ) -> Result<()> {
         if ends.1.apply_together(&[])?.is_none() {
-            self.failure = Some(format!("B cannot defer their checks; {RELAX}"));
+            self.failure =
+                Some(format!("B cannot write them together; upgrade its gateway, or {RELAX}"));
             return Ok(());
         }
-        let Err(error) = put_together(ends, &mut jobs[self.tables.clone()], writing) else {
+        let members = self.members(jobs);
+        let mut jobs: Vec<_> = jobs.iter_mut().filter(|job| members.contains(&job.at)).collect();
+        let Err(error) = put_together(ends, &mut jobs, writing) else {
             return Ok(());
         };
         let next = match error.code() {
-            _ if fault(&error) == Fault::Fatal => return Err(error),
+            _ if fault(&error) == Fault::Fatal || is_contention(&error) => return Err(error),
+            codes::PARENT_MISSING if ends.1.engine() == Engine::Mysql => {
+                "check that A has every parent"
+            }
             codes::PARENT_MISSING => {
                 "make the keys deferrable (ALTER TABLE … ALTER CONSTRAINT … DEFERRABLE), and check that A has every parent"
             }
@@ -82,8 +104,8 @@ impl Cycle {
     /// Reports the failure if it left rows newly held.
     pub fn explain(&self, jobs: &[TableJob<'_>], events: &mut Events<'_>) {
         let Some(failure) = &self.failure else { return };
-        let jobs = &jobs[self.tables.clone()];
-        let is_stuck = |job: &TableJob<'_>| {
+        let jobs: Vec<_> = self.members(jobs).into_iter().map(|at| &jobs[at]).collect();
+        let is_stuck = |job: &&TableJob<'_>| {
             let is_new = |(key, held): (&Key, &Held)| {
                 held.code == codes::PARENT_MISSING && !job.before.contains_key(key)
             };
@@ -98,14 +120,24 @@ impl Cycle {
     }
 }
 
+/// Whether a table has a NOT NULL foreign key to a table that is written after it.
+fn needs_later_table(pairs: &[&Pair], at: usize) -> bool {
+    let is_nullable = |key: &ForeignKey| key.columns.iter().any(|name| takes_null(pairs[at], name));
+    pairs[at].b.foreign_keys.iter().any(|key| place_of(pairs, key) > Some(at) && !is_nullable(key))
+}
+
 fn put_together(
     ends: &mut Ends<'_>,
-    jobs: &mut [TableJob<'_>],
+    jobs: &mut [&mut TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
     let mut bytes = 0;
-    let rows =
+    let mut rows =
         jobs.iter_mut().map(|job| read(ends.0, job, &mut bytes)).collect::<Result<Vec<_>>>()?;
+    for (job, rows) in jobs.iter().zip(&mut rows).filter(|(job, _)| job.checks_hidden_rows) {
+        // The table's ordinary turn holds these rows.
+        take_contested(ends.1, job.pair, rows, writing)?;
+    }
     if rows.iter().filter(|rows| !rows.is_empty()).count() < 2 {
         return Ok(());
     }
@@ -137,7 +169,7 @@ fn read(
     if plan.is_multiset() {
         return Ok(rows);
     }
-    wanted(a, plan, &mut job.work, job.since.as_ref(), &mut |key, row| {
+    wanted(a, plan, &mut job.work, job.since.as_ref(), job.walk.as_ref(), &mut |key, row| {
         *bytes += size_of::<(Key, Row)>() + key.len() + row.len();
         if *bytes <= MAX_BYTES {
             rows.push((key.to_vec(), row.to_vec()));

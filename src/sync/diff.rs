@@ -6,6 +6,7 @@
 //! Left out: waiting for a copy that lags longer than the rechecks take ([`DiffOptions::looks`]).
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use crate::change::{Digest, Value};
@@ -15,9 +16,11 @@ use crate::error::Result;
 
 use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
 use super::event::{Event, Events};
+use super::give_way;
 use super::held::show_key;
 use super::long_reads::is_long;
 use super::options::DiffOptions;
+use super::site;
 use super::pair::{NotCompared, Pair, Pairs};
 
 /// Rows rechecked per table. The report counts the rest.
@@ -111,7 +114,25 @@ pub fn diff(
     options: &DiffOptions,
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
-    let pairs = options.selection.pair(ends.0, ends.1)?;
+    let stop = AtomicBool::new(false);
+    give_way::retry(ends, &stop, events, |ends, events| diff_once(ends, options, events))
+}
+
+fn diff_once(
+    ends: &mut Ends<'_>,
+    options: &DiffOptions,
+    events: &mut Events<'_>,
+) -> Result<DiffReport> {
+    let mut pairs = options.selection.pair(ends.0, ends.1)?;
+    if ends.1.site().is_some() {
+        site::check(ends.1, &pairs, &mut |_, error| Err(error))?;
+        site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
+    }
+    for name in &pairs.unknown_excludes {
+        events(Event::Note(&format!(
+            "--exclude {name} has no effect: neither side has that table"
+        )));
+    }
     estimate(ends, &pairs, events);
     if is_long(ends, pairs.pairs.iter()) {
         both(ends, |end, _| end.begin_apart())?;

@@ -1,0 +1,70 @@
+//! Starts over after another session's lock or schema change got in the way.
+//!
+//! The endpoints fail rather than risk a deadlock with the application. We then end both snapshots, which releases our
+//! locks, and try again after a pause.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::codes;
+use crate::endpoint::{Applied, Engine};
+use crate::error::{Error, Result};
+
+use super::apply::interrupted;
+use super::compare::{Ends, both};
+use super::event::{Event, Events};
+use super::job::TableJob;
+
+/// The pauses between attempts, about a minute in all.
+const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Counts the rows written to each table across attempts, because only the last attempt produces a report.
+#[derive(Default)]
+pub(super) struct UnreportedWrites(HashMap<String, Applied>);
+
+impl UnreportedWrites {
+    pub fn add(&mut self, jobs: &[TableJob<'_>]) {
+        for job in jobs {
+            *self.0.entry(job.pair.name().to_owned()).or_default() += job.applied;
+        }
+    }
+
+    pub fn move_into(&mut self, jobs: &mut [TableJob<'_>]) {
+        for job in jobs {
+            job.applied = self.0.remove(job.pair.name()).unwrap_or_default();
+        }
+    }
+}
+
+pub(super) fn is_contention(error: &Error) -> bool {
+    matches!(error.code(), codes::ENDPOINT_BUSY | codes::ENDPOINT_CONFLICT)
+}
+
+/// Repeats `attempt` while it fails because of another session.
+pub(super) fn retry<T>(
+    ends: &mut Ends<'_>,
+    stop: &AtomicBool,
+    events: &mut Events<'_>,
+    mut attempt: impl FnMut(&mut Ends<'_>, &mut Events<'_>) -> Result<T>,
+) -> Result<T> {
+    // SQLite reports a lock only after it has waited for its full timeout.
+    let has_server = ends.0.engine() != Engine::Sqlite || ends.1.engine() != Engine::Sqlite;
+    for pause in PAUSE_MILLIS.map(Duration::from_millis) {
+        let error = match attempt(ends, events) {
+            Err(error) if has_server && is_contention(&error) => error,
+            result => return result,
+        };
+        both(ends, |end, _| end.end())?;
+        events(Event::Note(&format!("{}; trying again", error.message())));
+        let started = Instant::now();
+        while started.elapsed() < pause {
+            if stop.load(Ordering::Relaxed) {
+                return Err(interrupted());
+            }
+            std::thread::sleep(STOP_CHECK_INTERVAL);
+        }
+    }
+    attempt(ends, events)
+}
