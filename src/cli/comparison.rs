@@ -110,7 +110,13 @@ pub type EndpointPair = (Box<dyn Endpoint>, Box<dyn Endpoint>);
 /// Opens A for reading and B with `b_access`.
 ///
 /// With `is_new`, a missing file B is treated as empty and is not created.
-pub fn open_both(a: &str, b: &str, site: Option<&Site>, b_access: Access, is_new: bool) -> Result<EndpointPair> {
+pub fn open_both(
+    a: &str,
+    b: &str,
+    site: Option<&Site>,
+    b_access: Access,
+    is_new: bool,
+) -> Result<EndpointPair> {
     let of = |side: &str, error: Error| {
         Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
             .hint(error.hint_text().to_owned())

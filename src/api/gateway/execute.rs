@@ -1,89 +1,54 @@
 //! One call of a session: from its frames, through the endpoint, to the frames of its response.
 
-use bytes::Bytes;
-use tokio::sync::mpsc;
+use std::collections::BTreeMap;
 
+use super::context::SessionContext;
+use super::reply::Reply;
 use super::{malformed, parsed};
 use crate::codes;
+use crate::endpoint::site::{SiteView, refuse_without_site};
 use crate::endpoint::sqlite::Access;
-use crate::endpoint::wire::{
-    self, Call, Fault, Frame, FrameWriter, Kind as FrameKind, RowsWriter, USUAL,
-};
-use crate::endpoint::{Batch, Endpoint, Key, Plan, Range, Row, Sink};
+use crate::endpoint::wire::unchanged::{CatalogueUpdate, tag};
+use crate::endpoint::wire::{self, Call, Frame, Kind as FrameKind, RowsWriter, USUAL};
+use crate::endpoint::{Applied, Batch, Endpoint, Key, Plan, Range, Row, Sink};
 use crate::error::{Error, Kind, Result};
 
-/// Records the outcome of creating tables: `ok`, or the error's code.
-pub(super) type SchemaAudit = dyn Fn(&str) + Send;
-
-/// Streams a response in chunks. A slow client makes the endpoint wait.
-pub(super) struct Reply {
-    frames: FrameWriter,
-    bytes: Vec<u8>,
-    line: mpsc::Sender<Bytes>,
-}
-
-impl Reply {
-    pub fn new(line: mpsc::Sender<Bytes>) -> Reply {
-        Reply { frames: FrameWriter::default(), bytes: Vec::new(), line }
-    }
-
-    fn put(&mut self, kind: FrameKind, payload: &[u8]) -> Result<()> {
-        self.frames.put(&mut self.bytes, kind, payload)?;
-        if self.bytes.len() < USUAL { Ok(()) } else { self.send() }
-    }
-
-    fn json(&mut self, value: &impl serde::Serialize) -> Result<()> {
-        self.frames.put_json(&mut self.bytes, value)
-    }
-
-    fn send(&mut self) -> Result<()> {
-        let bytes = std::mem::take(&mut self.bytes).into();
-        self.line.blocking_send(bytes).map_err(|_| {
-            Error::unavailable(
-                codes::GATEWAY_LOST,
-                "the client disconnected before the response ended",
-            )
-        })
-    }
-
-    /// Sends the last frame: `End` or `Fault`.
-    fn finish(mut self, done: Result<()>) {
-        let last = match done {
-            Ok(()) => self.frames.put(&mut self.bytes, FrameKind::End, b""),
-            Err(error) => {
-                let fault = serde_json::to_vec(&Fault::from(&error)).expect("it can be written");
-                self.frames.put(&mut self.bytes, FrameKind::Fault, &fault)
-            }
-        };
-        // This fails only if the client has disconnected.
-        let _ = last.and_then(|()| self.send());
-    }
-}
-
+/// Runs one request. `endpoint` is the whole database, also in a site's session.
 pub(super) fn answer(
     endpoint: &mut dyn Endpoint,
-    access: Access,
+    context: &mut SessionContext,
     frames: &[Frame],
-    mut reply: Reply,
-    audit_schema: &SchemaAudit,
-) {
-    let done = match frames.split_first().and_then(|(first, rest)| Some((parsed(first)?, rest))) {
-        Some((call, parts)) => run(endpoint, access, call, parts, (&mut reply, audit_schema)),
-        None => Err(malformed()),
-    };
-    reply.finish(done);
+    reply: &mut Reply,
+) -> Result<()> {
+    let (first, parts) = frames.split_first().ok_or_else(malformed)?;
+    let call = parsed(first).ok_or_else(malformed)?;
+    match &context.site {
+        Some(site) => run(&mut SiteView::new(endpoint, site), context, call, parts, reply),
+        None => run(endpoint, context, call, parts, reply),
+    }
 }
 
 fn run(
     endpoint: &mut dyn Endpoint,
-    access: Access,
+    context: &mut SessionContext,
     call: Call,
     parts: &[Frame],
-    (reply, audit_schema): (&mut Reply, &SchemaAudit),
+    reply: &mut Reply,
 ) -> Result<()> {
+    let access = context.access;
+    super::access::authorize_call(context, &call)?;
+    context.record(&call);
     match call {
         Call::Tables => reply.json(&endpoint.tables()?),
         Call::Catalogue => reply.json(&(endpoint.tables()?, endpoint.skipped()?)),
+        Call::CatalogueIfChanged { known } => {
+            reply.json(&CatalogueUpdate::new((endpoint.tables()?, endpoint.skipped()?), &known))
+        }
+        Call::StateIfChanged { prefix, known } => {
+            let entries: BTreeMap<_, _> = endpoint.state(&prefix)?.into_iter().collect();
+            reply.json(&(tag(&entries) != known).then_some(entries))
+        }
+        Call::Survey { request } => reply.json(&super::survey::answer(endpoint, context, request)?),
         Call::Begin => reply.json(&endpoint.begin()?),
         Call::BeginApart => reply.json(&endpoint.begin_apart()?),
         Call::SnapshotWarning => reply.json(&endpoint.snapshot_warning()?),
@@ -113,9 +78,24 @@ fn run(
         }
         Call::Apply { plan, state } => {
             may_write(access)?;
-            let (puts, deletes) = (puts(parts)?, keys(parts)?);
+            let (puts, deletes) = (puts(&plan, parts)?, keys(parts)?);
             let batch = Batch { plan: &plan, puts: &puts, deletes: &deletes, state: &state };
             reply.json(&endpoint.apply(&batch)?)
+        }
+        Call::ApplyTogether { plans, states } => {
+            may_write(access)?;
+            reply.json(&apply_together(endpoint, &plans, &states, parts)?)
+        }
+        Call::Registry { request } => {
+            if request.0.writes() {
+                may_write(access)?;
+            }
+            let answer = endpoint.registry(&request);
+            if let Some(event) = request.0.audited() {
+                let outcome = answer.as_ref().map_or_else(Error::code, |_| "ok");
+                context.audit.record_by(&context.principal, event, None, outcome);
+            }
+            reply.json(&answer?)
         }
         Call::State { prefix } => reply.json(&endpoint.state(&prefix)?),
         Call::Detailed { tables } => reply.json(&endpoint.detailed(tables)?),
@@ -126,10 +106,29 @@ fn run(
         Call::Make { tables } => {
             may_write(access)?;
             let made = endpoint.make(&tables);
-            audit_schema(made.as_ref().map_or_else(Error::code, |()| "ok"));
+            let outcome = made.as_ref().map_or_else(Error::code, |()| "ok");
+            context.audit.record_by(&context.principal, "schema", None, outcome);
             reply.json(&made?)
         }
-        Call::Warnings { tables } => reply.json(&endpoint.warnings(&tables)?),
+        Call::AddColumns { additions } => {
+            may_write(access)?;
+            let added = endpoint.add_columns(&additions);
+            let outcome = added.as_ref().map_or_else(Error::code, |()| "ok");
+            context.audit.record_by(&context.principal, "schema", None, outcome);
+            reply.json(&added?)
+        }
+        Call::AddIndex { table, index } => {
+            may_write(access)?;
+            let added = endpoint.add_index(&table, &index);
+            let outcome = added.as_ref().map_or_else(Error::code, |()| "ok");
+            context.audit.record_by(&context.principal, "schema", None, outcome);
+            reply.json(&added?)
+        }
+        Call::Warnings { tables } => {
+            // A client of protocol 3 knows nothing of sites, and asks for warnings before every sync and dry run.
+            refuse_without_site(endpoint, &tables)?;
+            reply.json(&endpoint.warnings(&tables)?)
+        }
     }
 }
 
@@ -174,6 +173,28 @@ fn digest(
     Ok(())
 }
 
+/// Each batch has the frames of an `Apply` call, which end with its keys.
+fn apply_together(
+    endpoint: &mut dyn Endpoint,
+    plans: &[Plan],
+    states: &[Vec<(String, Option<String>)>],
+    parts: &[Frame],
+) -> Result<Option<Vec<Applied>>> {
+    let mut changes = Vec::new();
+    for frames in parts.split_inclusive(|part| part.kind == FrameKind::Keys) {
+        let plan = plans.get(changes.len()).ok_or_else(malformed)?;
+        changes.push((puts(plan, frames)?, keys(frames)?));
+    }
+    if changes.len() != plans.len() || states.len() != plans.len() {
+        return Err(malformed());
+    }
+    let mut batches = Vec::new();
+    for ((plan, state), (puts, deletes)) in plans.iter().zip(states).zip(&changes) {
+        batches.push(Batch { plan, puts, deletes, state });
+    }
+    endpoint.apply_together(&batches)
+}
+
 fn of_kind(parts: &[Frame], kind: FrameKind) -> impl Iterator<Item = &Frame> {
     parts.iter().filter(move |part| part.kind == kind)
 }
@@ -191,13 +212,17 @@ fn keys(parts: &[Frame]) -> Result<Vec<Key>> {
     wire::decode_keys(&part.payload)
 }
 
-fn puts(parts: &[Frame]) -> Result<Vec<(Key, Row)>> {
+fn puts(plan: &Plan, parts: &[Frame]) -> Result<Vec<(Key, Row)>> {
     let mut puts = Vec::new();
-    for part in of_kind(parts, FrameKind::Rows) {
-        wire::decode_rows(&part.payload, |key, row| {
-            puts.push((key.to_vec(), row.to_vec()));
-            Ok(())
-        })?;
+    for part in parts {
+        if part.kind == FrameKind::Columns {
+            wire::decode_columns(plan, &part.payload, &mut puts)?;
+        } else if part.kind == FrameKind::Rows {
+            wire::decode_rows(&part.payload, |key, row| {
+                puts.push((key.to_vec(), row.to_vec()));
+                Ok(())
+            })?;
+        }
     }
     Ok(puts)
 }

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Digests are computed next to the database, and only differences cross the network ([`super::wire`]). An expired
-//! session is reopened, unless it held a snapshot. A session survives a connection that breaks between calls.
+//! session is reopened, unless it held a snapshot. A call resumes after a broken connection.
 //!
 //! The token comes from the environment (`SYNCLINE_TOKEN`, or a file named by `SYNCLINE_TOKEN_FILE`), never from
 //! the URL, and is not sent in the clear to another machine.
@@ -17,22 +17,30 @@
 //! Left out: several calls at a time, sending rows while others are still read, and gateways below a path.
 
 mod credentials;
+mod failure;
+mod known;
+mod retry;
 mod session;
+mod transport;
 
 use std::cell::RefCell;
 use std::fmt;
 
 use serde::de::DeserializeOwned;
 
+use super::registry::{RegistryReply, RegistryRequest};
+use super::site::Site;
 use super::sqlite::Access;
 use super::wire::{self, Call, Kind as Piece};
 use super::{
-    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Range, Sink, Skipped,
-    Table, Traffic,
+    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Range, Sink,
+    Skipped, Summary, Table, Traffic, survey,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use session::{RemoteSession, missing};
+use failure::missing;
+use known::Known;
+use session::RemoteSession;
 
 pub(crate) use credentials::Credentials;
 
@@ -80,17 +88,41 @@ fn variable(name: &str) -> Option<String> {
 pub struct HttpEndpoint {
     address: String,
     engine: Engine,
+    site: Option<Site>,
     session: RefCell<RemoteSession>,
     /// What came with the tables.
     skipped: Vec<Skipped>,
+    known: Known,
 }
 
 impl HttpEndpoint {
     /// Begins a session at the gateway.
     pub fn open(url: &str, access: Access, login: &Login) -> Result<HttpEndpoint> {
-        let (session, engine) = RemoteSession::open(url, access, login)?;
+        HttpEndpoint::open_site(url, access, login, None)
+    }
+
+    /// Begins a session, which the gateway limits to the site's rows if a site is given.
+    pub(crate) fn open_site(
+        url: &str,
+        access: Access,
+        login: &Login,
+        site: Option<&Site>,
+    ) -> Result<HttpEndpoint> {
+        let (session, engine) = RemoteSession::open(url, access, login, site)?;
         let address = session.address.clone();
-        Ok(HttpEndpoint { address, engine, session: RefCell::new(session), skipped: Vec::new() })
+        Ok(HttpEndpoint {
+            address,
+            engine,
+            site: site.cloned(),
+            session: RefCell::new(session),
+            skipped: Vec::new(),
+            known: Known::default(),
+        })
+    }
+
+    /// Whether the gateway speaks this release's protocol, and not the previous one.
+    fn is_current(&self) -> bool {
+        self.session.borrow().protocol() == wire::PROTOCOL
     }
 
     fn ask<T: DeserializeOwned>(&self, call: &Call) -> Result<T> {
@@ -105,13 +137,39 @@ impl HttpEndpoint {
         }
     }
 
+    /// Adds columns or an index, which a gateway of 0.3.0 cannot do.
+    fn change_schema(&mut self, call: &Call) -> Result<()> {
+        self.session.get_mut().has_snapshot = false;
+        self.require_schema_calls()?;
+        self.ask(call)
+    }
+
+    fn require_schema_calls(&self) -> Result<()> {
+        if self.session.borrow().protocol() > 3 {
+            return Ok(());
+        }
+        let what = format!("{} is too old to add columns or indexes", self.address);
+        Err(Error::invalid(codes::NOT_HERE, what).hint("upgrade the gateway"))
+    }
+
     fn begin_by(&mut self, call: &Call) -> Result<Horizon> {
         let session = self.session.get_mut();
+        if self.site.is_some() {
+            // The gateway holds no snapshot for a site, so the request would have no effect.
+            return Ok(Horizon::Untold);
+        }
         session.has_snapshot = false;
         let horizon = session.value(call, &[])?;
         session.has_snapshot = true;
         Ok(horizon)
     }
+}
+
+/// The rows of a batch, and then the keys to delete.
+fn batch_frames(batch: &Batch<'_>, by_column: bool) -> Vec<(Piece, Vec<u8>)> {
+    let mut parts = wire::encode_puts(batch.plan, batch.puts, by_column);
+    parts.push((Piece::Keys, wire::encode_keys(batch.deletes)));
+    parts
 }
 
 impl Endpoint for HttpEndpoint {
@@ -124,6 +182,11 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn tables(&mut self) -> Result<Vec<Table>> {
+        if self.is_current() {
+            let (tables, skipped) = self.known.catalogue(self.session.get_mut())?;
+            self.skipped = skipped;
+            return Ok(tables);
+        }
         let Some((tables, skipped)) = self.ask_if_known(&Call::Catalogue)? else {
             return self.ask(&Call::Tables);
         };
@@ -206,22 +269,48 @@ impl Endpoint for HttpEndpoint {
         self.session.get_mut().key(&Call::NthKey { plan: plan.clone(), n }, &parts)
     }
 
-    fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
-        let mut writer = wire::RowsWriter::default();
-        let mut parts = Vec::new();
-        for (key, row) in batch.puts {
-            parts.extend(writer.push(key, row).map(|payload| (Piece::Rows, payload)));
+    fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
+        match self.is_current() {
+            true => self.known.survey(self.session.get_mut(), probes),
+            false => probes.iter().map(|probe| survey::answer(self, probe)).collect(),
         }
-        parts.extend(writer.finish().map(|payload| (Piece::Rows, payload)));
-        parts.push((Piece::Keys, wire::encode_keys(batch.deletes)));
+    }
+
+    fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
+        self.known.write_state(batch.state);
+        if !batch.plan.has_table() {
+            self.require_schema_calls()?;
+        }
+        let parts = batch_frames(batch, self.is_current());
         let session = self.session.get_mut();
         session.has_snapshot = false;
         let call = Call::Apply { plan: batch.plan.clone(), state: batch.state.to_vec() };
         session.value(&call, &parts)
     }
 
+    fn apply_together(&mut self, batches: &[Batch<'_>]) -> Result<Option<Vec<Applied>>> {
+        let session = self.session.get_mut();
+        if session.protocol() < 4 {
+            return Ok(None);
+        }
+        session.has_snapshot = false;
+        let plans = batches.iter().map(|batch| batch.plan.clone()).collect();
+        let states = batches.iter().map(|batch| batch.state.to_vec()).collect();
+        let parts: Vec<_> = batches.iter().flat_map(|batch| batch_frames(batch, true)).collect();
+        session.value(&Call::ApplyTogether { plans, states }, &parts)
+    }
+
+    fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
+        self.session.get_mut().has_snapshot = false;
+        let reply = self.ask_if_known(&Call::Registry { request: request.clone() })?;
+        reply.ok_or_else(|| super::registry::unsupported(&self.address))
+    }
+
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
-        self.ask(&Call::State { prefix: prefix.to_owned() })
+        match self.is_current() {
+            true => self.known.state(self.session.get_mut(), prefix),
+            false => self.ask(&Call::State { prefix: prefix.to_owned() }),
+        }
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
@@ -242,6 +331,14 @@ impl Endpoint for HttpEndpoint {
         self.ask(&Call::Make { tables: tables.to_vec() })
     }
 
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        self.change_schema(&Call::AddColumns { additions: additions.clone() })
+    }
+
+    fn add_index(&mut self, table: &str, index: &super::table::Index) -> Result<()> {
+        self.change_schema(&Call::AddIndex { table: table.to_owned(), index: index.clone() })
+    }
+
     fn create(&mut self, _statements: &[String]) -> Result<()> {
         let what = "a gateway runs no statements that others wrote";
         Err(Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, what)
@@ -249,7 +346,19 @@ impl Endpoint for HttpEndpoint {
     }
 
     fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
-        self.ask(&Call::Warnings { tables: tables.to_vec() })
+        // Warnings depend on the names and triggers only.
+        let outline = |table: &Table| Table {
+            columns: Vec::new(),
+            key: Vec::new(),
+            unique: Vec::new(),
+            foreign_keys: Vec::new(),
+            rows: None,
+            bytes: None,
+            made_by: Vec::new(),
+            details: None,
+            ..table.clone()
+        };
+        self.ask(&Call::Warnings { tables: tables.iter().map(outline).collect() })
     }
 
     fn snapshot_warning(&mut self) -> Result<Option<String>> {
@@ -266,5 +375,14 @@ impl Endpoint for HttpEndpoint {
     fn traffic(&self) -> Traffic {
         let session = self.session.borrow();
         session.traffic()
+    }
+
+    fn site(&self) -> Option<&Site> {
+        self.site.as_ref()
+    }
+
+    fn limit_rate(&mut self, bytes_per_second: Option<u64>) -> bool {
+        self.session.get_mut().limit_rate(bytes_per_second);
+        true
     }
 }

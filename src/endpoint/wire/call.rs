@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::super::table::Index;
 use super::super::{Column, Engine, Plan, Table};
 
 /// Begins a session.
@@ -11,6 +12,9 @@ pub struct Hello {
     pub protocol: u32,
     /// Whether rows will be applied.
     pub write: bool,
+    /// The site to whose rows the session is limited. Since protocol 4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<crate::endpoint::site::Site>,
 }
 
 /// The session that began.
@@ -48,12 +52,24 @@ pub enum Call {
     CreateStatements { tables: Vec<Table> },
     AddColumnStatement { table: String, column: Column },
     Make { tables: Vec<Table> },
+    AddColumns { additions: Table },
+    AddIndex { table: String, index: Index },
     Warnings { tables: Vec<Table> },
+    CatalogueIfChanged { known: String },
+    StateIfChanged { prefix: String, known: String },
+    Survey { request: super::unchanged::SurveyRequest },
+    Registry { request: crate::endpoint::RegistryRequest },
+    ApplyTogether { plans: Vec<Plan>, states: Vec<Vec<(String, Option<String>)>> },
 }
 
 impl Call {
-    /// Whether it changes the database.
+    /// Whether the call changes rows or the schema. Any other call is safe to repeat.
     pub(crate) fn writes(&self) -> bool {
-        matches!(self, Call::Apply { .. } | Call::Make { .. })
+        matches!(self, Call::Apply { .. } | Call::ApplyTogether { .. }) || self.changes_schema()
+    }
+
+    /// Whether the call adds tables, columns or indexes.
+    pub(crate) fn changes_schema(&self) -> bool {
+        matches!(self, Call::Make { .. } | Call::AddColumns { .. } | Call::AddIndex { .. })
     }
 }
