@@ -20,7 +20,7 @@
 //!
 //! # What is left out
 //!
-//! Schema beyond what [`ddl`] carries: other indexes, views and permissions are neither compared nor made. Ranges are of
+//! Schema beyond what [`ddl`] carries: views, triggers and permissions are neither compared nor made. Ranges are of
 //! keys, never of versions, except for [`Endpoint::since`].
 
 pub mod agree;
@@ -31,6 +31,8 @@ pub(crate) mod conformance;
 pub mod ddl;
 pub mod digests;
 mod early_stop;
+mod engine;
+pub(crate) mod hex_key;
 pub mod http;
 pub mod memory;
 #[cfg(feature = "mysql")]
@@ -40,25 +42,29 @@ pub mod order;
 pub mod plan;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+pub(crate) mod registry;
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 mod short;
+pub mod site;
 mod skipped;
 pub mod sort;
 pub mod sqlite;
+pub(crate) mod survey;
 pub mod table;
 pub mod version;
 pub mod wire;
-
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 pub use chunk::{Chunk, Range};
 pub use early_stop::{reached_end, stop_reading};
+pub use engine::Engine;
 pub use plan::{Plan, PlannedColumn};
+pub use registry::{RegistryReply, RegistryRequest};
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(crate) use short::short;
 pub use skipped::{Skipped, SkippedKind};
+pub use survey::{Probe, Summary};
 pub use table::{Column, ForeignKey, OnDelete, Table, Type};
 
 use crate::error::Result;
@@ -69,28 +75,6 @@ pub type Key = Vec<u8>;
 pub type Row = Vec<u8>;
 /// Takes rows one after another: key and row.
 pub type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
-
-/// What kind of database an endpoint is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Engine {
-    /// A SQLite file, or this library's own memory.
-    Sqlite,
-    /// PostgreSQL.
-    Postgres,
-    /// MySQL or MariaDB.
-    Mysql,
-}
-
-impl fmt::Display for Engine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Engine::Sqlite => "SQLite",
-            Engine::Postgres => "PostgreSQL",
-            Engine::Mysql => "MySQL",
-        })
-    }
-}
 
 /// When a snapshot was taken, as its engine counts transactions.
 ///
@@ -207,6 +191,17 @@ pub trait Endpoint: Send {
     /// What kind of database.
     fn engine(&self) -> Engine;
 
+    /// The site to whose rows this endpoint is limited, if any.
+    fn site(&self) -> Option<&site::Site> {
+        None
+    }
+
+    /// This endpoint as a central database; `None` if it would ignore [`Plan::site`].
+    #[doc(hidden)]
+    fn central(&mut self) -> Option<&mut dyn site::Central> {
+        None
+    }
+
     /// All tables that can be compared, by name.
     fn tables(&mut self) -> Result<Vec<Table>>;
 
@@ -262,6 +257,11 @@ pub trait Endpoint: Send {
         nth_of(n, |sink| self.read(plan, &range, sink))
     }
 
+    /// Answers small questions about many tables, in their order. A remote endpoint sends them together.
+    fn survey(&mut self, probes: &[Probe<'_>]) -> Result<Vec<Summary>> {
+        probes.iter().map(|probe| survey::answer(self, probe)).collect()
+    }
+
     /// Writes the rows and the state in one transaction.
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied>;
 
@@ -292,12 +292,41 @@ pub trait Endpoint: Send {
         self.create(&statements)
     }
 
+    /// Adds columns to an existing table. `additions` has that table's name, and only the new columns.
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        let mut statements = Vec::new();
+        for column in &additions.columns {
+            let nullable = Column { not_null: false, ..column.clone() };
+            statements.push(self.add_column_statement(&additions.name, &nullable)?);
+        }
+        self.create(&statements)
+    }
+
+    /// Creates a plain index, unless the table already has one on the same columns.
+    fn add_index(&mut self, _table: &str, _index: &table::Index) -> Result<()> {
+        let what = format!("{} does not add indexes to existing tables", self.address());
+        Err(crate::error::Error::invalid(crate::codes::NOT_HERE, what)
+            .hint("create the index in the database itself"))
+    }
+
     /// Runs DDL from `create_statements` or `add_column_statement`. A gateway refuses this and only offers `make`.
     fn create(&mut self, statements: &[String]) -> Result<()>;
 
     /// Unavoidable side effects of writing these tables, such as triggers.
+    ///
+    /// An endpoint with a [`site`](Self::site) fails if a table of one of these names cannot keep sites apart.
     fn warnings(&mut self, _tables: &[Table]) -> Result<Vec<String>> {
         Ok(Vec::new())
+    }
+
+    /// Reads or changes the records of the sites that sync into this database. It ends an open snapshot.
+    fn registry(&mut self, _request: &RegistryRequest) -> Result<RegistryReply> {
+        Err(registry::unsupported(self.address()))
+    }
+
+    /// Text that tells this database on its running server from any copy of it. It may change when the server restarts.
+    fn server_instance(&mut self) -> Result<Option<String>> {
+        Ok(None)
     }
 
     /// A warning if the snapshot blocks other programs.
@@ -313,6 +342,18 @@ pub trait Endpoint: Send {
     /// A handle that aborts the running call; a no-op where that is impossible.
     fn interrupt(&self) -> Interrupt {
         Box::new(|| {})
+    }
+
+    /// Limits the network traffic, or lifts the limit. Returns false if the endpoint has no connection that it can limit.
+    fn limit_rate(&mut self, _bytes_per_second: Option<u64>) -> bool {
+        false
+    }
+
+    /// The tables whose keys the engine returned out of order, and which the endpoint therefore sorts itself. A gateway
+    /// shares these names between its connections, because a retry may run on another connection.
+    #[doc(hidden)]
+    fn unordered_tables(&mut self) -> Option<&mut std::collections::HashSet<String>> {
+        None
     }
 
     /// What went over the wire.

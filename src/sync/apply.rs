@@ -24,7 +24,9 @@ use super::options::SyncOptions;
 use super::pair::Pair;
 use super::parents::Parent;
 use super::position::SyncPosition;
+use super::rate::Rate;
 use super::refused::RefusedRows;
+use super::sources::Sources;
 use super::tuner::{MOST_BYTES, Tuner};
 
 /// The backoff after a transient error.
@@ -48,7 +50,8 @@ pub struct WriteContext<'a> {
     pub events: &'a mut Events<'a>,
     /// Where the position is kept.
     pub keep: StateStore,
-    rate: Rate,
+    pub(super) sources: Sources,
+    pub(super) rate: Rate,
 }
 
 impl<'a> WriteContext<'a> {
@@ -59,7 +62,8 @@ impl<'a> WriteContext<'a> {
         events: &'a mut Events<'a>,
         keep: StateStore,
     ) -> WriteContext<'a> {
-        WriteContext { options, stop, events, keep, rate: Rate::new(options.limit_rate) }
+        let sources = Sources::default();
+        WriteContext { options, stop, events, keep, sources, rate: Rate::new(options.limit_rate) }
     }
 
     /// Keeps a table's position, in a transaction of its own.
@@ -69,8 +73,22 @@ impl<'a> WriteContext<'a> {
         pair: &Pair,
         at: &SyncPosition,
     ) -> Result<()> {
-        let entry = (self.keep.position_name(pair), Some(as_text(at)?));
-        self.keep.write(b, pair.plan(1), &[entry])
+        self.save_positions(b, std::iter::once((pair, at.clone())))
+    }
+
+    /// Saves the positions of several tables in one transaction.
+    pub(super) fn save_positions<'p>(
+        &mut self,
+        b: &mut dyn Endpoint,
+        positions: impl Iterator<Item = (&'p Pair, SyncPosition)>,
+    ) -> Result<()> {
+        let mut entries = Vec::new();
+        let mut any_plan = None;
+        for (pair, position) in positions {
+            entries.push((self.keep.position_name(pair), Some(as_text(&position)?)));
+            any_plan = Some(pair.plan(1));
+        }
+        any_plan.map_or(Ok(()), |plan| self.keep.write(b, plan, &entries))
     }
 
     pub(super) fn check_stop(&self) -> Result<()> {
@@ -85,26 +103,6 @@ impl<'a> WriteContext<'a> {
 pub fn interrupted() -> Error {
     Error::retry(codes::INTERRUPTED, "stopped; what was written by now is complete and kept")
         .hint("run the same command again to resume")
-}
-
-/// Limits the bytes written per second.
-struct Rate {
-    limit: Option<u64>,
-    since: Instant,
-    bytes: u64,
-}
-
-impl Rate {
-    fn new(limit: Option<u64>) -> Rate {
-        Rate { limit: limit.filter(|limit| *limit > 0), since: Instant::now(), bytes: 0 }
-    }
-
-    fn sent(&mut self, bytes: usize) {
-        let Some(limit) = self.limit else { return };
-        self.bytes += bytes as u64;
-        let due = Duration::from_secs_f64(self.bytes as f64 / limit as f64);
-        std::thread::sleep(due.saturating_sub(self.since.elapsed()));
-    }
 }
 
 /// Writes the rows of one table.
@@ -124,6 +122,8 @@ pub struct TableWriter<'t, 'a> {
     pub(super) deferred: Deferred,
     /// Rows may be written without references that cannot hold yet.
     pub(super) defers: bool,
+    /// Rows outside the table's condition may belong to another source.
+    pub(super) checks_hidden_rows: bool,
     /// Saved with the first batch, to invalidate the old position.
     anew: Option<SyncPosition>,
     /// Saved with the last batch, to record that all rows arrived.
@@ -177,6 +177,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             parents: Rc::new([]),
             deferred,
             defers: true,
+            checks_hidden_rows: false,
             anew: None,
             position: None,
             is_position_kept,
@@ -248,7 +249,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     pub(super) fn put_whole(&mut self, key: &[u8], row: &[u8]) -> Result<()> {
         self.bytes += key.len() + row.len();
         self.buffer.push((key.to_vec(), row.to_vec()));
-        if self.buffer.len() >= self.tuner.size() || self.bytes >= MOST_BYTES {
+        if self.buffer.len() >= self.tuner.size() || self.bytes >= self.writing.rate.batch_bytes {
             self.flush()?;
         }
         Ok(())
@@ -259,7 +260,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         (self.together, self.defers) = (true, false);
         self.bytes += key.len() + row.len();
         self.buffer.push((key.to_vec(), row.to_vec()));
-        if self.bytes >= MOST_BYTES { self.flush() } else { Ok(()) }
+        if self.bytes >= self.writing.rate.batch_bytes { self.flush() } else { Ok(()) }
     }
 
     /// Holds a row that must wait for another one.
@@ -274,6 +275,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
     pub fn flush(&mut self) -> Result<()> {
         self.bytes = 0;
         let rows = std::mem::take(&mut self.buffer);
+        let rows = self.hold_hidden(rows)?;
         let part = SubBatch { puts: &rows, deletes: &[] };
         match rows.is_empty() && self.position.is_none() {
             true => Ok(()),

@@ -26,10 +26,10 @@ use super::pair::Pair;
 /// Two endpoints, compared or synced.
 pub type Ends<'a> = (&'a mut dyn Endpoint, &'a mut dyn Endpoint);
 
-/// Bits between chunk levels: each chunk splits into eight.
-const STEP: u32 = 3;
+/// This many rows are compared one by one, without further levels.
+const FEW_ROWS: u64 = 256;
 /// Parts narrowed at a time.
-const GROUP: usize = 512;
+const GROUP: usize = 2_048;
 /// Rows per callback.
 const ROWS: usize = 10_000;
 
@@ -112,7 +112,7 @@ pub fn rows_of_both(ends: &mut Ends<'_>, pair: &Pair, keys: &[Key]) -> Result<(R
 }
 
 /// Adds the side to a `KEYS_COLLIDE` error, which the endpoint cannot know.
-fn on_side(error: Error, side: usize) -> Error {
+pub(super) fn on_side(error: Error, side: usize) -> Error {
     match error.code() {
         codes::KEYS_COLLIDE => {
             let what = format!("in {}, {}", ["A", "B"][side], error.message());
@@ -138,12 +138,38 @@ pub fn compare(
     found: &mut dyn FnMut(Found) -> Result<()>,
 ) -> Result<Totals> {
     let totals = totals(ends, pair, range)?;
-    if !totals.equal() {
-        let whole = vec![Part { range: range.clone(), rows: totals.rows }];
-        let most = totals.rows[0].max(totals.rows[1]);
-        narrow(ends, pair, whole, most.checked_ilog2().unwrap_or(0).saturating_sub(STEP), found)?;
-    }
+    find_differences(ends, pair, range, totals, found)?;
     Ok(totals)
+}
+
+/// Like [`compare`], for a range whose totals are known.
+pub(super) fn find_differences(
+    ends: &mut Ends<'_>,
+    pair: &Pair,
+    range: &Range,
+    totals: Totals,
+    found: &mut dyn FnMut(Found) -> Result<()>,
+) -> Result<()> {
+    if totals.equal() {
+        return Ok(());
+    }
+    let whole = vec![Part { range: range.clone(), rows: totals.rows }];
+    let most = totals.rows[0].max(totals.rows[1]);
+    narrow(ends, pair, whole, most.checked_ilog2().unwrap_or(0), found)
+}
+
+/// The level at which to split parts that were found at `bits`.
+///
+/// While few parts differ, a level costs mostly its round trip, so the steps are wide. With many parts it costs mostly
+/// bytes, and narrow steps need the fewest digests.
+fn next_bits(parts: &[Part], bits: u32) -> u32 {
+    let rows: u64 = parts.iter().map(|part| part.rows[0].max(part.rows[1])).sum();
+    match parts.len() {
+        _ if rows <= FEW_ROWS => 0,
+        0..=4 => bits.saturating_sub(5),
+        5..=32 => bits.saturating_sub(3),
+        _ => bits.saturating_sub(2),
+    }
 }
 
 fn narrow(
@@ -158,6 +184,7 @@ fn narrow(
     for part in one_sided {
         hand_over(ends, pair, part, found)?;
     }
+    let bits = next_bits(&parts, bits);
     while !parts.is_empty() {
         let group: Vec<Range> =
             parts.drain(..parts.len().min(GROUP)).map(|part| part.range).collect();
@@ -172,7 +199,7 @@ fn narrow(
         }
         let narrower = group.iter().zip(sides);
         let narrower = narrower.flat_map(|(range, (a, b))| chunk::differing(range, a, b)).collect();
-        narrow(ends, pair, narrower, bits.saturating_sub(STEP), found)?;
+        narrow(ends, pair, narrower, bits, found)?;
     }
     Ok(())
 }
@@ -189,7 +216,9 @@ fn hand_over(
         return found(Found::OnlyInA(part.range, part.rows[0]));
     }
     let mut keys = Vec::new();
-    ends.1.read(pair.plan(1), &[part.range], &mut |key, _| {
+    let plan = pair.plan(1);
+    let plan = if plan.is_multiset() { plan.clone() } else { plan.only_key() };
+    ends.1.read(&plan, &[part.range], &mut |key, _| {
         keys.push((key.to_vec(), Difference::OnlyInB));
         match keys.len() >= ROWS {
             true => found(Found::Rows(std::mem::take(&mut keys))),

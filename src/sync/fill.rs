@@ -7,7 +7,7 @@ use std::thread;
 
 use crate::change::Digest;
 use crate::codes;
-use crate::endpoint::{Endpoint, Key, Plan, Sink};
+use crate::endpoint::{Endpoint, Key, Plan, Range, Sink};
 use crate::error::{Error, Result};
 
 use super::apply::WriteContext;
@@ -85,9 +85,15 @@ pub(super) fn put(
     at: usize,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
+    let job = &mut jobs[at];
+    let counts = job.work.counts;
+    if !job.is_first && job.since.is_none() && counts.only_in_a + counts.changed == 0 {
+        job.is_position_unsaved = is_position_due(job);
+        return Ok(());
+    }
     let waits = missing_parents(ends.1, jobs, at)?;
     let job = &mut jobs[at];
-    let (plan, counts) = (job.pair.plan(0), job.work.counts);
+    let plan = job.pair.plan(0);
     let of = job.since.is_none().then_some(counts.only_in_a + counts.changed);
     let mut writer = job.writer(ends.1, writing, of);
     if job.must_begin_anew() {
@@ -97,7 +103,8 @@ pub(super) fn put(
     // Rows below this version should already be in B.
     let mark = job.kept.mark.clone().filter(|_| !job.went_back);
     let (a, work, since) = (&mut *ends.0, &mut job.work, job.since.as_ref());
-    pump(|sink| wanted(a, plan, work, since, sink), &mut |key, row| {
+    let walk = job.walk.as_ref();
+    pump(|sink| wanted(a, plan, work, since, walk, sink), &mut |key, row| {
         if job.is_first {
             rows += 1;
             digest += plan.hash(row);
@@ -116,11 +123,17 @@ pub(super) fn put(
     if missed > 0 {
         versions::doubt(job, writer.writing.events);
     }
-    let is_all = counts.only_in_b == 0 && plan.version.is_some() && job.position != job.kept;
-    let at = is_all.then(|| job.position.clone());
+    let at = is_position_due(job).then(|| job.position.clone());
     job.finish_writer(writer, at.clone())?;
     job.due = at;
     Ok(())
+}
+
+/// Whether the position must be saved as soon as the job's inserts and updates are written.
+fn is_position_due(job: &TableJob<'_>) -> bool {
+    let is_complete = job.work.counts.only_in_b == 0 && job.recent.is_empty();
+    let has_versions = job.position.is_known() || job.kept.is_known();
+    is_complete && has_versions && (job.position != job.kept || job.must_begin_anew())
 }
 
 fn version_below(plan: &Plan, row: &[u8], mark: Option<&Key>) -> Result<bool> {
@@ -134,9 +147,12 @@ pub(super) fn wanted(
     plan: &Plan,
     work: &mut Work,
     since: Option<&Option<Key>>,
+    walk: Option<&Range>,
     sink: &mut Sink<'_>,
 ) -> Result<()> {
-    a.read(plan, work.ranges(), sink)?;
+    if !work.ranges().is_empty() {
+        a.read(plan, work.ranges(), sink)?;
+    }
     let mut keys = Vec::new();
     work.each_put(&mut |key, _| {
         keys.push(key);
@@ -145,11 +161,14 @@ pub(super) fn wanted(
         }
         Ok(())
     })?;
-    a.rows(plan, &keys, sink)?;
-    match since {
-        Some(since) => a.since(plan, since.as_deref(), false, sink),
-        None => Ok(()),
+    if !keys.is_empty() {
+        a.rows(plan, &keys, sink)?;
     }
+    let Some(since) = since else { return Ok(()) };
+    // The comparison has already found the new rows in its range.
+    a.since(plan, since.as_deref(), false, &mut |key, row| {
+        if walk.is_some_and(|walk| walk.contains(key)) { Ok(()) } else { sink(key, row) }
+    })
 }
 
 /// Deletes the rows that A lacks.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
+use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Applied, Endpoint, Engine, Key, Range};
 use crate::error::Result;
 
@@ -18,17 +19,29 @@ use super::work::Work;
 
 pub(super) struct TableJob<'p> {
     pub pair: &'p Pair,
-    /// The position as it was loaded.
+    /// The position as it is saved.
     pub kept: SyncPosition,
     pub position: SyncPosition,
     pub held: HashMap<Key, Held>,
     /// What was held when the round began.
     pub before: HashMap<Key, Held>,
     pub work: Work,
-    /// Read again from this version on; the table has versions and was synced before.
+    /// The rows from this version on are new, and remain to be written.
     pub since: Option<Option<Key>>,
-    /// What was compared.
-    pub walk: Range,
+    /// The recent rows confirm the saved position, so the table need not be compared in full.
+    pub is_trusted: bool,
+    /// Recent rows that differ, until they join `work`.
+    pub recent: Vec<(Key, Difference)>,
+    /// A's rows, if they were counted.
+    pub rows_of_a: Option<u64>,
+    /// B's rows without those in `applied`, if they were counted.
+    pub rows_of_b: Option<u64>,
+    /// The range that this round compares, if any.
+    pub walk: Option<Range>,
+    /// The number of rows that the walk chose that range for.
+    pub step: Option<u64>,
+    /// The position has changed, and no batch carried it.
+    pub is_position_unsaved: bool,
     /// B had no rows, and nothing was compared: A's rows are counted when they are read.
     pub is_first: bool,
     pub totals: Option<Totals>,
@@ -46,6 +59,11 @@ pub(super) struct TableJob<'p> {
     pub went_back: bool,
     /// The version column missed a change, so the whole table must be compared.
     pub is_doubted: bool,
+    /// False while a paused table makes deletes unsafe.
+    pub may_delete: bool,
+    pub postponed_deletes: u64,
+    /// Rows outside the table's condition may belong to another source.
+    pub checks_hidden_rows: bool,
 }
 
 impl<'p> TableJob<'p> {
@@ -65,7 +83,13 @@ impl<'p> TableJob<'p> {
             held,
             work: Work::new(),
             since,
+            is_trusted: false,
+            recent: Vec::new(),
+            rows_of_a: None,
+            rows_of_b: None,
             walk,
+            step: None,
+            is_position_unsaved: false,
             is_first,
             totals,
             applied,
@@ -77,6 +101,9 @@ impl<'p> TableJob<'p> {
             why_refused,
             went_back,
             is_doubted,
+            may_delete: true,
+            postponed_deletes: 0,
+            checks_hidden_rows: false,
         }
     }
 
@@ -84,6 +111,31 @@ impl<'p> TableJob<'p> {
     pub fn begin_again(&mut self) {
         (self.position, self.work) = (self.kept.clone(), Work::new());
         (self.since, self.walk, self.is_first, self.totals) = Default::default();
+        (self.is_trusted, self.recent, self.rows_of_b, self.step) = Default::default();
+    }
+
+    /// Forgets the position, because A or B was restored.
+    pub fn void_position(&mut self) {
+        self.position = self.position.unknown();
+        self.went_back = true;
+        self.is_trusted = false;
+        self.since = None;
+        self.recent.clear();
+    }
+
+    /// Whether this round compares the whole table.
+    pub fn is_whole(&self) -> bool {
+        self.walk == Some(Range::ALL)
+    }
+
+    /// Whether this round's comparison covers a key.
+    pub fn walks_over(&self, key: &[u8]) -> bool {
+        self.walk.as_ref().is_some_and(|range| range.contains(key))
+    }
+
+    /// How many rows B has by now, if its rows were counted.
+    pub fn rows_in_b(&self) -> Option<u64> {
+        Some((self.rows_of_b? + self.applied.inserted).saturating_sub(self.applied.deleted))
     }
 
     /// Reports rows that are newly held, or held for a new reason.
@@ -101,8 +153,7 @@ impl<'p> TableJob<'p> {
     /// Whether the saved position is invalid. An interrupted run must not leave it behind, or unsynced rows would look
     /// synced.
     pub fn must_begin_anew(&self) -> bool {
-        let knew = self.kept.mark.is_some() || self.kept.pending.is_some();
-        knew && self.walk == Range::ALL
+        self.kept.is_known() && !self.is_trusted
     }
 
     pub fn finish_writer(
@@ -135,6 +186,7 @@ impl<'p> TableJob<'p> {
         let mut writer = TableWriter::new(b, self.pair, writing, &self.position, held, of);
         (writer.at, writer.parents) = (self.at, self.parents.clone());
         writer.deferred = std::mem::take(&mut self.deferred);
+        writer.checks_hidden_rows = self.checks_hidden_rows;
         writer
     }
 }

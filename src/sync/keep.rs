@@ -21,6 +21,8 @@ pub struct StateStore {
     /// Tells syncs between different databases apart.
     prefix: String,
     file: Option<StateFile>,
+    /// This sync's entries as `preload` read them, with the round's own changes.
+    loaded: Option<BTreeMap<String, String>>,
 }
 
 struct StateFile {
@@ -34,7 +36,7 @@ fn io(path: &Path, error: impl std::fmt::Display) -> Error {
 }
 
 /// Canonicalizes a SQLite path, so that the state does not depend on the working directory.
-fn whole_path(address: &str) -> String {
+pub(super) fn whole_path(address: &str) -> String {
     let path = address.strip_prefix("sqlite:").and_then(|path| std::fs::canonicalize(path).ok());
     path.map_or_else(|| address.to_owned(), |path| format!("sqlite:{}", path.display()))
 }
@@ -49,7 +51,13 @@ impl StateStore {
             // Detect an unwritable file before any row is written.
             file.write()?;
         }
-        Ok(StateStore { prefix, file })
+        Ok(StateStore { prefix, file, loaded: None })
+    }
+
+    /// Reads the entries of all tables in one request.
+    pub(super) fn preload(&mut self, b: &mut dyn Endpoint) -> Result<()> {
+        self.loaded = Some(self.entries(b, &format!("{}/", self.prefix))?.into_iter().collect());
+        Ok(())
     }
 
     /// Whether it is a file.
@@ -60,6 +68,11 @@ impl StateStore {
     /// The name of a pair's position.
     pub fn position_name(&self, pair: &Pair) -> String {
         format!("{}/position/{}", self.prefix, pair.slot)
+    }
+
+    /// The prefix of the indexes that `--create` has yet to create.
+    pub(super) fn index_prefix(&self) -> String {
+        format!("{}/index/", self.prefix)
     }
 
     /// The name of a held row.
@@ -87,7 +100,15 @@ impl StateStore {
         Ok((position.unwrap_or_default(), held))
     }
 
-    fn entries(&self, b: &mut dyn Endpoint, prefix: &str) -> Result<Vec<(String, String)>> {
+    pub(super) fn entries(
+        &self,
+        b: &mut dyn Endpoint,
+        prefix: &str,
+    ) -> Result<Vec<(String, String)>> {
+        if let Some(loaded) = self.loaded.as_ref().filter(|_| prefix.starts_with(&self.prefix)) {
+            let entries = loaded.iter().filter(|(name, _)| name.starts_with(prefix));
+            return Ok(entries.map(|(name, text)| (name.clone(), text.clone())).collect());
+        }
         let Some(file) = &self.file else { return b.state(prefix) };
         let of_prefix = file.entries.iter().filter(|(name, _)| name.starts_with(prefix));
         Ok(of_prefix.map(|(name, text)| (name.clone(), text.clone())).collect())
@@ -108,18 +129,25 @@ impl StateStore {
 
     /// Keeps entries in the file, if that is where they are kept.
     pub fn keep(&mut self, state: &[(String, Option<String>)]) -> Result<()> {
-        let Some(file) = &mut self.file else { return Ok(()) };
-        for (name, text) in state {
-            match text {
-                Some(text) => file.entries.insert(name.clone(), text.clone()),
-                None => file.entries.remove(name),
-            };
+        if let Some(loaded) = &mut self.loaded {
+            update(loaded, state);
         }
+        let Some(file) = &mut self.file else { return Ok(()) };
+        update(&mut file.entries, state);
         if state.is_empty() { Ok(()) } else { file.write() }
     }
 }
 
-fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T> {
+fn update(entries: &mut BTreeMap<String, String>, state: &[(String, Option<String>)]) {
+    for (name, text) in state {
+        match text {
+            Some(text) => entries.insert(name.clone(), text.clone()),
+            None => entries.remove(name),
+        };
+    }
+}
+
+pub(super) fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T> {
     serde_json::from_str(text).map_err(|error| {
         Error::corrupt(codes::STATE_CORRUPT, format!("the state of an earlier sync does not parse: {error}"))
             .hint("remove it (the table _syncline_sync, or the state file); the next run compares everything")

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A version column finds new rows quickly. It misses deletes, restores and late commits of old versions, and equal
-//! counts or maximum versions prove nothing. So every round also compares one key range of each table by digests. This
+//! counts or maximum versions prove nothing. So rounds also compare one key range of each table by digests. This
 //! *walk* covers the table within a configured time.
 //!
 //! ```text
@@ -22,38 +22,55 @@
 //!
 //! [`compare`] narrows; [`work`] keeps what was found until it is applied; [`apply`] writes in batches that tune
 //! themselves ([`tuner`]) and holds the rows that cannot be written ([`held`]); `deferred` brings in rows that refer to
-//! each other; [`versions`] reads what is new; [`mod@diff`] and [`run`] are the two commands.
+//! each other; `recent` finds what is new; [`mod@diff`] and [`run`] are the two commands.
 //!
 //! # What is left out
 //!
 //! A and B are not locked against each other: `sync` makes B equal to what A was when the round began. Two
-//! writers, one on each side, are another matter: B's own changes are overwritten. Schema is not followed.
+//! writers, one on each side, are another matter: B's own changes are overwritten. Of A's schema changes, `--create` follows
+//! only new tables and columns.
 
 pub mod apply;
 pub mod compare;
+mod create;
 mod cycle;
 mod deferred;
 pub mod diff;
 mod dry_run;
 pub mod event;
 mod fill;
+mod give_way;
 mod guard;
 pub mod held;
+mod hidden;
+mod identity;
+mod indexes;
 mod job;
 pub mod keep;
 pub mod key_collisions;
 mod long_reads;
+mod look;
 pub mod options;
 pub mod pair;
 mod parents;
+mod pause;
 pub mod position;
 mod prepare;
+mod questions;
+mod recent;
+mod rate;
 mod refused;
 mod relink;
+pub(crate) mod reporter;
 mod retry;
 pub mod run;
+mod site;
+pub(crate) mod sources;
 pub mod tuner;
+mod unequal_keys;
+mod version_scan;
 pub mod versions;
+mod walk;
 pub mod work;
 
 pub use diff::{DiffReport, RowDifference, TableDiff, diff};
@@ -62,6 +79,7 @@ pub use dry_run::{DRY_RUN_ROWS, FORESEEN};
 pub use event::Event;
 pub use options::{DiffOptions, MaxDelete, SyncOptions};
 pub use pair::{NotCompared, Pair, Selection};
+pub use pause::Paused;
 pub use run::{SyncReport, TableReport, sync_once};
 
 /// Use [`key_collisions`].

@@ -76,7 +76,7 @@ pub struct SyncOptions {
     pub selection: Selection,
     /// Report the changes without writing them.
     pub dry_run: bool,
-    /// Tables that B lacks are made.
+    /// Add the tables and columns that B lacks.
     pub create: bool,
     /// For how long a version may be late, where the engine cannot tell.
     pub overlap: Duration,
@@ -84,20 +84,27 @@ pub struct SyncOptions {
     pub max_delete: MaxDelete,
     /// Ignore `max_delete`.
     pub yes: bool,
-    /// Bytes of rows a second.
+    /// Bytes per second on each connection. If neither endpoint has a connection, bytes of written rows per second.
     pub limit_rate: Option<u64>,
     /// Held rows are tried again though they have not changed.
     pub force_retry: bool,
-    /// How long a batch should take.
+    /// How long a batch should take, unless the latency to B calls for longer batches.
     pub batch_target: Duration,
     /// Within this time a table with a version column is compared whole.
     pub walk_within: Duration,
-    /// The minimum of rows that the walk compares per round.
+    /// The minimum of rows that the walk compares per round. With 0, the minimum is 10,000 between two local
+    /// SQLite files, and there is no minimum elsewhere.
     pub walk_least: u64,
     /// The position is kept here, and not in B.
     pub state_file: Option<std::path::PathBuf>,
     /// After a run that wrote something both sides are compared once more.
     pub prove: bool,
+    /// Ignore the saved positions, and compare every table in full.
+    pub compare_all: bool,
+    /// Pause a table that exceeds `max_delete` or whose schema does not fit B, and sync the other tables.
+    pub pause_tables: bool,
+    /// Accept an excluded table that neither side has. By default, the name is refused as a likely misspelling.
+    pub allow_unknown_excludes: bool,
 }
 
 impl Default for SyncOptions {
@@ -113,9 +120,12 @@ impl Default for SyncOptions {
             force_retry: false,
             batch_target: Duration::from_secs(1),
             walk_within: Duration::from_secs(24 * 3600),
-            walk_least: 10_000,
+            walk_least: 0,
             state_file: None,
             prove: true,
+            compare_all: false,
+            pause_tables: false,
+            allow_unknown_excludes: false,
         }
     }
 }

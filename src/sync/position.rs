@@ -13,18 +13,18 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::endpoint::{Horizon, Key};
+use crate::endpoint::{Horizon, Key, hex_key};
 
 /// Kept for each table, in B, in the transaction of the rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncPosition {
     /// Everything below is in B.
-    #[serde(with = "hex_key_if_any")]
+    #[serde(with = "hex_key")]
     pub mark: Option<Key>,
     /// The newest version that was seen, and when it may become the mark.
     pub pending: Option<Pending>,
     /// The walk has compared all keys up to this one.
-    #[serde(with = "hex_key_if_any")]
+    #[serde(with = "hex_key")]
     pub walked: Option<Key>,
     /// When it last went on, in seconds of Unix time.
     pub walked_at: u64,
@@ -33,13 +33,28 @@ pub struct SyncPosition {
     /// Remaining rounds of full comparison after the version column missed a change.
     #[serde(default)]
     pub doubted: u32,
+    /// Deletes were postponed while another table was paused. A full comparison must find them again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub postponed: bool,
+    /// A's newest version in the last round.
+    #[serde(default, with = "hex_key")]
+    pub newest: Option<Key>,
+    /// A version shortly below `newest`. The rows from here on reveal a restore.
+    #[serde(default, with = "hex_key")]
+    pub recent_from: Option<Key>,
+    /// A's number of rows in the last round, if the rows were counted.
+    pub rows: Option<u64>,
+    /// The most rows in a step of the walk, after the connection broke during a larger step.
+    pub walk_limit: Option<u64>,
+    /// When the last full comparison or pass of the walk ended, in seconds of Unix time.
+    pub compared_at: Option<u64>,
 }
 
 /// A version that is not safe yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pending {
     /// The version.
-    #[serde(with = "hex_key")]
+    #[serde(with = "hex_key::required")]
     pub version: Key,
     /// Safe once no transaction below this is open.
     pub xmax: Option<u64>,
@@ -48,9 +63,21 @@ pub struct Pending {
 }
 
 impl SyncPosition {
-    /// A reset position, which keeps only the batch size and `doubted`.
+    /// A reset position, which keeps only the batch size, `doubted` and `compared_at`.
     pub fn unknown(&self) -> SyncPosition {
-        SyncPosition { batch: self.batch, doubted: self.doubted, ..SyncPosition::default() }
+        let SyncPosition { batch, doubted, compared_at, .. } = *self;
+        SyncPosition { batch, doubted, compared_at, ..SyncPosition::default() }
+    }
+
+    /// Whether the position says that B has some of A's versions.
+    pub(super) fn is_known(&self) -> bool {
+        self.mark.is_some() || self.pending.is_some()
+    }
+
+    /// The highest version that was synced. Positions of release 0.3.0 have no `newest`.
+    pub(super) fn highest_version(&self) -> Option<Key> {
+        let pending = self.pending.as_ref().map(|pending| &pending.version);
+        self.newest.as_ref().max(self.mark.as_ref()).max(pending).cloned()
     }
 
     /// Makes the pending version the mark, if it is safe by now.
@@ -99,42 +126,6 @@ impl SyncPosition {
             self.mark = newest.cloned();
         }
         back
-    }
-}
-
-mod hex_key {
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::change::hex;
-    use crate::endpoint::Key;
-
-    pub fn serialize<S: Serializer>(key: &Key, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&hex::text(key))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Key, D::Error> {
-        read(&String::deserialize(from)?)
-    }
-
-    pub fn read<E: Error>(text: &str) -> Result<Key, E> {
-        hex::bytes(text).ok_or_else(|| E::custom("not hexadecimal"))
-    }
-}
-
-mod hex_key_if_any {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::hex_key;
-    use crate::change::hex;
-    use crate::endpoint::Key;
-
-    pub fn serialize<S: Serializer>(key: &Option<Key>, to: S) -> Result<S::Ok, S::Error> {
-        key.as_deref().map(hex::text).serialize(to)
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Key>, D::Error> {
-        Option::<String>::deserialize(from)?.as_deref().map(hex_key::read).transpose()
     }
 }
 

@@ -1,8 +1,8 @@
 //! One round of sync: compare, write, verify.
 //!
 //! ```text
-//!  look       snapshots of both; per table: versions, ranges ─▶ work
-//!  guard      too many deletes? nothing is written
+//!  look       recent rows, new rows, ranges ─▶ work                           look
+//!  guard      too many deletes? nothing more is written
 //!  put        tables in the order of parents, in batches                      fill
 //!  remove     tables in the order of children
 //!  try again  what is held, as long as something of it goes in                retry
@@ -13,28 +13,35 @@
 
 use std::sync::atomic::AtomicBool;
 
-use crate::endpoint::{Applied, Endpoint, Horizon, PlannedColumn, Range, Type};
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Applied, Endpoint, Range, Summary};
 use crate::error::Result;
 
-use super::apply::{WriteContext, now};
-use super::compare::{Ends, Found, Totals, both, compare, total};
+use super::apply::WriteContext;
+use super::compare::{Ends, Totals, both};
 use super::cycle::Cycle;
 use super::deferred::write_order;
 use super::dry_run::report_changes;
 use super::event::{Event, Events};
 use super::fill::{put, remove};
+use super::give_way::{self, UnreportedWrites};
 use super::guard::{guard, would_stop};
 use super::held::Held;
 use super::job::TableJob;
 use super::keep::StateStore;
-use super::key_collisions::refuse_collisions;
+use super::look::look;
 use super::options::SyncOptions;
 use super::pair::{NotCompared, Pair};
+use super::pause::{Paused, Pauses};
 use super::prepare::prepare;
+use super::questions::ask;
+use super::rate::Rate;
 use super::relink::{complete, unlink};
 use super::retry::{release_equal, retry_held};
+use super::site::address_with_site;
+use super::sources::{self, Sources};
+use super::versions;
 use super::work::Counts;
-use super::{long_reads, versions};
 
 /// The maximum of rounds if B keeps differing after it was written.
 const ROUNDS: usize = 3;
@@ -50,6 +57,8 @@ pub struct SyncReport {
     pub only_b: Vec<String>,
     /// What was asked for, and cannot be synced.
     pub not_synced: Vec<NotCompared>,
+    /// Tables that were left out under [`SyncOptions::pause_tables`].
+    pub paused: Vec<Paused>,
 }
 
 /// What a sync did to a table.
@@ -65,6 +74,8 @@ pub struct TableReport {
     pub held: Vec<Held>,
     /// What both sides hold now, if the whole table was compared.
     pub totals: Option<Totals>,
+    /// When the last full comparison or pass of the walk ended, in seconds of Unix time.
+    pub compared_at: Option<u64>,
     /// Rows skipped because B refused too many others.
     pub put_aside: u64,
     /// Why B refused them.
@@ -75,6 +86,8 @@ pub struct TableReport {
     pub columns_only_b: Vec<String>,
     /// Columns that a side computes. They are neither compared nor written.
     pub columns_computed: Vec<String>,
+    /// Rows that were found only in B, and were not deleted because another table is paused.
+    pub postponed_deletes: u64,
 }
 
 impl TableReport {
@@ -92,7 +105,10 @@ impl SyncReport {
                 && table.put_aside == 0
                 && table.totals.is_none_or(|totals| totals.equal())
         };
-        !self.tables.is_empty() && self.left_out().next().is_none() && self.tables.iter().all(fine)
+        !self.tables.is_empty()
+            && self.paused.is_empty()
+            && self.left_out().next().is_none()
+            && self.tables.iter().all(fine)
     }
 
     /// A's unsynced objects that hold rows of their own.
@@ -118,14 +134,32 @@ pub fn sync_once(
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
-    let mut report = round(ends, options, stop, events)?;
+    let mut pauses = Pauses::new(options);
+    let mut unreported = UnreportedWrites::default();
+    let mut attempt = |ends: &mut Ends<'_>, pauses: &mut Pauses| {
+        give_way::retry(ends, stop, events, |ends, events| {
+            round(ends, options, pauses, &mut unreported, stop, events)
+        })
+    };
+    let mut report = pauses.run(ends, options, &mut attempt)?;
     report.rounds = 1;
     // Repeat if another program writes to B, or B alters the written rows.
-    while !options.dry_run && report.rounds < ROUNDS && unfinished(&report) {
-        let next = round(ends, options, stop, events)?;
-        for (table, next) in report.tables.iter_mut().zip(next.tables) {
+    while !options.dry_run
+        && report.rounds < ROUNDS
+        && (unfinished(&report) || pauses.must_catch_up)
+    {
+        let next = pauses.run(ends, options, &mut attempt)?;
+        report.paused = next.paused;
+        for next in next.tables {
+            let Some(table) = report.tables.iter_mut().find(|table| table.table == next.table)
+            else {
+                report.tables.push(next);
+                continue;
+            };
+            table.postponed_deletes = next.postponed_deletes;
             table.applied += next.applied;
             (table.held, table.totals) = (next.held, next.totals.or(table.totals));
+            table.compared_at = next.compared_at;
             table.is_doubted = next.is_doubted;
             (table.put_aside, table.why_put_aside) = (next.put_aside, next.why_put_aside);
         }
@@ -138,6 +172,7 @@ fn unfinished(report: &SyncReport) -> bool {
     let changed = |table: &TableReport| {
         table.held.is_empty()
             && table.put_aside == 0
+            && table.postponed_deletes == 0
             && table.totals.is_some_and(|totals| !totals.equal())
     };
     report.tables.iter().any(|table| changed(table) || table.is_doubted)
@@ -146,12 +181,17 @@ fn unfinished(report: &SyncReport) -> bool {
 fn round(
     ends: &mut Ends<'_>,
     options: &SyncOptions,
+    pauses: &mut Pauses,
+    unreported: &mut UnreportedWrites,
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
-    let pairs = prepare(ends, options, events)?;
-    let addresses = (ends.0.address(), ends.1.address());
-    let keep = StateStore::open(addresses, options.state_file.as_deref(), options.dry_run)?;
+    let rate = Rate::apply_to(ends, options.limit_rate);
+    let pairs = prepare(ends, options, pauses, events)?;
+    let target = address_with_site(ends.1);
+    let addresses = (ends.0.address(), target.as_str());
+    let mut keep = StateStore::open(addresses, options.state_file.as_deref(), options.dry_run)?;
+    keep.preload(ends.1)?;
     let mut jobs = Vec::new();
     let ordered: Vec<&Pair> =
         write_order(&pairs.pairs).into_iter().map(|at| &pairs.pairs[at]).collect();
@@ -160,26 +200,26 @@ fn round(
         jobs.push(TableJob::new(&ordered, at, kept, ends.1.engine()));
     }
     let mut writing = WriteContext::new(options, stop, events, keep);
-    let done = in_snapshot(ends, &mut jobs, &mut writing);
+    writing.rate = rate;
+    pauses.apply(&mut jobs);
+    writing.sources = Sources::load(ends, &mut jobs, &mut writing)?;
+    let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);
     let ended = both(ends, |end, _| end.end());
+    unreported.add(&jobs);
     done?;
     ended?;
+    super::indexes::build(ends.1, &pairs.pairs, &mut writing)?;
     if options.prove && !options.dry_run {
         prove(ends.1, &mut jobs)?;
     }
+    unreported.move_into(&mut jobs);
     let tables = jobs.into_iter().map(TableJob::report).collect();
     let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
-    Ok(SyncReport { tables, rounds: 0, only_b, not_synced: pairs.not_compared.clone() })
+    let paused = pauses.report(writing.sources.vanished(&pairs.only_b));
+    Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
 }
 
 impl TableJob<'_> {
-    fn is_compared_whole(&self) -> bool {
-        let is_known = self.kept.mark.is_some() || self.kept.pending.is_some();
-        self.pair.plan(0).version.is_none()
-            || !is_known
-            || versions::are_doubted(self.pair, &self.kept)
-    }
-
     fn report(self) -> TableReport {
         let mut held: Vec<Held> = self.held.into_values().collect();
         held.sort_by(|a, b| a.key.cmp(&b.key));
@@ -189,11 +229,13 @@ impl TableJob<'_> {
             applied: self.applied,
             held,
             totals: self.totals,
+            compared_at: self.position.compared_at,
             put_aside: self.refused,
             why_put_aside: self.why_refused,
             is_doubted: self.is_doubted,
             columns_only_b: self.pair.agreement.only_b.clone(),
             columns_computed: self.pair.computed(),
+            postponed_deletes: self.postponed_deletes,
         }
     }
 }
@@ -202,17 +244,10 @@ fn in_snapshot(
     ends: &mut Ends<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
+    pauses: &mut Pauses,
 ) -> Result<()> {
-    let whole = jobs.iter().filter(|job| job.is_compared_whole()).map(|job| job.pair);
-    let mut is_long = long_reads::is_long(ends, whole);
-    compare_all(ends, jobs, writing, is_long)?;
-    if !is_long && ends.0.snapshot_warning()?.is_some() && long_reads::is_long_write(ends.0, jobs)?
-    {
-        is_long = true;
-        jobs.iter_mut().for_each(TableJob::begin_again);
-        compare_all(ends, jobs, writing, is_long)?;
-    }
-    let guarded = guard(ends.1, jobs, writing.options);
+    let is_long = look(ends, jobs, writing)?;
+    let guarded = guard(ends, jobs, writing, pauses);
     if writing.options.dry_run {
         jobs.iter_mut().try_for_each(|job| report_changes(ends, job, writing))?;
         return would_stop(guarded, writing.events);
@@ -222,6 +257,10 @@ fn in_snapshot(
         (writing.events)(Event::Note(&warning));
     }
     ends.1.end()?;
+    sources::record(ends.1, jobs, writing)?;
+    // The first writes may remove the evidence of a restore, which an interrupted round would need again.
+    let void = jobs.iter().filter(|job| job.went_back && job.must_begin_anew());
+    writing.save_positions(ends.1, void.map(|job| (job.pair, job.position.unknown())))?;
     let mut cycles = Cycle::all(jobs, ends.1.engine());
     for at in 0..jobs.len() {
         if let Some(cycle) = cycles.iter_mut().find(|cycle| cycle.tables.start == at) {
@@ -238,91 +277,12 @@ fn in_snapshot(
     release_equal(ends, jobs, writing)?;
     cycles.iter().for_each(|cycle| cycle.explain(jobs, writing.events));
     for job in jobs.iter_mut() {
-        if !job.is_doubted && versions::missed_rows(ends, job)? {
-            versions::doubt(job, writing.events);
-            writing.save_position(ends.1, job.pair, &job.position)?;
-        }
+        versions::check_counts(ends.1, job, writing.events)?;
     }
+    let unsaved = jobs.iter().filter(|job| job.is_position_unsaved);
+    writing.save_positions(ends.1, unsaved.map(|job| (job.pair, job.position.clone())))?;
     jobs.iter().for_each(|job| job.report_held(writing.events));
     Ok(())
-}
-
-/// Begins the snapshots, and finds out what is to be done. `is_long`: other programs must be able to write to A meanwhile.
-fn compare_all(
-    ends: &mut Ends<'_>,
-    jobs: &mut [TableJob<'_>],
-    writing: &mut WriteContext<'_>,
-    is_long: bool,
-) -> Result<()> {
-    let (horizon, _) = both(ends, |end, side| match is_long && side == 0 {
-        true => end.begin_apart(),
-        false => end.begin(),
-    })?;
-    for job in jobs.iter_mut() {
-        (writing.events)(Event::Comparing { table: job.pair.name() });
-        look(ends, job, horizon, writing.options)?;
-        let differing = job.work.counts.all();
-        (writing.events)(Event::Compared { table: job.pair.name(), differing });
-    }
-    Ok(())
-}
-
-fn look(
-    ends: &mut Ends<'_>,
-    job: &mut TableJob<'_>,
-    horizon: Horizon,
-    options: &SyncOptions,
-) -> Result<()> {
-    let has_version = job.pair.plan(0).version.is_some();
-    // A held row may be what B lacks.
-    if has_version && job.held.is_empty() && versions::b_went_back(ends.1, job.pair, &job.position)?
-    {
-        (job.position, job.went_back) = (job.position.unknown(), true);
-    }
-    if versions::are_doubted(job.pair, &job.kept) {
-        job.position = job.position.unknown();
-    }
-    job.position.doubted = job.kept.doubted.saturating_sub(1);
-    let was_synced = job.position.mark.is_some() || job.position.pending.is_some();
-    if has_version && was_synced {
-        let (pair, position) = (job.pair, &mut job.position);
-        let plan = versions::look(ends, pair, position, horizon, options, &mut job.work)?;
-        (job.since, job.walk, job.went_back) = (Some(plan.since), plan.walk, plan.went_back);
-    } else if has_version && let Some(newest) = ends.0.newest(job.pair.plan(0))? {
-        job.went_back |= job.kept.mark.as_ref().is_some_and(|mark| *mark > newest);
-        job.position.saw(&newest, now(), versions::horizon_of(job.pair, horizon));
-        job.position.walked_at = now();
-    }
-    job.is_first = job.walk == Range::ALL && !options.dry_run && can_fill(ends.1, job.pair)?;
-    if job.is_first {
-        job.work.add(Found::OnlyInA(Range::ALL, job.pair.a.rows.unwrap_or(0)))?;
-    } else {
-        let work = &mut job.work;
-        let totals = compare(ends, job.pair, &job.walk, &mut |found| work.add(found))?;
-        job.totals = (job.walk == Range::ALL).then_some(totals);
-    }
-    match job.is_first || job.work.counts.only_in_a > 0 {
-        true => refuse_collisions(ends.0, job.pair),
-        false => Ok(()),
-    }
-}
-
-/// Whether B's table is empty and can be filled without comparing. Keys that are converted to another type must be
-/// compared first, because two may collide.
-fn can_fill(b: &mut dyn Endpoint, pair: &Pair) -> Result<bool> {
-    let plan = pair.plan(0);
-    let is_own = |column: &PlannedColumn| {
-        let own = pair.a.column(&column.name).map(|column| column.kind);
-        column.agreed == Type::Stored || own == Some(column.agreed)
-    };
-    if plan.is_multiset() || !plan.columns[..plan.key].iter().all(is_own) {
-        return Ok(false);
-    }
-    // Do not query a table that has rows: ordering them may cost a scan.
-    if pair.b.rows.unwrap_or(0) > 0 {
-        return Ok(false);
-    }
-    Ok(b.nth_key(pair.plan(1), None, 1)?.is_none())
 }
 
 /// Compares B, where it was written, with what A's snapshot held.
@@ -330,13 +290,16 @@ fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
     let unproved = |job: &&mut TableJob<'_>| {
         job.totals.is_some_and(|totals| job.applied.written() > 0 || !totals.equal())
     };
-    let mut jobs = jobs.iter_mut().filter(unproved).peekable();
-    if jobs.peek().is_none() {
+    let jobs: Vec<_> = jobs.iter_mut().filter(unproved).collect();
+    if jobs.is_empty() {
         return Ok(());
     }
     b.begin()?;
+    let questions: Vec<_> =
+        jobs.iter().map(|job| (job.pair, Measure::range(&Range::ALL))).collect();
+    let mut answers = ask(b, 1, &questions)?;
     for job in jobs {
-        let (rows, digest) = total(b, job.pair.plan(1), &Range::ALL)?;
+        let Summary { rows, digest, .. } = answers.take();
         if let Some(totals) = &mut job.totals {
             (totals.rows[1], totals.digests[1]) = (rows, digest);
         }

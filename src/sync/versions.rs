@@ -1,66 +1,20 @@
-//! Uses the version column to find new rows and to detect restores.
+//! Decides how far a version column can be relied on, and notices when it has missed a change.
 
-use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Endpoint, Horizon, Key, Range, Type, reached_end, stop_reading};
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Horizon, Type};
 use crate::error::Result;
 
-use super::apply::now;
-use super::compare::{Ends, LOOKED_UP, both};
 use super::event::{Event, Events};
 use super::job::TableJob;
-use super::options::SyncOptions;
 use super::pair::Pair;
 use super::position::SyncPosition;
-use super::work::Work;
+use super::questions::ask;
+pub use super::version_scan::{VersionScan, b_went_back, look};
 
-/// The most keys above A's newest version to keep in memory.
-const MOST_ABOVE: usize = 100_000;
-
-/// What is to be done about one table with versions.
-pub struct VersionScan {
-    /// A has lost versions that it had: it was restored.
-    pub went_back: bool,
-    /// Read again from here on.
-    pub since: Option<Key>,
-    /// Compare this range, too.
-    pub walk: Range,
-}
-
-/// Compares the versions of both snapshots. B's rows above A's newest version are overwritten if A has them, and
-/// deleted otherwise.
-pub fn look(
-    ends: &mut Ends<'_>,
-    pair: &Pair,
-    position: &mut SyncPosition,
-    horizon: Horizon,
-    options: &SyncOptions,
-    work: &mut Work,
-) -> Result<VersionScan> {
-    let (now, horizon) = (now(), horizon_of(pair, horizon));
-    let newest = ends.0.newest(pair.plan(0))?;
-    let went_back = position.go_back_to(newest.as_ref());
-    // Late commits lie below the next mark, so read from the old mark once more.
-    let since = position.mark.clone();
-    position.ripen(now, horizon, options.overlap.as_secs());
-    let above = above(ends, pair, newest.as_ref())?;
-    let restored = |above: &Vec<(Key, bool)>| went_back && above.iter().any(|(_, in_a)| *in_a);
-    let (above, walk) = match above {
-        Some(above) if !restored(&above) => {
-            (above, next_range(ends.0, pair, position, now, options)?)
-        }
-        // What was written since may differ anywhere.
-        above => (above.unwrap_or_default(), whole(position, now)),
-    };
-    for (key, in_a) in above.iter().filter(|(key, _)| !walk.contains(key)) {
-        let difference = if *in_a { Difference::Changed } else { Difference::OnlyInB };
-        work.add_row(key, difference)?;
-    }
-    if let Some(newest) = &newest {
-        position.saw(newest, now, horizon);
-    }
-    Ok(VersionScan { went_back, since, walk })
-}
-
+/// A table of at most this many rows is compared in full as soon as the counts show a deleted row.
+pub(super) const TINY: u64 = 10_000;
+/// Counting the rows that match a condition reads their keys, which is too costly for larger tables.
+const MAX_COUNTED_WITH_FILTER: u64 = 50_000;
 /// Rounds of full comparison after the version column missed a change.
 const DOUBTED: u32 = 20;
 /// Larger tables are neither counted nor compared whole for that: the walk has to do.
@@ -75,21 +29,45 @@ pub(super) fn are_doubted(pair: &Pair, kept: &SyncPosition) -> bool {
     kept.doubted > 0 && is_small(pair)
 }
 
-/// Whether A has more rows than B although all newer versions were written.
-pub(super) fn missed_rows(ends: &mut Ends<'_>, job: &TableJob<'_>) -> Result<bool> {
-    if job.since.is_none() || job.walk == Range::ALL || !is_small(job.pair) {
-        return Ok(false);
+/// Whether rounds count the table's rows.
+pub(super) fn is_counted(pair: &Pair) -> bool {
+    match pair.plan(0).filter {
+        Some(_) => pair.a.rows.is_none_or(|rows| rows <= MAX_COUNTED_WITH_FILTER),
+        // B's size is no reason to skip the count: A may just have lost most of its rows.
+        None => pair.a.rows.is_none_or(|rows| rows <= SMALL),
     }
-    let counted = both(ends, |end, side| end.count(job.pair.plan(side)))?;
-    let (Some(of_a), Some(of_b)) = counted else { return Ok(false) };
-    Ok(of_a > of_b + job.held.len() as u64 + job.refused)
+}
+
+/// Compares the row counts after the writes, and schedules a full comparison if they call for one.
+pub(super) fn check_counts(
+    b: &mut dyn Endpoint,
+    job: &mut TableJob<'_>,
+    events: &mut Events<'_>,
+) -> Result<()> {
+    let (Some(of_a), Some(of_b)) = (job.rows_of_a, job.rows_in_b()) else { return Ok(()) };
+    if job.is_whole() || job.is_doubted || job.refused > 0 {
+        return Ok(());
+    }
+    let held = job.held.len() as u64;
+    // A new row may wait for the unique value of a row that A has deleted.
+    let waits = job.held.iter().any(|(key, held)| held.waits && !job.before.contains_key(key));
+    // A batch that was repeated after a lost response reports too few inserts, so B is counted again.
+    if of_a > of_b + held && of_a > ask(b, 1, &[(job.pair, Measure::Count)])?.take().rows + held {
+        doubt(job, events);
+        job.is_position_unsaved = true;
+    } else if of_a <= TINY && (of_b > of_a || waits) {
+        job.position.doubted = job.position.doubted.max(1);
+        job.is_doubted = true;
+        job.is_position_unsaved = true;
+    }
+    Ok(())
 }
 
 /// Warns that the version column missed a change, and schedules full comparisons from now on.
 pub(super) fn doubt(job: &mut TableJob<'_>, events: &mut Events<'_>) {
     let (plan, was_doubted) = (job.pair.plan(0), job.position.doubted > 0);
     job.position.doubted = DOUBTED;
-    job.is_doubted = job.walk != Range::ALL && is_small(job.pair);
+    job.is_doubted = !job.is_whole() && is_small(job.pair);
     let Some(column) = plan.version.map(|at| &plan.columns[at].name).filter(|_| !was_doubted)
     else {
         return;
@@ -117,66 +95,6 @@ pub fn horizon_of(pair: &Pair, of_snapshot: Horizon) -> Horizon {
         Some(Type::Timestamp { .. } | Type::Timestamptz { .. } | Type::Date) => Horizon::Untold,
         _ => of_snapshot,
     }
-}
-
-/// Whether B lacks what it had: it was restored, emptied, or recreated.
-pub fn b_went_back(b: &mut dyn Endpoint, pair: &Pair, position: &SyncPosition) -> Result<bool> {
-    let Some(mark) = &position.mark else { return Ok(false) };
-    Ok(b.newest(pair.plan(1))?.is_none_or(|newest| newest < *mark))
-}
-
-/// The keys of B's rows above A's newest version, and whether A has them; none if they are so many that the whole table
-/// is better compared.
-fn above(
-    ends: &mut Ends<'_>,
-    pair: &Pair,
-    newest: Option<&Key>,
-) -> Result<Option<Vec<(Key, bool)>>> {
-    let mut keys = Vec::new();
-    let newest = (newest.map(Vec::as_slice), newest.is_some());
-    let read = ends.1.since(pair.plan(1), newest.0, newest.1, &mut |key, _| {
-        keys.push((key.to_vec(), false));
-        if keys.len() <= MOST_ABOVE { Ok(()) } else { Err(stop_reading()) }
-    });
-    if !reached_end(read)? {
-        return Ok(None);
-    }
-    keys.sort();
-    for group in keys.chunks_mut(LOOKED_UP) {
-        let wanted: Vec<Key> = group.iter().map(|(key, _)| key.clone()).collect();
-        ends.0.rows(pair.plan(0), &wanted, &mut |key, _| {
-            if let Ok(at) = group.binary_search_by(|(k, _)| k.as_slice().cmp(key)) {
-                group[at].1 = true;
-            }
-            Ok(())
-        })?;
-    }
-    Ok(Some(keys))
-}
-
-fn whole(position: &mut SyncPosition, now: u64) -> Range {
-    (position.walked, position.walked_at) = (None, now);
-    Range::ALL
-}
-
-/// The next range of the walk, so large that the whole table is compared within the stated time.
-fn next_range(
-    a: &mut dyn Endpoint,
-    pair: &Pair,
-    position: &mut SyncPosition,
-    now: u64,
-    options: &SyncOptions,
-) -> Result<Range> {
-    let rows = pair.a.rows.unwrap_or(0) as f64;
-    let passed = now.saturating_sub(position.walked_at) as f64;
-    let share = rows * passed / options.walk_within.as_secs_f64().max(1.0);
-    let many = (share.ceil() as u64).max(options.walk_least);
-    let after = position.walked.take();
-    let upto =
-        a.nth_key(pair.plan(0), after.as_ref(), usize::try_from(many).unwrap_or(usize::MAX))?;
-    (position.walked, position.walked_at) = (upto.clone(), now);
-    // The last range has no end: what B has behind A's last row is compared, too.
-    Ok(Range { after, upto })
 }
 
 /// Use [`VersionScan`].

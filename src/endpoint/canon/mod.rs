@@ -114,7 +114,20 @@ pub fn decode_row(mut row: &[u8], columns: usize) -> Result<Vec<Value>> {
     }
 }
 
-fn take_value(row: &mut &[u8]) -> Result<Value> {
+/// Takes the bytes of a row's next value, without decoding them.
+pub(super) fn take_encoded_value<'a>(row: &mut &'a [u8]) -> Result<&'a [u8]> {
+    let start = *row;
+    match take(row, 1)?[0] {
+        0 => {}
+        1 => _ = take_varint(row)?,
+        2 => _ = take(row, 8)?,
+        3 | 4 => _ = take_sized(row)?,
+        _ => return Err(damaged()),
+    }
+    Ok(&start[..start.len() - row.len()])
+}
+
+pub(super) fn take_value(row: &mut &[u8]) -> Result<Value> {
     Ok(match take(row, 1)?[0] {
         0 => Value::Null,
         1 => {

@@ -21,6 +21,7 @@ use crate::change::{Value, quoted};
 use crate::codes;
 use crate::endpoint::chunk::Range;
 use crate::endpoint::sort::{OUT_OF_ORDER, check_ascending, lies_in, sorted, sorted_apart};
+use crate::endpoint::survey::Measure;
 use crate::endpoint::{Key, Plan, PlannedColumn, Sink, canon, nth_of, version};
 use crate::error::{Error, Result};
 
@@ -50,6 +51,7 @@ impl<'a> TableReader<'a> {
     fn select(&self, before: &str, conditions: &[String]) -> Result<String> {
         let columns = self.columns()?;
         let listed = columns.iter().map(selected).collect::<Vec<_>>().join(", ");
+        let conditions = &[conditions, self.relation.snapshot_condition.as_slice()].concat();
         let all = self.plan.where_clause(conditions);
         Ok(format!("SELECT {before}{listed} FROM {}{all}", self.relation.from()))
     }
@@ -203,6 +205,9 @@ impl<'a> TableReader<'a> {
         keys: &[Key],
         sink: &mut LocatedSink<'_>,
     ) -> Result<()> {
+        if keys.is_empty() {
+            return Ok(());
+        }
         let columns = self.columns()?;
         let comparable =
             columns[..self.plan.key].iter().all(|column| literal::is_comparable(*column));
@@ -224,7 +229,9 @@ impl<'a> TableReader<'a> {
         }
         session.by_index(|session| {
             for some in keys.chunks(KEYS) {
-                let Some(condition) = among(&columns[..self.plan.key], some)? else { continue };
+                let Some(condition) = among(self.plan, &columns[..self.plan.key], some)? else {
+                    continue;
+                };
                 let select = self.select(before, &[condition])?;
                 self.each_placed(session, before, &select, &mut matching)?;
             }
@@ -244,7 +251,7 @@ impl<'a> TableReader<'a> {
                 bounded(key, &order, &[(keys.iter().min(), ">="), (keys.iter().max(), "<=")])?
             }
         };
-        let condition = condition.unwrap_or("true".into());
+        let condition = condition.unwrap_or("true".into()) + &self.plan.and_site();
         let sql = format!("SELECT 1 FROM {} WHERE {condition} LIMIT 1", self.relation.from());
         session.by_index(|session| Ok(!session.rows(&sql)?.is_empty()))
     }
@@ -290,14 +297,8 @@ impl<'a> TableReader<'a> {
         strict: bool,
         sink: &mut Sink<'_>,
     ) -> Result<()> {
-        let (name, by) = self.version()?;
-        let bound = version.map(canon::decode_key).transpose()?.and_then(|mut values| values.pop());
-        // A value that PostgreSQL does not know bounds nothing.
-        let condition = match bound.and_then(|value| literal::of(by.1, &value)) {
-            None => format!("{name} IS NOT NULL"),
-            Some(literal) => format!("{name} >= {literal}"),
-        };
-        let select = format!("{} ORDER BY {name}", self.select("", &[condition])?);
+        let (name, _) = self.version()?;
+        let select = format!("{} ORDER BY {name}", self.select_since(version)?);
         self.each(session, &select, &mut |key, row| match self
             .plan
             .has_reached(row, version, strict)?
@@ -305,6 +306,45 @@ impl<'a> TableReader<'a> {
             true => sink(key, row),
             false => Ok(()),
         })
+    }
+
+    fn select_since(&self, version: Option<&[u8]>) -> Result<String> {
+        let (name, by) = self.version()?;
+        let bound = version.map(canon::decode_key).transpose()?.and_then(|mut values| values.pop());
+        // A value that PostgreSQL does not know bounds nothing.
+        let condition = match bound.and_then(|value| literal::of(by.1, &value)) {
+            None => format!("{name} IS NOT NULL"),
+            Some(literal) => format!("{name} >= {literal}"),
+        };
+        self.select("", &[condition])
+    }
+
+    /// The one query that selects the rows for a measure, if there is such a query.
+    pub fn select_for(
+        &self,
+        measure: &Measure,
+        unordered: &HashSet<String>,
+    ) -> Result<Option<String>> {
+        Ok(Some(match measure {
+            _ if self.plan.filter.is_some() => return Ok(None),
+            Measure::Range(None, None) if self.plan.is_multiset() => self.select("", &[])?,
+            Measure::Range(after, upto) => {
+                let order = self.order()?.filter(|_| !unordered.contains(&self.plan.table));
+                let Some(order) = order else { return Ok(None) };
+                let bounds = [(after.as_ref(), ">"), (upto.as_ref(), "<=")];
+                let within = bounded(&self.columns()?[..self.plan.key], &order, &bounds)?;
+                format!("{} ORDER BY {}", self.select("", within.as_slice())?, order.join(", "))
+            }
+            Measure::Since(from) | Measure::Split(from, _) => self.select_since(from.as_deref())?,
+            Measure::Newest => {
+                format!("{} ORDER BY {} DESC LIMIT 1", self.select_since(None)?, self.version()?.0)
+            }
+            Measure::Count => {
+                let condition = self.plan.where_clause(self.relation.snapshot_condition.as_slice());
+                format!("SELECT count(*) FROM {}{condition}", self.relation.from())
+            }
+            Measure::List(_) | Measure::NthKey(..) => return Ok(None),
+        }))
     }
 
     pub fn newest(&self, session: &mut SyncSession) -> Result<Option<Key>> {
@@ -404,7 +444,7 @@ fn bounded(
 }
 
 /// That the key is one of these; none if the table can hold none of them.
-fn among(key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
+fn among(plan: &Plan, key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
     let mut texts: Vec<Vec<String>> = vec![Vec::new(); key.len()];
     for wanted in keys {
         let values: Vec<Value> = canon::decode_key(wanted)?;
@@ -425,6 +465,14 @@ fn among(key: &[Planned<'_>], keys: &[Key]) -> Result<Option<String>> {
     // Enumerations and others are compared as what they are read as.
     let names: Vec<String> = key.iter().map(selected).collect();
     Ok(Some(match &names[..] {
+        // The statistics know no rows of a new site, so a join would compare each of the site's rows with every key.
+        // IS TRUE makes the planner hash the keys instead, and ANY lets it use the index.
+        [first, ..] if plan.site.is_some() => format!(
+            "{first} = ANY({}) AND (({}) IN (SELECT * FROM unnest({}) _k)) IS TRUE",
+            arrays[0],
+            names.join(", "),
+            arrays.join(", ")
+        ),
         [name] => format!("{name} = ANY({})", arrays[0]),
         _ => format!("({}) IN (SELECT * FROM unnest({}) _k)", names.join(", "), arrays.join(", ")),
     }))

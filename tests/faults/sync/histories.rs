@@ -189,6 +189,7 @@ fn table() -> Table {
         rows: None,
         bytes: None,
         made_by: Vec::new(),
+        details: None,
     }
 }
 
@@ -432,14 +433,15 @@ fn a_late_commit_arrives_before_the_walk_comes_past() {
     let mut history = History::<MemoryEndpoint>::new(0, true);
     (0..200).for_each(|id| history.write(id));
     history.sync(false);
-    for id in 300..310 {
+    // Updates come first, because the row counts would reveal a missed insert.
+    for id in (190..193).chain(300..310) {
         history.begin_late(id);
         history.write(id + 100);
         (0..3).for_each(|_| history.sync(false));
         history.commit_late();
         history.sync(false);
+        assert!(history.are_equal());
     }
-    assert!(history.are_equal());
 }
 
 /// Without a key rows are compared as a multiset. Two equal rows here and two others there: the counts are equal,

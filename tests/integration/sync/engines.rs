@@ -57,7 +57,7 @@ fn servers() -> Option<(String, String)> {
 }
 
 /// The tables of the flights data, so many lines of each.
-fn load_flights(file: &Path, most: usize) {
+pub(super) fn load_flights(file: &Path, most: usize) {
     let mut db = Connection::open(file).unwrap();
     for (table, key) in [
         ("airlines", "carrier TEXT PRIMARY KEY"),
