@@ -9,6 +9,7 @@ use crate::codes;
 use crate::config::{Config, Database, Flag, Problems, Sources};
 use crate::engine::Role;
 use crate::net::cluster_folder::CONFIG;
+pub(super) use crate::net::host_name;
 
 /// Checks or shows a configuration.
 pub fn run(arguments: &ConfigArgs) -> Outcome {
@@ -108,16 +109,4 @@ fn read(path: &Path) -> Result<String, Failure> {
         let hint = "give the file's name after -c; `syncline config show` prints the keys and their defaults";
         Failure::new(Exit::Usage, codes::CONFIG_UNREADABLE, &message, hint)
     })
-}
-
-/// The machine's name, or `node` if it has none that can be read.
-pub fn host_name() -> String {
-    let mut buffer = [0u8; 256];
-    // SAFETY: the buffer is ours, and its length is given.
-    let got = unsafe { libc::gethostname(buffer.as_mut_ptr().cast(), buffer.len()) };
-    let end = buffer.iter().position(|b| *b == 0).unwrap_or(0);
-    match std::str::from_utf8(&buffer[..end]) {
-        Ok(name) if got == 0 && !name.is_empty() => name.into(),
-        _ => "node".into(),
-    }
 }

@@ -152,7 +152,13 @@ pub fn run(file: &Path, json: bool, stop: &AtomicBool) -> Outcome {
             .into_iter()
             .map(|sync| {
                 scope.spawn(move || {
-                    let job = SyncCommand { a: sync.a, b: sync.b, site: sync.site, options: sync.options, json };
+                    let job = SyncCommand {
+                        a: sync.a,
+                        b: sync.b,
+                        site: sync.site,
+                        options: sync.options,
+                        json,
+                    };
                     job.serve(sync.every, stop)
                 })
             })

@@ -72,6 +72,7 @@ pub fn agree(a: Sided<'_>, b: Sided<'_>, wishes: &Wishes) -> Result<Agreement> {
         key: key.len(),
         version: None,
         filter: wishes.filter.clone(),
+        site: None,
     });
     for (x, y) in &pairs {
         let agreed = match same_engine && a.0 == Engine::Sqlite {
@@ -121,8 +122,7 @@ fn paired<'t>(a: &'t Table, b: &'t Table) -> Paired<'t> {
     Paired { pairs, only_a, only_b }
 }
 
-/// The key that both can tell rows by, as A calls its columns: A's, if B has its columns as a key, too, or B's,
-/// likewise.
+/// The key that both can tell rows by, as A calls its columns: a key of both, or else a wider key of B.
 fn common_key(a: &Table, b: &Table, pairs: &[(&Column, &Column)]) -> Vec<String> {
     let keys = |table: &Table| {
         let mut keys = vec![table.key.clone()];
@@ -138,7 +138,17 @@ fn common_key(a: &Table, b: &Table, pairs: &[(&Column, &Column)]) -> Vec<String>
     };
     let of_b = keys(b);
     let common = keys(a).into_iter().find(|key| of_b.iter().any(|other| same(key, other)));
-    common.unwrap_or_default()
+    common.or_else(|| of_b.iter().find_map(|key| wider_key(a, key, pairs))).unwrap_or_default()
+}
+
+/// A key of B as A calls its columns, if it contains A's key and therefore identifies A's rows too.
+fn wider_key(a: &Table, of_b: &[String], pairs: &[(&Column, &Column)]) -> Option<Vec<String>> {
+    let in_a = |name: &String| {
+        let (column, _) = pairs.iter().find(|(_, column)| column.name == *name)?;
+        (column.not_null || a.key.contains(&column.name)).then(|| column.name.clone())
+    };
+    let key = of_b.iter().map(in_a).collect::<Option<Vec<_>>>()?;
+    (!a.key.is_empty() && a.key.iter().all(|name| key.contains(name))).then_some(key)
 }
 
 fn wanted(wishes: &Wishes, table: &Table, name: &str) -> bool {

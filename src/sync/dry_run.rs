@@ -4,14 +4,18 @@ use std::collections::HashSet;
 
 use crate::endpoint::chunk::Difference;
 use crate::endpoint::{Key, Plan, Row, reached_end, stop_reading};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
-use super::apply::WriteContext;
+use super::apply::{WriteContext, now};
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::diff::difference;
 use super::event::{Event, Events};
-use super::held::named_key;
+use super::held::{Held, named_key};
+use super::hidden::{hidden_keys, other_source};
 use super::job::TableJob;
+use super::refused::MOST_HELD;
+use super::sources::Source;
+use super::work::Work;
 
 /// How many keys a dry run lists per table.
 pub const DRY_RUN_ROWS: usize = 20;
@@ -24,6 +28,9 @@ pub(super) fn report_changes(
     if let Some(since) = job.since.clone() {
         add_newer_rows(ends, job, since.as_deref())?;
     }
+    if job.pair.plan(1).filter.is_some() && !job.pair.plan(1).is_multiset() {
+        reclassify_hidden(ends, job, writing.sources.rival(job.pair))?;
+    }
     let (plan, events) = (job.pair.plan(0), &mut *writing.events);
     let mut reporter = KeyReporter { table: job.pair.name(), plan, events, shown: 0 };
     job.work.each_put(&mut |key, difference| reporter.report(&key, difference))?;
@@ -35,6 +42,49 @@ pub(super) fn report_changes(
         reporter.report(key, Difference::OnlyInA)
     });
     reached_end(shown).map(drop)
+}
+
+/// Finds the apparent inserts whose keys B has outside the condition. They are updates, or are held if the table has a
+/// `rival` source.
+fn reclassify_hidden(
+    ends: &mut Ends<'_>,
+    job: &mut TableJob<'_>,
+    rival: Option<&Source>,
+) -> Result<()> {
+    let pair = job.pair;
+    let mut found = std::mem::replace(&mut job.work, Work::new());
+    found.each_delete(&mut |key| job.work.add_row(&key, Difference::OnlyInB))?;
+    let mut classify = |group: Vec<(Key, Difference)>| {
+        let keys: Vec<Key> = group.iter().map(|(key, _)| key.clone()).collect();
+        let hidden = hidden_keys(ends.1, pair.plan(1), &keys)?;
+        for (key, difference) in group {
+            match (hidden.contains(&key), rival) {
+                (false, _) => job.work.add_row(&key, difference)?,
+                (true, None) => job.work.add_row(&key, Difference::Changed)?,
+                (true, Some(rival)) => would_hold(job, key, &other_source(rival)),
+            }
+        }
+        Ok(())
+    };
+    let mut group = Vec::new();
+    let mut add = |key, difference| {
+        group.push((key, difference));
+        if group.len() < LOOKED_UP { Ok(()) } else { classify(std::mem::take(&mut group)) }
+    };
+    found.each_put(&mut add)?;
+    ends.0
+        .read(pair.plan(0), found.ranges(), &mut |key, _| add(key.to_vec(), Difference::OnlyInA))?;
+    classify(group)
+}
+
+fn would_hold(job: &mut TableJob<'_>, key: Key, cause: &Error) {
+    if (job.held.len() as u64) < MOST_HELD || job.held.contains_key(&key) {
+        let held = Held::new(job.pair.name(), &key, None, cause, now());
+        job.held.insert(key, held);
+    } else {
+        job.refused += 1;
+        cause.message().clone_into(&mut job.why_refused);
+    }
 }
 
 struct KeyReporter<'t, 'e> {
@@ -76,7 +126,7 @@ fn add_newer_rows(ends: &mut Ends<'_>, job: &mut TableJob<'_>, since: Option<&[u
         Ok(())
     };
     a.since(job.pair.plan(0), since, false, &mut |key, row| {
-        if !known.contains(key) && !job.walk.contains(key) {
+        if !known.contains(key) && !job.walk.as_ref().is_some_and(|walk| walk.contains(key)) {
             group.push((key.to_vec(), row.to_vec()));
         }
         if group.len() >= LOOKED_UP { add(&mut group) } else { Ok(()) }

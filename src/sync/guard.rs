@@ -1,45 +1,96 @@
-//! The delete guard: the limit that `--max-delete` sets.
+//! Checks a round's deletes before any of them is applied, and postpones them while a table is paused.
 
 use crate::codes;
-use crate::endpoint::{Endpoint, Range};
+use crate::endpoint::Endpoint;
+use crate::endpoint::survey::Measure;
 use crate::error::{Error, Kind, Result};
 
-use super::compare::total;
+use super::apply::WriteContext;
+use super::compare::Ends;
 use super::event::{Event, Events};
 use super::job::TableJob;
 use super::options::SyncOptions;
+use super::pause::Pauses;
+use super::questions::ask;
+use super::unequal_keys::lossy_update;
 
-/// Stops a run that would delete too much, before anything is written.
+/// Ends the round if a table would lose too many rows, or the values of columns that are not synced.
 pub(super) fn guard(
-    b: &mut dyn Endpoint,
-    jobs: &[TableJob<'_>],
-    options: &SyncOptions,
+    ends: &mut Ends<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+    pauses: &mut Pauses,
 ) -> Result<()> {
-    for job in jobs.iter().filter(|job| !options.yes && job.work.counts.only_in_b > 0) {
-        let rows = match job.totals {
-            Some(totals) => totals.rows[1],
-            None => total(b, job.pair.plan(1), &Range::ALL)?.0,
+    for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
+        let cause = match too_many_deletes(ends.1, job, writing.options)? {
+            Some(cause) => Some(cause),
+            None => lossy_update(ends, job)?,
         };
-        let deletes = job.work.counts.only_in_b;
-        if options.max_delete.exceeded_by(deletes, rows) {
-            let name = job.pair.name();
-            let what = format!(
-                "{deletes} of {rows} rows of {name} would be deleted, more than --max-delete {}; \
-                 nothing of this round was written",
-                options.max_delete
-            );
-            return Err(Error::new(Kind::Diverged, codes::TOO_MANY_DELETES, what).hint(
-                "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete",
-            ));
+        if let Some(cause) = cause {
+            pauses.refuse(job.pair.name(), cause)?;
         }
     }
+    for job in jobs.iter().filter(|job| pauses.contains(job.pair.name())) {
+        // Without a position, every later round compares the whole table, and finds these deletes again.
+        if job.kept != job.kept.unknown() {
+            ends.1.end()?;
+            writing.save_position(ends.1, job.pair, &job.kept.unknown())?;
+        }
+    }
+    pauses.restart_if_paused(jobs)?;
+    jobs.iter_mut().for_each(postpone_deletes);
+    pauses.must_catch_up = jobs.iter().any(|job| job.may_delete && job.position.postponed);
     Ok(())
 }
 
-/// A dry run reports the delete limit as a note.
+/// The walk moves on past postponed deletes, so the position records that a full comparison must find them again.
+fn postpone_deletes(job: &mut TableJob<'_>) {
+    if !job.may_delete {
+        job.postponed_deletes += job.work.discard_deletes();
+        job.position.postponed |= job.postponed_deletes > 0;
+    } else if job.is_whole() {
+        job.position.postponed = false;
+    }
+}
+
+fn too_many_deletes(
+    b: &mut dyn Endpoint,
+    job: &TableJob<'_>,
+    options: &SyncOptions,
+) -> Result<Option<Error>> {
+    if options.yes {
+        return Ok(None);
+    }
+    let rows = match job.totals.map(|totals| totals.rows[1]).or(job.rows_of_b) {
+        Some(rows) => rows,
+        None => ask(b, 1, &[(job.pair, Measure::Count)])?.take().rows,
+    };
+    let deletes = job.work.counts.only_in_b;
+    if !options.max_delete.exceeded_by(deletes, rows) {
+        return Ok(None);
+    }
+    let (effect, hint) = match options.pause_tables {
+        true => (
+            "no table deletes rows until this is resolved",
+            "check with --dry-run; if the deletions are intended, run the sync once with --yes and without --follow",
+        ),
+        false => (
+            "nothing of this round was written",
+            "check with --dry-run; if the deletions are intended, pass --yes or a larger --max-delete",
+        ),
+    };
+    let what = format!(
+        "{deletes} of {rows} rows of {} would be deleted, more than --max-delete {}; {effect}",
+        job.pair.name(),
+        options.max_delete
+    );
+    Ok(Some(Error::new(Kind::Diverged, codes::TOO_MANY_DELETES, what).hint(hint)))
+}
+
+/// A dry run reports the guard's refusal as a note.
 pub(super) fn would_stop(guarded: Result<()>, events: &mut Events<'_>) -> Result<()> {
     match guarded {
-        Err(error) if error.code() == codes::TOO_MANY_DELETES => {
+        Err(error) if matches!(error.code(), codes::TOO_MANY_DELETES | codes::KEYS_DIFFER) => {
             events(Event::Note(&format!("a run would stop here: {error}")));
             Ok(())
         }

@@ -17,7 +17,7 @@ pub struct Selection {
     pub tables: Vec<String>,
     /// Not these.
     pub exclude: Vec<String>,
-    /// Conditions, by table.
+    /// Conditions, by table. A row must match all conditions of its table.
     pub filters: Vec<(String, String)>,
     /// Columns, as `table.column`; a table that is not named here has all.
     pub columns: Vec<String>,
@@ -74,6 +74,16 @@ pub struct Pairs {
     pub only_b: Vec<Table>,
     /// What cannot be compared, by name.
     pub not_compared: Vec<NotCompared>,
+    /// Excluded tables that neither side has.
+    pub unknown_excludes: Vec<String>,
+}
+
+/// A table that both sides have, but whose columns cannot be compared as requested.
+pub(super) struct Mismatch {
+    /// The table's name in A.
+    pub name: String,
+    pub b: Table,
+    pub cause: Error,
 }
 
 /// Something with rows that was asked for, and cannot be compared.
@@ -116,21 +126,58 @@ impl Selection {
         (self.tables.is_empty() || self.tables.iter().any(is_it)) && !self.exclude.iter().any(is_it)
     }
 
-    fn wishes(&self, table: &str, names: &[&str]) -> Wishes {
-        let of_table = |list: &[(String, String)]| {
-            let of = list.iter().find(|(name, _)| is_meant(name, table, names));
-            of.map(|(_, of)| of.clone())
+    fn wishes(&self, table: &str, names: &[&str]) -> Result<Wishes> {
+        let of_table = |list: &[(String, String)]| -> Vec<String> {
+            let entries = list.iter().filter(|(name, _)| is_meant(name, table, names));
+            entries.map(|(_, value)| value.clone()).collect()
         };
+        let mut versions = of_table(&self.versions);
+        versions.dedup();
+        if versions.len() > 1 {
+            let what = format!("{table} has several version columns: {}", versions.join(", "));
+            return Err(Error::invalid(codes::ARGUMENT_INVALID, what)
+                .hint("give --version-column once for each table"));
+        }
+        // The line breaks end any comments in the conditions.
+        let and = |all, next| format!("({all}\n) AND ({next}\n)");
         let columns = self.columns.iter().filter_map(|column| {
             let (of, name) = column.rsplit_once('.')?;
             is_meant(of, table, names).then(|| name.to_owned())
         });
         let columns: Vec<String> = columns.collect();
-        Wishes {
+        Ok(Wishes {
             columns: (!columns.is_empty()).then_some(columns),
-            filter: of_table(&self.filters),
-            version: of_table(&self.versions),
-        }
+            filter: of_table(&self.filters).into_iter().reduce(and),
+            version: versions.pop(),
+        })
+    }
+
+    fn unknown_excludes(&self, known: &[&Table], skipped: &[NotCompared]) -> Vec<String> {
+        let is_known = |name: &str| {
+            let name = name.to_ascii_lowercase();
+            // Endpoints list neither internal tables nor the shadow tables of a virtual table.
+            let is_skipped = |skipped: &NotCompared| {
+                let rest = name.strip_prefix(&skipped.name.to_ascii_lowercase());
+                rest.is_some_and(|rest| {
+                    rest.is_empty() || skipped.kind.has_own_rows() && rest.starts_with(['_', '.'])
+                })
+            };
+            name.is_empty()
+                || name.starts_with("sqlite_")
+                || name.starts_with("_syncline")
+                || known.iter().any(|table| table.name.eq_ignore_ascii_case(&name))
+                || skipped.iter().any(is_skipped)
+        };
+        self.exclude.iter().filter(|name| !is_known(name)).cloned().collect()
+    }
+
+    /// Whether the selection includes something that cannot be compared.
+    fn asks_for(&self, skipped: &NotCompared) -> bool {
+        let name = skipped.name.as_str();
+        let mut tables_with_columns = self.columns.iter().filter_map(|c| c.rsplit_once('.'));
+        let is_narrowed = skipped.kind == SkippedKind::HiddenColumns
+            && tables_with_columns.any(|(table, _)| table.eq_ignore_ascii_case(name));
+        self.takes(name, &[name]) && !is_narrowed
     }
 
     /// Every named table must exist, so that a typo is not reported as "equal".
@@ -153,32 +200,65 @@ impl Selection {
                     .hint(format!("the tables there are: {names}")));
             }
         }
-        Ok(())
+        let is_table = |entry: &&String| !entry.contains('.');
+        match self.columns.iter().find(is_table) {
+            Some(entry) => {
+                let what = format!("--columns {entry} names no column");
+                Err(Error::invalid(codes::ARGUMENT_INVALID, what)
+                    .hint("write --columns TABLE.COLUMN"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Pairs the tables of two endpoints by name, and then those whose names differ in case only.
     pub fn pair(&self, a: &mut dyn Endpoint, b: &mut dyn Endpoint) -> Result<Pairs> {
+        let (pairs, mismatches) = self.pair_leniently(a, b)?;
+        mismatches.into_iter().next().map_or(Ok(pairs), |mismatch| Err(mismatch.cause))
+    }
+
+    /// Like [`Self::pair`], but returns the tables that cannot be paired instead of failing.
+    pub(super) fn pair_leniently(
+        &self,
+        a: &mut dyn Endpoint,
+        b: &mut dyn Endpoint,
+    ) -> Result<(Pairs, Vec<Mismatch>)> {
         let engines = (a.engine(), b.engine());
         let (of_a, of_b) = (a.tables()?, b.tables()?);
         let mut not_compared = not_compared(a.skipped()?, b.skipped()?);
-        self.refuse_unknown(&of_a.iter().chain(&of_b).collect::<Vec<_>>(), &not_compared)?;
-        not_compared.retain(|skipped| self.takes(&skipped.name, &[&skipped.name]));
-        Ok(Pairs { not_compared, ..self.pair_tables(engines, &of_a, &of_b)? })
+        let known: Vec<&Table> = of_a.iter().chain(&of_b).collect();
+        self.refuse_unknown(&known, &not_compared)?;
+        let unknown_excludes = self.unknown_excludes(&known, &not_compared);
+        not_compared.retain(|skipped| self.asks_for(skipped));
+        let (pairs, mismatches) = self.pair_tables(engines, &of_a, &of_b)?;
+        Ok((Pairs { not_compared, unknown_excludes, ..pairs }, mismatches))
     }
 
-    fn pair_tables(&self, engines: (Engine, Engine), a: &[Table], b: &[Table]) -> Result<Pairs> {
+    fn pair_tables(
+        &self,
+        engines: (Engine, Engine),
+        a: &[Table],
+        b: &[Table],
+    ) -> Result<(Pairs, Vec<Mismatch>)> {
         let (all_of_a, all_of_b) = (names(a), names(b));
         let of_a: Vec<_> = a.iter().filter(|table| self.takes(&table.name, &all_of_a)).collect();
         let of_b: Vec<_> = b.iter().filter(|table| self.takes(&table.name, &all_of_b)).collect();
         let places = paired_names(&names(of_a.iter().copied()), &names(of_b.iter().copied()));
         let mut pairs = Pairs::default();
+        let mut mismatches = Vec::new();
         for (table, place) in of_a.into_iter().zip(&places) {
             let Some(other) = place.map(|place| of_b[place]) else {
                 pairs.only_a.push(table.clone());
                 continue;
             };
-            let wishes = self.wishes(&table.name, &all_of_a);
-            let mut agreement = agree((engines.0, table), (engines.1, other), &wishes)?;
+            let wishes = self.wishes(&table.name, &all_of_a)?;
+            let mut agreement = match agree((engines.0, table), (engines.1, other), &wishes) {
+                Ok(agreement) => agreement,
+                Err(cause) => {
+                    mismatches.push(Mismatch { name: table.name.clone(), b: other.clone(), cause });
+                    continue;
+                }
+            };
             if agreement.a.is_multiset() {
                 // A row cannot be found again by its version.
                 (agreement.a.version, agreement.b.version) = (None, None);
@@ -188,7 +268,7 @@ impl Selection {
         }
         let only_b = (0..of_b.len()).filter(|place| !places.contains(&Some(*place)));
         pairs.only_b = only_b.map(|place| of_b[place].clone()).collect();
-        Ok(pairs)
+        Ok((pairs, mismatches))
     }
 }
 

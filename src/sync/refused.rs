@@ -28,7 +28,7 @@ const MAX_BISECTED: u64 = 300;
 /// Refused rows after which the user is warned.
 const WARN_AFTER: u64 = 50;
 /// Held rows per table; further ones are skipped.
-const MOST_HELD: u64 = 10_000;
+pub(super) const MOST_HELD: u64 = 10_000;
 /// Held rows per write of the state.
 const SAVE_EVERY: usize = 500;
 
@@ -104,7 +104,7 @@ impl TableWriter<'_, '_> {
         }
     }
 
-    fn hold_all(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
+    pub(super) fn hold_all(&mut self, part: SubBatch<'_>, error: &Error) -> Result<()> {
         if (self.held.len() + part.len()) as u64 > MOST_HELD {
             return self.skip(part, error);
         }

@@ -40,6 +40,8 @@ fn complete_one(
     let mut deferred = std::mem::replace(&mut job.deferred, emptied);
     let mut writer = job.writer(b, writing, Some(deferred.count));
     writer.defers = false;
+    // These rows were checked before they were deferred. Their placeholders may be outside the condition.
+    writer.checks_hidden_rows = false;
     deferred.each(&mut |_, key, row| writer.put_whole(key, row))?;
     let (due, before) = (job.due.take(), job.applied.updated);
     job.finish_writer(writer, due)?;

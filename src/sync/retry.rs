@@ -9,6 +9,7 @@ use crate::error::{Error, Kind, Result};
 use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, rows_of_both};
 use super::held::{Held, show_key};
+use super::hidden::hidden_keys;
 use super::job::TableJob;
 use super::parents::Parent;
 
@@ -33,19 +34,24 @@ pub(super) fn blocked_by(
     Ok(None)
 }
 
-/// SQLite does not enforce foreign keys here, but the children of a held row must still wait for it.
+/// SQLite does not enforce foreign keys here, but the children of a held row must still wait for it. On every engine
+/// they must wait if another source's row has the parent's key.
 pub(super) fn missing_parents(
     b: &mut dyn Endpoint,
     jobs: &[TableJob<'_>],
     at: usize,
 ) -> Result<Vec<MissingParents>> {
-    if b.engine() != Engine::Sqlite {
-        return Ok(Vec::new());
-    }
     let mut missing = Vec::new();
     for parent in jobs[at].parents.iter().filter(|parent| !jobs[parent.at].held.is_empty()) {
-        let keys = parent.missing(b, jobs[parent.at].held.keys().cloned().collect())?;
-        missing.push(MissingParents { parent: parent.clone(), keys });
+        let held = &jobs[parent.at].held;
+        let contested = held.iter().filter(|(_, held)| held.code == codes::OTHER_SOURCE);
+        let mut keys: HashSet<Key> = contested.map(|(key, _)| key.clone()).collect();
+        if b.engine() == Engine::Sqlite {
+            keys.extend(parent.missing(b, held.keys().cloned().collect())?);
+        }
+        if !keys.is_empty() {
+            missing.push(MissingParents { parent: parent.clone(), keys });
+        }
     }
     Ok(missing)
 }
@@ -81,7 +87,13 @@ pub(super) fn retry_held(
                 }
             })?;
             writer.flush()?;
-            writer.remove(&gone.into_iter().collect::<Vec<_>>())?;
+            if job.may_delete {
+                let mut gone: Vec<Key> = gone.into_iter().collect();
+                // B deletes by key alone, but its row with a held key may be outside the condition.
+                let hidden = hidden_keys(writer.b, job.pair.plan(1), &gone)?;
+                gone.retain(|key| !hidden.contains(key));
+                writer.remove(&gone)?;
+            }
             job.finish_writer(writer, None)?;
         }
         let after: usize = jobs.iter().map(|job| job.held.len()).sum();

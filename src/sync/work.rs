@@ -137,6 +137,12 @@ impl Work {
         self.puts.push(&[&[(difference == Difference::OnlyInA) as u8], key].concat())
     }
 
+    /// Forgets the deletes, and returns their number.
+    pub(super) fn discard_deletes(&mut self) -> u64 {
+        self.deletes = Spool::new();
+        std::mem::take(&mut self.counts.only_in_b)
+    }
+
     /// The ranges of which B has no row.
     pub fn ranges(&self) -> &[Range] {
         &self.ranges

@@ -1,0 +1,241 @@
+//! Runs one sync, once or in rounds.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value as Json, json};
+
+use super::follow_log::{FollowLog, Notes};
+use super::report::{HELD_SHOWN, lines, more_held, text};
+use crate::cli::comparison::{
+    EndpointPair, Progress, cost, is_error_of_a, open_both, refused, traffic,
+};
+use crate::cli::exit::{Exit, Outcome};
+use crate::cli::output::{note, print, print_line, printable};
+use crate::codes;
+use crate::config::units;
+use crate::endpoint::site::Site;
+use crate::endpoint::sqlite::Access;
+use crate::error::{Error, Kind};
+use crate::net::discreet;
+use crate::reloading::Reloading;
+use crate::sync::compare::Ends;
+use crate::sync::reporter::SiteReporter;
+use crate::sync::{Event, SyncOptions, SyncReport, sync_once};
+
+/// One sync from `a` to `b`.
+pub struct SyncCommand {
+    pub a: Reloading<String>,
+    pub b: Reloading<String>,
+    pub site: Option<Site>,
+    pub options: SyncOptions,
+    pub json: bool,
+}
+
+impl SyncCommand {
+    /// Only a site reports its rounds, and a dry run writes nothing.
+    fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
+        let site = self.site.clone().filter(|_| !self.options.dry_run)?;
+        Some(SiteReporter::new(site, self.b.clone(), every))
+    }
+
+    fn open(&self, reporter: &mut Option<SiteReporter>) -> crate::error::Result<EndpointPair> {
+        let access = if self.options.dry_run { Access::Read } else { Access::Write };
+        let opened = open_both(
+            &self.a.get(),
+            &self.b.get(),
+            self.site.as_ref(),
+            access,
+            self.options.dry_run && self.options.create,
+        );
+        if let (Err(error), Some(reporter)) = (&opened, reporter)
+            && is_error_of_a(error)
+        {
+            reporter.report_unopened_source(error);
+        }
+        opened
+    }
+
+    /// `lists_held`: print newly held rows, because no report will.
+    fn round(
+        &self,
+        lists_held: bool,
+        opened: &mut EndpointPair,
+        reporter: &mut Option<SiteReporter>,
+        progress: &mut Progress,
+        notes: &mut Notes,
+        stop: &AtomicBool,
+    ) -> crate::error::Result<SyncReport> {
+        let json = self.json;
+        let mut held = BTreeMap::<String, usize>::new();
+        let mut show = |event: Event<'_>| match (json, &event) {
+            (true, Event::Row { table, key, difference, .. }) => {
+                // Printing the summary reports a failed output.
+                drop(print_line(
+                    json!({"type": "row", "table": table, "key": key_of(key), "difference": difference}),
+                ));
+            }
+            (false, Event::Row { table, key, difference, .. }) => {
+                progress.clear();
+                let what = serde_json::to_value(difference).unwrap_or_default();
+                let key: Vec<&str> = key.iter().map(|(_, value)| value.as_str()).collect();
+                let (key, what) =
+                    (printable(&key.join(", ")), words(what.as_str().unwrap_or_default()));
+                drop(print_line(format_args!("{table} {key}: {what}")));
+            }
+            (_, Event::Note(text)) => {
+                if notes.insert(text) {
+                    progress.show(&event);
+                }
+            }
+            (_, Event::Held { .. }) if !lists_held => {}
+            (false, Event::Held { table, .. }) => {
+                let count = held.entry((*table).to_owned()).or_default();
+                *count += 1;
+                if *count <= HELD_SHOWN {
+                    progress.show(&event);
+                }
+            }
+            _ => progress.show(&event),
+        };
+        let ends: &mut Ends<'_> = &mut (opened.0.as_mut(), opened.1.as_mut());
+        let report = match reporter {
+            Some(reporter) => reporter.round(ends, &self.options, stop, &mut show),
+            None => sync_once(ends, &self.options, stop, &mut show),
+        };
+        progress.clear();
+        held.iter().filter_map(|(table, count)| more_held(table, *count)).for_each(note);
+        report
+    }
+
+    pub(super) fn once(&self, stop: &AtomicBool) -> crate::error::Result<Exit> {
+        let reporter = &mut self.reporter(None);
+        let mut opened = self.open(reporter)?;
+        let mut progress = Progress::new(self.json);
+        let report =
+            self.round(false, &mut opened, reporter, &mut progress, &mut Notes::default(), stop)?;
+        let traffic = traffic(&opened);
+        match self.json {
+            true => print(&lines(&report, &self.options, progress.began(), traffic))?,
+            false => {
+                print(&text(&report, &self.options))?;
+                print_line(cost(progress.began(), traffic))?;
+            }
+        }
+        Ok(if self.options.dry_run || report.done() { Exit::Yes } else { Exit::No })
+    }
+
+    /// Runs rounds and retries after any error, because other syncs share the process.
+    pub fn serve(self, every: Duration, stop: &AtomicBool) -> Outcome {
+        self.follow(every, stop, |_| true)
+    }
+
+    /// Runs rounds until `stop` is set or an error is not transient.
+    pub(super) fn follow(
+        mut self,
+        every: Duration,
+        stop: &AtomicBool,
+        is_transient: fn(&Error) -> bool,
+    ) -> Outcome {
+        self.options.pause_tables = true;
+        let mut log = FollowLog::new(
+            without_secrets(&self.a.get()),
+            without_secrets(&self.b.get()),
+            self.json,
+        );
+        let reporter = &mut self.reporter(Some(every));
+        let mut opened: Option<EndpointPair> = None;
+        let mut last_error = String::new();
+        while !stop.load(Ordering::Relaxed) {
+            let began = Instant::now();
+            let was_open = opened.is_some();
+            match self.follow_once(&mut opened, reporter, &mut log, stop) {
+                Ok(()) => {
+                    last_error.clear();
+                    // The names are spelled correctly. From now on, an excluded table may be dropped.
+                    self.options.allow_unknown_excludes = true;
+                }
+                Err(error) if error.code() == codes::INTERRUPTED => break,
+                // The token may have been renewed since: opening again reads its file.
+                Err(error) if was_open && error.code() == codes::ENDPOINT_LOGIN => continue,
+                // The gateway has restarted.
+                Err(error) if was_open && error.code() == codes::SESSION_EXPIRED => continue,
+                Err(error) if is_transient(&error) => {
+                    opened = None;
+                    let said = error.to_string();
+                    if said != last_error {
+                        note(format_args!(
+                            "{} → {}: {error}; trying again every {}",
+                            without_secrets(&self.a.get()),
+                            without_secrets(&self.b.get()),
+                            units::show_duration(every)
+                        ));
+                    }
+                    last_error = said;
+                }
+                Err(error) => return Err(refused(error, self.json)),
+            }
+            while began.elapsed() < every && !stop.load(Ordering::Relaxed) {
+                std::thread::sleep(Duration::from_millis(50).min(every));
+            }
+        }
+        Ok(Exit::Yes)
+    }
+
+    fn follow_once(
+        &self,
+        opened: &mut Option<EndpointPair>,
+        reporter: &mut Option<SiteReporter>,
+        log: &mut FollowLog,
+        stop: &AtomicBool,
+    ) -> crate::error::Result<()> {
+        let mut ends = match opened.take() {
+            Some(ends) => ends,
+            None => self.open(reporter)?,
+        };
+        let mut progress = Progress::new(true);
+        let report = self.round(true, &mut ends, reporter, &mut progress, &mut log.notes, stop)?;
+        log.print_round(&report)?;
+        *opened = Some(ends);
+        Ok(())
+    }
+}
+
+fn key_of(key: &[(String, String)]) -> Json {
+    Json::Object(key.iter().map(|(name, value)| (name.clone(), json!(value))).collect())
+}
+
+fn words(difference: &str) -> &str {
+    match difference {
+        "only_in_a" => "would be inserted",
+        "only_in_b" => "would be deleted",
+        _ => "would be written",
+    }
+}
+
+/// Removes the credentials from a URL, including those among its parameters.
+pub fn without_secrets(address: &str) -> String {
+    let address = if address.contains("://") { discreet(address) } else { address.to_owned() };
+    match (address.split_once("://"), address.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, rest))) => format!("{scheme}://{rest}"),
+        _ => address,
+    }
+}
+
+pub(super) fn is_transient(error: &Error) -> bool {
+    matches!(error.kind(), Kind::Unavailable | Kind::Retry | Kind::Unknown | Kind::Behind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `--follow` prints both addresses with every change and every failure.
+    #[test]
+    fn a_password_among_the_parameters_is_not_printed() {
+        assert_eq!(without_secrets("postgres://u@h/d?password=s@cret"), "postgres://h/d?(hidden)");
+        assert_eq!(without_secrets("mysql://u:secret@h/d"), "mysql://h/d");
+        assert_eq!(without_secrets("a@b?.db"), "a@b?.db");
+    }
+}

@@ -1,0 +1,92 @@
+//! Prints what has changed from one round of `--follow` to the next.
+
+use std::collections::HashSet;
+
+use serde_json::{Value as Json, json};
+
+use super::report::{sentence, table_line};
+use crate::cli::output::{note, print_line, printable};
+use crate::error::Result;
+use crate::sync::{Paused, SyncReport};
+
+/// The notes of this round and the previous one, so that a lasting warning is printed once.
+#[derive(Default)]
+pub(super) struct Notes {
+    previous: HashSet<String>,
+    current: HashSet<String>,
+}
+
+impl Notes {
+    /// Remembers a note, and returns whether it is new.
+    pub fn insert(&mut self, note: &str) -> bool {
+        self.current.insert(note.to_owned()) && !self.previous.contains(note)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct FollowLog {
+    a: String,
+    b: String,
+    json: bool,
+    pub notes: Notes,
+    paused: Vec<Paused>,
+    /// The tables whose postponed deletes were reported during the current pause.
+    postponing: HashSet<String>,
+}
+
+impl FollowLog {
+    /// The addresses must not contain secrets.
+    pub fn new(a: String, b: String, json: bool) -> FollowLog {
+        FollowLog { a, b, json, ..FollowLog::default() }
+    }
+
+    pub fn print_round(&mut self, report: &SyncReport) -> Result<()> {
+        self.notes.previous = std::mem::take(&mut self.notes.current);
+        self.print_pauses(&report.paused)?;
+        self.paused.clone_from(&report.paused);
+        if self.paused.is_empty() {
+            self.postponing.clear();
+        }
+        for table in &report.tables {
+            let began_postponing =
+                table.postponed_deletes > 0 && self.postponing.insert(table.table.clone());
+            if table.applied.written() == 0 && !began_postponing {
+                continue;
+            }
+            match self.json {
+                true => self.print_json(table_line(table))?,
+                false => print_line(format_args!("{} → {}: {}", self.a, self.b, sentence(table)))?,
+            }
+        }
+        Ok(())
+    }
+
+    fn print_pauses(&self, paused: &[Paused]) -> Result<()> {
+        let FollowLog { a, b, .. } = self;
+        for new in paused.iter().filter(|new| !self.paused.contains(new)) {
+            let Paused { table, code, reason, hint } = new;
+            let line = printable(&format!("{table} is paused: {reason} ({code})"));
+            note(format_args!("{a} → {b}: {line}\n  hint: {}", printable(hint)));
+            self.print_json(
+                json!({"type": "paused", "table": table, "code": code, "reason": reason, "hint": hint}),
+            )?;
+        }
+        for Paused { table, .. } in &self.paused {
+            if !paused.iter().any(|still| still.table == *table) {
+                note(format_args!("{a} → {b}: {} is no longer paused", printable(table)));
+                self.print_json(json!({"type": "resumed", "table": table}))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the addresses, because the syncs of a configuration file share the output.
+    fn print_json(&self, mut line: Json) -> Result<()> {
+        if self.json {
+            line["a"] = json!(self.a);
+            line["b"] = json!(self.b);
+            print_line(line)?;
+        }
+        Ok(())
+    }
+}

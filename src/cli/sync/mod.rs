@@ -1,0 +1,168 @@
+//! `sync`: makes one database equal to another, once or continuously.
+
+mod command;
+mod follow_log;
+mod report;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::comparison::{SelectionArgs, duration, refused};
+use super::exit::Outcome;
+use super::output::note;
+use super::runtime::stop_on_signals;
+use super::{sync_file, target};
+use crate::config::units;
+use crate::error::Error;
+use crate::reloading::Reloading;
+use crate::sync::{MaxDelete, SyncOptions};
+use command::is_transient;
+pub(super) use command::{SyncCommand, without_secrets};
+
+/// Arguments that would have no effect with `--config`.
+const CONFLICTS_WITH_CONFIG: [&str; 20] = [
+    "a",
+    "b",
+    "database",
+    "tables",
+    "exclude",
+    "filters",
+    "columns",
+    "site",
+    "follow",
+    "every",
+    "dry_run",
+    "create",
+    "versions",
+    "overlap",
+    "walk",
+    "state",
+    "max_delete",
+    "yes",
+    "limit_rate",
+    "force_retry",
+];
+
+#[derive(Debug, Args)]
+pub struct SyncArgs {
+    /// The source, which is only read: sqlite:PATH, a path, postgres://…, mysql://…, http(s)://….
+    #[arg(
+        value_name = "A",
+        env = "SYNCLINE_A",
+        hide_env_values = true,
+        required_unless_present = "config"
+    )]
+    pub a: Option<String>,
+    /// The database that is made equal to it.
+    #[arg(
+        value_name = "B",
+        env = "SYNCLINE_B",
+        hide_env_values = true,
+        required_unless_present = "config"
+    )]
+    pub b: Option<String>,
+    /// The database on each side that is a node. You can also append /NAME to a node's URL.
+    #[arg(long, value_name = "DB")]
+    database: Option<String>,
+    /// A file with [[sync]] tables, all of which are followed.
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = CONFLICTS_WITH_CONFIG)]
+    pub config: Option<PathBuf>,
+    #[command(flatten)]
+    pub selected: SelectionArgs,
+    /// Repeats until it is stopped. A table that cannot be synced is paused while the others continue.
+    #[arg(long)]
+    pub follow: bool,
+    /// The pause between two rounds.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
+    pub every: Duration,
+    /// Writes nothing; says what would change.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Adds the tables and columns that B lacks. Never drops anything.
+    #[arg(long)]
+    pub create: bool,
+    /// A column that grows with every insert and update across the whole table: a number from one sequence, or the time
+    /// of the change. A per-row counter (an optimistic lock) does not qualify. May be given several times.
+    #[arg(long = "version-column", value_name = "TABLE=COLUMN")]
+    pub versions: Vec<String>,
+    /// How long a transaction may stay open after taking a version (detected automatically on PostgreSQL).
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10m")]
+    pub overlap: Duration,
+    /// The period over which a table with a version column is fully compared, a part in each round.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "24h")]
+    pub walk: Duration,
+    /// Keeps the position in this file, and makes no table in B for it.
+    #[arg(long, value_name = "FILE")]
+    pub state: Option<PathBuf>,
+    /// Stops before more of a table than this is deleted: a number of rows, or a share. The default is 20%.
+    #[arg(long, value_name = "20%")]
+    pub max_delete: Option<MaxDelete>,
+    /// Deletes rows without the limit of --max-delete.
+    #[arg(long)]
+    pub yes: bool,
+    /// The maximum traffic of each connection, both directions together, such as 1MiB/s. Between two files, the rate at
+    /// which rows are written.
+    #[arg(long, value_name = "SIZE/s", value_parser = rate)]
+    pub limit_rate: Option<u64>,
+    /// Tries held rows again although they have not changed.
+    #[arg(long)]
+    pub force_retry: bool,
+    /// Prints one JSON object per line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+fn rate(text: &str) -> Result<u64, String> {
+    let size = text.strip_suffix("/s").unwrap_or(text);
+    units::size(size)
+        .filter(|n| *n > 0)
+        .ok_or_else(|| "write a size a second, such as 1MiB/s".into())
+}
+
+/// Applies the default, and warns if `--yes` overrides a limit that the user has set.
+pub(super) fn delete_limit(given: Option<MaxDelete>, yes: bool) -> MaxDelete {
+    if let Some(limit) = given.filter(|_| yes) {
+        note(format_args!(
+            "warning: --max-delete {limit} has no effect, because --yes allows all deletes"
+        ));
+    }
+    given.unwrap_or(SyncOptions::default().max_delete)
+}
+
+impl SyncArgs {
+    fn options(&self) -> crate::error::Result<SyncOptions> {
+        Ok(SyncOptions {
+            selection: self.selected.selection(&self.versions)?,
+            dry_run: self.dry_run,
+            create: self.create,
+            overlap: self.overlap,
+            max_delete: delete_limit(self.max_delete, self.yes),
+            yes: self.yes,
+            limit_rate: self.limit_rate,
+            force_retry: self.force_retry,
+            walk_within: self.walk,
+            state_file: self.state.clone(),
+            ..SyncOptions::default()
+        })
+    }
+}
+
+pub fn run(arguments: &SyncArgs) -> Outcome {
+    let stop = stop_on_signals()?;
+    let refuse = |error: Error| refused(error, arguments.json);
+    if let Some(file) = &arguments.config {
+        return sync_file::run(file, arguments.json, &stop);
+    }
+    let a = arguments.a.as_deref().unwrap_or_default();
+    let b = arguments.b.as_deref().unwrap_or_default();
+    let (a, b) = target::sides(a, b, arguments.database.as_deref()).map_err(refuse)?;
+    let options = arguments.options().map_err(refuse)?;
+    let job =
+        SyncCommand { a: Reloading::new(a), b: Reloading::new(b), site: arguments.selected.site.clone(), options, json: arguments.json };
+    match arguments.follow {
+        false => job.once(&stop).map_err(refuse),
+        true => job.follow(arguments.every, &stop, is_transient),
+    }
+}

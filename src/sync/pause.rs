@@ -1,0 +1,199 @@
+//! Pauses the tables that cannot be synced, so that `--follow` can continue with the others.
+//!
+//! A pause is not stored. Every call of [`super::sync_once`] begins with all tables and finds the causes again, so a
+//! table resumes as soon as its cause is gone. If a cause appears during the comparison, the round starts again without
+//! that table. The code that writes rows therefore never sees a paused table.
+//!
+//! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
+//! - A table that a paused table refers to postpones its deletes, because the paused table may still need those rows.
+//! - While the delete guard pauses a table, all tables postpone their deletes, because A may be the wrong database.
+
+use serde::{Deserialize, Serialize};
+
+use crate::codes;
+use crate::endpoint::Table;
+use crate::error::{Error, Result};
+
+use super::compare::{Ends, both};
+use super::job::TableJob;
+use super::options::SyncOptions;
+use super::pair::{Pair, Pairs};
+
+/// A table that a round left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Paused {
+    /// The table's name.
+    pub table: String,
+    /// A stable error code.
+    pub code: String,
+    /// Why the table is paused.
+    pub reason: String,
+    /// What the user can do.
+    pub hint: String,
+}
+
+impl Paused {
+    pub(super) fn new(table: &str, cause: &Error) -> Paused {
+        Paused {
+            table: table.to_owned(),
+            code: cause.code().to_owned(),
+            reason: cause.message().to_owned(),
+            hint: cause.hint_text().to_owned(),
+        }
+    }
+}
+
+/// The paused tables of one call of [`super::sync_once`].
+pub(super) struct Pauses {
+    is_enabled: bool,
+    causes: Vec<(String, Error)>,
+    /// The tables that paused tables refer to, directly or not.
+    parents: Vec<String>,
+    /// The next round must look for the deletes that were postponed.
+    pub must_catch_up: bool,
+}
+
+impl Pauses {
+    pub fn new(options: &SyncOptions) -> Pauses {
+        Pauses {
+            is_enabled: options.pause_tables && !options.dry_run,
+            causes: Vec::new(),
+            parents: Vec::new(),
+            must_catch_up: !options.pause_tables,
+        }
+    }
+
+    /// Pauses a table. Returns the error instead if the sync does not pause tables.
+    pub fn refuse(&mut self, table: &str, cause: Error) -> Result<()> {
+        if !self.is_enabled {
+            return Err(cause);
+        }
+        if !self.contains(table) {
+            self.causes.push((table.to_owned(), cause));
+        }
+        Ok(())
+    }
+
+    pub fn contains(&self, table: &str) -> bool {
+        self.causes.iter().any(|(name, _)| name == table)
+    }
+
+    /// Lists the paused tables. Those that have `vanished` from A are reported, but affect no other table.
+    pub fn report(&self, vanished: Vec<Paused>) -> Vec<Paused> {
+        let paused = self.causes.iter().map(|(table, cause)| Paused::new(table, cause));
+        let is_new = |vanished: &Paused| self.is_enabled && !self.contains(&vanished.table);
+        paused.chain(vanished.into_iter().filter(is_new)).collect()
+    }
+
+    /// Runs a round, and starts it again whenever it fails after pausing another table.
+    pub fn run<T>(
+        &mut self,
+        ends: &mut Ends<'_>,
+        options: &SyncOptions,
+        mut round: impl FnMut(&mut Ends<'_>, &mut Pauses) -> Result<T>,
+    ) -> Result<T> {
+        let mut has_probed = false;
+        loop {
+            match round(ends, self) {
+                Err(error) if error.code() == codes::TABLE_PAUSED => {}
+                Err(error) if self.is_enabled && !has_probed && is_rejected_statement(&error) => {
+                    // Either a migration ran during the round, or a condition names a column that is gone.
+                    has_probed = true;
+                    self.probe_conditions(ends, options)?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Ends the round if one of its tables was paused, so that [`Self::run`] starts it again.
+    pub fn restart_if_paused(&self, jobs: &[TableJob<'_>]) -> Result<()> {
+        match jobs.iter().find(|job| self.contains(job.pair.name())) {
+            Some(job) => Err(table_paused(format!("{} was paused", job.pair.name()))),
+            None => Ok(()),
+        }
+    }
+
+    fn probe_conditions(&mut self, ends: &mut Ends<'_>, options: &SyncOptions) -> Result<()> {
+        let (pairs, _) = options.selection.pair_leniently(ends.0, ends.1)?;
+        for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).filter.is_some()) {
+            match both(ends, |end, side| end.nth_key(pair.plan(side), None, 1)) {
+                Err(error) if is_rejected_statement(&error) => {
+                    self.refuse(pair.name(), error)?;
+                }
+                probed => drop(probed?),
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the paused tables and their children from `pairs`. Returns the first cause if no table is left.
+    ///
+    /// `unpaired` are B's descriptions of the paused tables that have no pair.
+    pub fn leave_out(&mut self, pairs: &mut Pairs, mut unpaired: Vec<Table>) -> Result<()> {
+        while let Some((child, parent)) = self.next_child(&pairs.pairs) {
+            self.refuse(
+                child,
+                table_paused(format!("{child} refers to the paused table {parent}")),
+            )?;
+        }
+        let paused = pairs.pairs.extract_if(.., |pair| self.contains(pair.name()));
+        unpaired.extend(paused.map(|pair| pair.b));
+        if pairs.pairs.is_empty() && !self.causes.is_empty() {
+            return Err(self.causes.remove(0).1);
+        }
+        self.parents = ancestors(unpaired.iter().collect(), &pairs.pairs);
+        Ok(())
+    }
+
+    /// A running table that refers to a paused one, and the name of the latter.
+    fn next_child<'p>(&self, pairs: &'p [Pair]) -> Option<(&'p str, String)> {
+        pairs.iter().filter(|pair| !self.contains(pair.name())).find_map(|pair| {
+            let mut paused = self.causes.iter().map(|(name, _)| name);
+            let parent =
+                paused.find(|name| refers_to(&pair.a, name) || refers_to(&pair.b, name))?;
+            Some((pair.name(), parent.clone()))
+        })
+    }
+
+    /// Decides which tables may delete rows, and which must be compared in full to find their postponed deletes.
+    pub fn apply(&mut self, jobs: &mut [TableJob<'_>]) {
+        let is_guarded =
+            self.causes.iter().any(|(_, cause)| cause.code() == codes::TOO_MANY_DELETES);
+        for job in jobs {
+            job.may_delete =
+                !is_guarded && !self.parents.iter().any(|name| name == job.pair.name());
+            if self.must_catch_up && job.may_delete && job.kept.postponed {
+                job.kept = job.kept.unknown();
+                job.position = job.kept.clone();
+            }
+        }
+    }
+}
+
+/// MySQL's endpoint has a code of its own for an unknown table or column.
+fn is_rejected_statement(error: &Error) -> bool {
+    matches!(error.code(), codes::ENDPOINT_STATEMENT | codes::STATEMENT_REFUSED)
+}
+
+fn refers_to(child: &Table, parent: &str) -> bool {
+    child.foreign_keys.iter().any(|key| key.parent.eq_ignore_ascii_case(parent))
+}
+
+/// The names of the pairs that `children` refer to in B, directly or not.
+fn ancestors<'t>(mut children: Vec<&'t Table>, pairs: &'t [Pair]) -> Vec<String> {
+    let mut names = Vec::new();
+    while let Some(child) = children.pop() {
+        for pair in pairs {
+            if refers_to(child, &pair.b.name) && !names.contains(&pair.a.name) {
+                names.push(pair.a.name.clone());
+                children.push(&pair.b);
+            }
+        }
+    }
+    names
+}
+
+fn table_paused(message: String) -> Error {
+    Error::invalid(codes::TABLE_PAUSED, message).hint("both tables resume together")
+}

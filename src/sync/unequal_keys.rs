@@ -1,0 +1,102 @@
+//! Protects B's unsynced columns in a table whose rows are not matched by A's key.
+//!
+//! Rows are then matched by B's wider key, or by all their values. An update of one of those values looks like a delete
+//! and an insert, which would reset the columns that the sync does not write.
+
+use crate::codes;
+use crate::endpoint::{Key, Plan, canon};
+use crate::error::{Error, Result};
+
+use super::compare::{Ends, LOOKED_UP, rows_of};
+use super::held::show_key;
+use super::job::TableJob;
+use super::pair::Pair;
+
+/// A warning for a table without a common key, if that has an effect that the user may not expect.
+pub(super) fn warning(pair: &Pair) -> Option<String> {
+    if !pair.plan(0).is_multiset() {
+        return None;
+    }
+    let unsynced = unsynced_columns(pair);
+    let effect = match (pair.a.key.is_empty(), unsynced.is_empty()) {
+        (true, true) if pair.b.key.is_empty() => return None,
+        (_, true) => "is deleted and inserted again".to_owned(),
+        (true, false) => format!("is deleted and inserted again, which resets {unsynced} in B"),
+        (false, false) => format!("is refused, because replacing it would reset {unsynced} in B"),
+    };
+    Some(format!("{}: A and B have no key in common, so a changed row {effect}", pair.name()))
+}
+
+/// The refusal, if A still has the key of a row that the round would delete, and B's row has unsynced columns.
+pub(super) fn lossy_update(ends: &mut Ends<'_>, job: &mut TableJob<'_>) -> Result<Option<Error>> {
+    let pair = job.pair;
+    let plan = pair.plan(0);
+    let is_matched_by = |key: &Vec<String>| {
+        key.len() == plan.key && plan.columns[..plan.key].iter().all(|c| key.contains(&c.name))
+    };
+    if pair.a.key.is_empty()
+        || is_matched_by(&pair.a.key)
+        || pair.a.unique.iter().any(is_matched_by)
+        || unsynced_columns(pair).is_empty()
+    {
+        return Ok(None);
+    }
+    let place = |name: &String| plan.columns.iter().position(|column| column.name == *name);
+    let Some(places) = pair.a.key.iter().map(place).collect::<Option<Vec<_>>>() else {
+        // A's key is not synced, so any insert may be the other half of an update.
+        return Ok((job.work.counts.only_in_a > 0).then(|| refusal(pair, "a changed row")));
+    };
+    let mut group = Vec::new();
+    let mut found = None;
+    let mut left = job.work.counts.only_in_b;
+    job.work.each_delete(&mut |key| {
+        left -= 1;
+        if found.is_none() {
+            group.push(key);
+            if left == 0 || group.len() == LOOKED_UP {
+                found = still_in_a(ends, pair, &places, &std::mem::take(&mut group))?;
+            }
+        }
+        Ok(())
+    })?;
+    Ok(found.map(|key| refusal(pair, &format!("row {}", show_key(&key)))))
+}
+
+/// Looks up rows of B in A, by A's own key, whose columns are at `places` in the plan. Returns the first key found.
+fn still_in_a(
+    ends: &mut Ends<'_>,
+    pair: &Pair,
+    places: &[usize],
+    deletes: &[Key],
+) -> Result<Option<Key>> {
+    let plan = pair.plan(0);
+    let mut keys = Vec::new();
+    ends.1.rows(pair.plan(1), deletes, &mut |_, row| {
+        let values = plan.values(row)?;
+        keys.push(canon::encode_key(places.iter().map(|at| values[*at].as_ref())));
+        Ok(())
+    })?;
+    let columns = places.iter().map(|at| plan.columns[*at].clone()).collect();
+    let by_own_key = Plan { columns, key: places.len(), version: None, ..plan.clone() };
+    Ok(rows_of(ends.0, &by_own_key, &keys)?.into_keys().min())
+}
+
+/// B's stored columns that the sync does not write, separated by commas.
+fn unsynced_columns(pair: &Pair) -> String {
+    let is_synced = |name: &str| pair.plan(1).columns.iter().any(|column| column.name == name);
+    let stored = pair.b.columns.iter().filter(|column| !column.generated);
+    let names = stored.map(|column| column.name.as_str()).filter(|name| !is_synced(name));
+    names.collect::<Vec<_>>().join(", ")
+}
+
+fn refusal(pair: &Pair, row: &str) -> Error {
+    let key = pair.a.key.join(", ");
+    let what = format!(
+        "{} has the key ({key}) only in A, so {row} would be deleted and inserted again, which resets {} in B",
+        pair.name(),
+        unsynced_columns(pair)
+    );
+    Error::invalid(codes::KEYS_DIFFER, what).hint(format!(
+        "if B collects several sources, use --site; otherwise make ({key}) NOT NULL and unique in B, or update the row in B yourself"
+    ))
+}
