@@ -3,7 +3,9 @@
 use std::collections::{HashMap, HashSet};
 
 use rusqlite::types::{ToSqlOutput, ValueRef as Sql};
-use rusqlite::{CachedStatement, Connection, Row as SqlRow, Statement, params_from_iter};
+use rusqlite::{
+    CachedStatement, Connection, Row as SqlRow, Statement, StatementStatus, params_from_iter,
+};
 
 use super::affinity::compares_as_agreed;
 use super::failure::failed;
@@ -18,6 +20,9 @@ use crate::endpoint::version::{self, lowest_spelling};
 use crate::endpoint::{Key, Plan, PlannedColumn, Row, Sink, Type, nth_of};
 use crate::error::Result;
 use crate::sqlite_format::text;
+
+/// The most ranges that are read one by one if no index has the key's order, since each costs a scan.
+const MAX_SCANS: usize = 8;
 
 pub(super) struct Bound<'a>(pub &'a Value);
 
@@ -34,7 +39,10 @@ impl rusqlite::ToSql for Bound<'_> {
 }
 
 fn selection(plan: &Plan, conditions: &[String]) -> String {
-    selected(plan, &list(&plan.names()), conditions)
+    // If a column was dropped meanwhile, SQLite would read its unqualified name as a string.
+    let qualified = |name: &String| format!("{}.{}", quoted(&plan.table), quoted(name));
+    let columns: Vec<String> = plan.names().iter().map(qualified).collect();
+    selected(plan, &columns.join(", "), conditions)
 }
 
 fn selected(plan: &Plan, what: &str, conditions: &[String]) -> String {
@@ -188,7 +196,7 @@ fn in_order(
 ) -> Result<()> {
     let mut records = RecordReader::of(connection, plan)?;
     let mut last: Option<Key> = None;
-    for range in ranges {
+    for (at, range) in ranges.iter().enumerate() {
         if let (Some(records), Some(rowids)) = (&mut records, RecordReader::rowids(range)?) {
             records.each(plan, rowids, sink)?;
             continue;
@@ -199,6 +207,14 @@ fn in_order(
             check_ascending(plan, &mut last, key)?;
             sink(key, row)
         })?;
+        let rest = &ranges[at + 1..];
+        if rest.len() > MAX_SCANS && select.get_status(StatementStatus::Sort) > 0 {
+            let all = |sink: &mut Sink<'_>| every(connection, plan, sink);
+            return sorted(plan, rest, all, &mut |key, row| {
+                check_ascending(plan, &mut last, key)?;
+                sink(key, row)
+            });
+        }
     }
     Ok(())
 }
