@@ -420,6 +420,13 @@ impl FromSetting for WritersOptions {
         let columns: BTreeMap<_, _> =
             columns.into_iter().map(|(name, rule)| (name, Rule::from(rule.as_str()))).collect();
         for (name, rule) in &columns {
+            // Names match in any case, and only the first matching rule would apply.
+            let first = columns.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
+            if let Some((other, _)) = first.filter(|(_, first)| *first != rule) {
+                let message = format!("{key}: {other} and {name} give one column two rules");
+                let error = Error::invalid(codes::CONFIG_CONFLICT, message);
+                read.problems.push(error.hint("remove one of the two"));
+            }
             if let Rule::Expression(sql) = rule
                 && let Err(error) = Evaluator::new().and_then(|mut it| it.prepare(sql).map(drop))
             {

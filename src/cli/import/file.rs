@@ -125,6 +125,7 @@ impl SqliteFile {
         let (connection, mut entries, locks) =
             open().map_err(|e| unreadable(path, &e.to_string()))?;
         let kinds = kinds(&connection).map_err(|e| failed(&e))?;
+        check_excluded(exclude, &entries)?;
         let left_out = |name: &str| exclude.iter().any(|e| e.eq_ignore_ascii_case(name));
         // A node's own file, or a backup's snapshot.
         let is_of_a_node = entries.iter().any(|entry| entry.name == "_syncline_state");
@@ -412,6 +413,18 @@ fn check(entry: &SourceObject, kinds: &[(String, String)]) -> Result<(), Failure
         ));
     }
     check_name(name, &format!("rename it, or leave it out with --exclude {name}"))
+}
+
+/// Refuses a misspelled name, because the rows that it should leave out would be imported.
+fn check_excluded(exclude: &[String], entries: &[SourceObject]) -> Result<(), Failure> {
+    for name in exclude.iter().filter(|name| !name.is_empty() && !name.starts_with("sqlite_")) {
+        if !entries.iter().any(|entry| entry.name.eq_ignore_ascii_case(name)) {
+            let message = format!("--exclude names {name}, which the file does not have");
+            let hint = "correct the name, or remove it from --exclude";
+            return Err(Failure::new(Exit::Usage, codes::EXCLUDE_UNKNOWN, &message, hint));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses triggers that call a function which a node lacks, and describes the views that do.

@@ -110,6 +110,11 @@ async fn sheet_job(
     let place = target.place().await?;
     let mut columns = target.columns(table).await?;
     let is_new = columns.is_empty();
+    if !is_new && place.is_none() && !(reading.types.is_empty() && reading.primary_key.is_empty()) {
+        note(format_args!(
+            "note: {table} exists, so --types and --primary-key do not change its columns or its key"
+        ));
+    }
     let resume = match place {
         Some(place) if !is_new => place,
         _ => {

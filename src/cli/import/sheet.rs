@@ -117,6 +117,13 @@ impl CsvSource {
     }
 
     fn check_names(&self) -> Result<(), Failure> {
+        for (column, declared) in &self.types {
+            if let Some(first) = self.given(column).filter(|first| !same(first, declared)) {
+                let message = format!("--types gives {column} both {first} and {declared}");
+                let hint = "give each column one type";
+                return Err(Failure::new(Exit::Usage, codes::IMPORT_COLUMNS, &message, hint));
+            }
+        }
         let named = self.types.iter().map(|(column, _)| column).chain(&self.key);
         match named.into_iter().find(|name| !self.columns.iter().any(|c| same(c, name))) {
             Some(name) => Err(Failure::new(

@@ -849,3 +849,19 @@ fn what_is_wrong_with_a_csv_file_is_said_with_its_line() {
     imported(&node, &["--csv", &path, "--table", "there", "--types", "zip=INTEGER"]);
     assert_eq!(count(&node, "there"), 1);
 }
+
+#[test]
+fn an_option_that_cannot_apply_is_refused_or_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path());
+    let source = file(dir.path(), "source.db", "");
+    Connection::open(&source).unwrap().execute_batch("CREATE TABLE secrets (a)").unwrap();
+    let output = import(&node, &["--sqlite", &source, "--exclude", "secret"]);
+    assert!(said(&output).contains("EXCLUDE_UNKNOWN"), "{}", said(&output));
+
+    let csv = format!("--csv={}", file(dir.path(), "zips.csv", "zip\n1234\n"));
+    let output = import(&node, &[&csv, "--table=t", "--types=zip=INTEGER", "--types=zip=TEXT"]);
+    assert!(said(&output).contains("both INTEGER and TEXT"), "{}", said(&output));
+    imported(&node, &[&csv, "--table=t"]);
+    assert!(imported(&node, &[&csv, "--table=t", "--primary-key=zip"]).contains("do not change"));
+}

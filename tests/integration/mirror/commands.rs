@@ -238,3 +238,11 @@ fn an_export_does_not_undo_what_clients_did_to_a_former_mirror() {
         assert!(!sql.contains(table), "{sql}");
     }
 }
+
+#[test]
+fn a_misspelled_exclude_is_logged() {
+    let site = Site::new();
+    let (_application, a) = mirror(&site, OWN_SCHEMA, "mirror.exclude = ['Cache', 'cash']");
+    wait_until("the warning", || a.logged().contains("mirror.exclude names the table cash"));
+    assert!(!a.logged().contains("names the table Cache"));
+}

@@ -274,6 +274,7 @@ impl SourceWatch {
         let mut read_plan = || {
             file.connection.select_sequences = None;
             Plan::of(file.connection.db, &self.exclude, &self.unfit)
+                .inspect(|plan| self.warn_of_unknown_excludes(plan))
         };
         let Some(mut baseline) = former else {
             return Baseline::new(header, read_plan()?).map(Box::new);
@@ -284,6 +285,16 @@ impl SourceWatch {
         }
         baseline.header = header;
         Ok(baseline)
+    }
+
+    /// An unknown name is not an error, because the application may create the table later.
+    fn warn_of_unknown_excludes(&self, plan: &Plan) {
+        for name in &self.exclude {
+            if !plan.source.iter().any(|entry| entry.object.table.eq_ignore_ascii_case(name)) {
+                let path = self.path.display();
+                tracing::warn!("mirror.exclude names the table {name}, which {path} does not have");
+            }
+        }
     }
 
     fn end_snapshot(
