@@ -249,6 +249,7 @@ pub(crate) fn random_batches_end_as_asked(world: &mut dyn World) {
     for (table, rows) in shapes::keyed() {
         world.create(&table);
         let plan = plan(world.endpoint(), &table);
+        world.before_filling(&plan, &puts(&plan, &rows));
         let (mut twin, mut random) = (Twin::new(), Random::new(3));
         for round in 0..12 {
             let (mut batch, mut deletes) = (Vec::new(), Vec::new());

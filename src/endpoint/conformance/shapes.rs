@@ -39,6 +39,7 @@ pub(super) fn table(name: &str, key: usize, columns: &[(&str, Type)]) -> Table {
         rows: None,
         bytes: None,
         made_by: Vec::new(),
+        details: None,
     }
 }
 

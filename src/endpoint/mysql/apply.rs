@@ -13,7 +13,7 @@ use super::failure::{DUPLICATE, code};
 use super::read::{StoredRow, found};
 use super::session::MysqlSession;
 use super::write::{Put, delete_raw, insert, into, not_kept, places, refused, to_send};
-use super::{guard, multiset, order, reinsert, site, state};
+use super::{guard, multiset, order, reinsert, state, write};
 use crate::endpoint::{Applied, Batch, Key, Plan, Row, short};
 use crate::error::{Error, Kind, Result};
 
@@ -59,7 +59,7 @@ fn apply_in(
     batch: &Batch<'_>,
     strategy: MysqlStrategy,
 ) -> Result<Applied> {
-    site::set_isolation(session, batch.plan)?;
+    write::set_isolation(session, batch.plan)?;
     session.transaction(|session| write_batch(session, batch, strategy))
 }
 

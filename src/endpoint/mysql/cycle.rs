@@ -11,7 +11,7 @@ use super::declared::quoted;
 use super::read::{KEYS, found};
 use super::session::MysqlSession;
 use super::write::any_raw;
-use super::{site, state};
+use super::{state, write};
 use crate::codes;
 use crate::endpoint::{Applied, Batch, Key, Plan};
 use crate::error::{Error, Kind, Result};
@@ -26,7 +26,7 @@ pub(super) fn apply(session: &mut MysqlSession, batches: &[Batch<'_>]) -> Result
     for batch in batches {
         state::prepare(session, batch.state)?;
     }
-    site::set_isolation(session, first.plan)?;
+    write::set_isolation(session, first.plan)?;
     // Rows that the filter hides can still conflict.
     let plans: Vec<Plan> =
         batches.iter().map(|batch| Plan { filter: None, ..batch.plan.clone() }).collect();

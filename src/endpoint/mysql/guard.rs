@@ -82,22 +82,26 @@ fn refers(
     let of_key = Plan { columns: plan.columns[..plan.key].to_vec(), ..plan.clone() };
     let (own, theirs) = (list(&referrer.columns), list(&referrer.parent_columns));
     let parent = quoted(&plan.table);
-    // In another table any child counts; in the same table it depends on its key. The lock keeps new children out.
+    // In another table any child counts; in the same table it depends on its key and its site.
     let (shown, end) = match referrer.is_itself {
-        true => (list(of_key.columns.iter().map(|column| &column.name)), ""),
+        true => (format!("{}, TRUE{}", list(&of_key.names()), plan.and_site()), ""),
         false => ("1".into(), " LIMIT 1"),
     };
+    // A site reads the latest committed rows without a lock, which could reach other sites' rows. The lock on the
+    // parent keeps new children out.
+    let lock = if plan.site.is_some() { "" } else { " LOCK IN SHARE MODE" };
     let mut any = false;
     for portion in raws.chunks(KEYS) {
         let mut arguments = Vec::new();
         let condition = any_raw(plan, portion, &mut arguments);
         let sql = format!(
-            "SELECT {shown} FROM {} WHERE ({own}) IN (SELECT {theirs} FROM {parent} WHERE {condition}){end} LOCK IN SHARE MODE",
+            "SELECT {shown} FROM {} WHERE ({own}) IN (SELECT {theirs} FROM {parent} WHERE {condition}){end}{lock}",
             referrer.child
         );
         let mut renderer = MysqlRenderer::new(&of_key);
         session.stream(&sql, arguments, &mut |row| {
-            any |= !referrer.is_itself || !is_excepted(renderer.render(row).0);
+            let is_own = referrer.is_itself && row.as_ref(plan.key) == Some(&Sql::Int(1));
+            any |= !is_own || !is_excepted(renderer.render(row).0);
             Ok(())
         })?;
     }

@@ -24,8 +24,8 @@ mod cycle;
 mod declared;
 mod failure;
 mod guard;
-mod indexes;
 mod hidden;
+mod indexes;
 mod multiset;
 mod order;
 mod read;
@@ -47,10 +47,10 @@ use self::session::MysqlSession;
 use self::swaps::TablesAtStart;
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
+use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
 use super::table::Index;
-use super::registry::{RegistryReply, RegistryRequest};
 use super::{Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Sink, Skipped, Table};
 use crate::error::Result;
 use crate::net::mysql::MysqlPlace;
@@ -73,7 +73,14 @@ impl MysqlEndpoint {
         let address = format!("mysql://{place}");
         let session = MysqlSession::open(place, access)?;
         let (leaves, schema_cache, unordered) = Default::default();
-        Ok(MysqlEndpoint { address, session, leaves, schema_cache, unordered, at_start: TablesAtStart::default() })
+        Ok(MysqlEndpoint {
+            address,
+            session,
+            leaves,
+            schema_cache,
+            unordered,
+            at_start: TablesAtStart::default(),
+        })
     }
 
     fn pin(&mut self, plan: &Plan) -> Result<()> {

@@ -51,7 +51,7 @@ pub(super) fn apply(
         }
     }
     applied.inserted += rows.len() as u64;
-    insert(session, &plan.table, &plan.names(), rows)?;
+    insert(session, plan, &plan.names(), rows)?;
     for key in batch.deletes.iter().filter(|key| is_there(key)) {
         *counts.get_mut(&key[..HASH]).expect("it was asked for") -= 1;
         applied.deleted += 1;
@@ -100,7 +100,7 @@ fn delete<'r>(
             None => spelled.push((raw, 1)),
         }
     }
-    let same = plan.columns.iter().map(same).collect::<Vec<_>>().join(" AND ");
+    let same = plan.columns.iter().map(same).collect::<Vec<_>>().join(" AND ") + &plan.and_site();
     let sql = format!("DELETE FROM {} WHERE {same} LIMIT ", quoted(&plan.table));
     for (raw, many) in like.into_values().flatten() {
         session.execute(&format!("{sql}{many}"), raw.clone())?;

@@ -36,7 +36,7 @@ pub(super) fn take_out(
     let raws: Vec<Vec<Sql>> = different.iter().map(|(_, found)| found.raw.clone()).collect();
     guard::updates(session, plan, different, true)?;
     removed.names = stored_columns(session, &plan.table)?;
-    let condition = order::is_key(&plan.columns[..plan.key]);
+    let condition = order::is_key(&plan.columns[..plan.key]) + &plan.and_site();
     let sql =
         format!("SELECT {} FROM {} WHERE {condition}", list(&removed.names), quoted(&plan.table));
     for ((_, row), found) in different {
@@ -61,5 +61,5 @@ pub(super) fn put_back(
     plan: &Plan,
     removed: RemovedRows,
 ) -> Result<()> {
-    insert(session, &plan.table, &removed.names, removed.rows)
+    insert(session, plan, &removed.names, removed.rows)
 }

@@ -2,8 +2,6 @@
 
 use super::MysqlEndpoint;
 use super::catalogue::{TextRow, UNIQUE, field, fields};
-use super::session::MysqlSession;
-use crate::endpoint::Plan;
 use crate::endpoint::site::{Central, Constraints, ReferentialAction, SchemaCache, UniqueRule};
 use crate::error::Result;
 
@@ -52,15 +50,4 @@ fn action(key: &[TextRow]) -> ReferentialAction {
         parent_columns: fields(key, 4),
         overwritten: if field(&key[0], 5) == "1" { fields(key, 2) } else { Vec::new() },
     }
-}
-
-/// Chooses the isolation level of the next transaction, which writes by this plan.
-///
-/// Under REPEATABLE READ, looking up a missing row locks the gap up to the next site's rows. Two sites that then insert
-/// into the same gap deadlock. READ COMMITTED locks only the rows that exist.
-pub(super) fn set_isolation(session: &mut MysqlSession, plan: &Plan) -> Result<()> {
-    if plan.site.is_some() {
-        session.run("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")?;
-    }
-    Ok(())
 }

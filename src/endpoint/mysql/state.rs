@@ -43,9 +43,10 @@ pub(super) fn entries(session: &mut MysqlSession, prefix: &str) -> Result<Vec<(S
     if !is_there(session)? {
         return Ok(Vec::new());
     }
-    let sql =
-        "SELECT name, value FROM _syncline_sync WHERE LEFT(name, CHAR_LENGTH(?)) = ? ORDER BY name";
-    let entries = session.texts(sql, &[prefix, prefix])?.into_iter();
+    let sql = "SELECT name, value FROM _syncline_sync WHERE name >= ? AND name < ? \
+        AND LEFT(name, CHAR_LENGTH(?)) = ? ORDER BY name";
+    let end = format!("{prefix}{}", char::MAX);
+    let entries = session.texts(sql, &[prefix, &end, prefix, prefix])?.into_iter();
     let text = |field: &Option<String>| field.clone().unwrap_or_default();
     Ok(entries.map(|row| (text(&row[0]), text(&row[1]))).collect())
 }

@@ -45,24 +45,27 @@ fn total(values: &[Sql]) -> usize {
     values.iter().map(size).sum()
 }
 
-pub(super) fn into(table: &str, names: &[String]) -> String {
-    format!("INSERT INTO {} ({}) VALUES ", quoted(table), list(names))
+pub(super) fn into(plan: &Plan, names: &[String]) -> String {
+    let site = plan.site_to_insert(names).map(|site| &site.column);
+    format!("INSERT INTO {} ({}) VALUES ", quoted(&plan.table), list(names.iter().chain(site)))
 }
 
-pub(super) fn places(names: &[String]) -> String {
-    format!("({})", vec!["?"; names.len()].join(", "))
+pub(super) fn places(plan: &Plan, names: &[String]) -> String {
+    let mut places = vec!["?"; names.len()];
+    places.extend(plan.site_to_insert(names).map(|site| site.literal.as_str()));
+    format!("({})", places.join(", "))
 }
 
 /// Inserts rows, as many per statement as the server accepts.
 pub(super) fn insert(
     session: &mut MysqlSession,
-    table: &str,
+    plan: &Plan,
     names: &[String],
     rows: Vec<Vec<Sql>>,
 ) -> Result<()> {
     let most = ROWS.min(PLACES / names.len().max(1));
     let packet = session.server().packet;
-    let (into, places) = (into(table, names), places(names));
+    let (into, places) = (into(plan, names), places(plan, names));
     let (mut sent, mut arguments, mut bytes) = (0, Vec::new(), 0);
     let mut rows = rows.into_iter().peekable();
     while let Some(row) = rows.next() {
@@ -96,7 +99,8 @@ pub(super) fn delete_raw(session: &mut MysqlSession, plan: &Plan, raws: &[Vec<Sq
 pub(super) fn any_raw(plan: &Plan, raws: &[Vec<Sql>], arguments: &mut Vec<Sql>) -> String {
     let single = |raw: &Vec<Sql>| raw.iter().map(|value| vec![value.clone()]).collect();
     let keys: Vec<Vec<Vec<Sql>>> = raws.iter().map(single).collect();
-    order::any_of(&plan.columns[..plan.key], &keys, arguments)
+    let any_key = order::any_of(&plan.columns[..plan.key], &keys, arguments);
+    format!("({any_key}){}", plan.and_site())
 }
 
 pub(super) fn not_kept(plan: &Plan, column: &PlannedColumn, would: String) -> Error {
@@ -107,4 +111,15 @@ pub(super) fn not_kept(plan: &Plan, column: &PlannedColumn, would: String) -> Er
 pub(super) fn refused(what: String) -> Error {
     Error::invalid(codes::ROW_REFUSED, what)
         .hint("the column is narrower than the value, or a trigger changes it")
+}
+
+/// Chooses the isolation level of the next transaction, which writes by this plan.
+///
+/// Under REPEATABLE READ, looking up a missing row locks the gap up to the next site's rows. Two sites that then insert
+/// into the same gap deadlock. READ COMMITTED locks only the rows that exist.
+pub(super) fn set_isolation(session: &mut MysqlSession, plan: &Plan) -> Result<()> {
+    if plan.site.is_some() {
+        session.run("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")?;
+    }
+    Ok(())
 }

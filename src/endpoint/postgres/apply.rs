@@ -447,9 +447,18 @@ pub(super) fn has_state(session: &mut SyncSession) -> Result<bool> {
 }
 
 pub(super) fn state(session: &mut SyncSession, prefix: &str) -> Result<Vec<(String, String)>> {
-    if !has_state(session)? {
-        return Ok(Vec::new());
+    // Every batch reads the state. Outside a transaction, no harm is done if the table turns out to be gone.
+    if session.has_seen_state
+        && !session.is_in_transaction()
+        && let Ok(entries) = read_state(session, prefix)
+    {
+        return Ok(entries);
     }
+    session.has_seen_state = has_state(session)?;
+    if session.has_seen_state { read_state(session, prefix) } else { Ok(Vec::new()) }
+}
+
+fn read_state(session: &mut SyncSession, prefix: &str) -> Result<Vec<(String, String)>> {
     let sql = format!(
         "SELECT name, value FROM _syncline_sync WHERE name LIKE {} ORDER BY name COLLATE \"C\"",
         quote(&(prefix.replace('\\', r"\\").replace('%', r"\%").replace('_', r"\_") + "%"))

@@ -7,8 +7,8 @@
 //!          UPDATE … SET u = NULL        UPDATE … SET u = what it must be
 //! ```
 //!
-//! Left out: types without a known unused value, partitioned tables (the value may select the partition), and
-//! expression or partial indexes.
+//! Left out: types without a known unused value, expression or partial indexes, and partitioned tables, where the value
+//! may select the partition. For a site those are tried anyway, since they are usually partitioned by the site column.
 
 use super::apply::RowUpdate;
 use super::base::Base;
@@ -17,16 +17,18 @@ use super::read::{RowLocation, tid};
 use super::relation::{Planned, Relation};
 use super::session::SyncSession;
 use crate::change::quoted;
+use crate::endpoint::Plan;
 use crate::error::Result;
 
 /// Replaces the changing unique values, and records the rows' new locations.
 pub(super) fn set_placeholders(
     session: &mut SyncSession,
     relation: &Relation,
-    columns: &[Planned<'_>],
+    plan: &Plan,
     changes: &mut [RowUpdate],
 ) -> Result<()> {
-    let parked = choose_placeholders(relation, columns, changes)?;
+    let columns = relation.planned(plan)?;
+    let parked = choose_placeholders(relation, plan, &columns, changes)?;
     let moves =
         |change: &RowUpdate| parked.iter().any(|(at, _)| change.old[*at] != change.new[*at]);
     let moving: Vec<usize> = (0..changes.len()).filter(|at| moves(&changes[*at])).collect();
@@ -60,6 +62,7 @@ pub(super) fn set_placeholders(
 /// One changing column of each unique key, with its placeholder.
 fn choose_placeholders(
     relation: &Relation,
+    plan: &Plan,
     columns: &[Planned<'_>],
     changes: &[RowUpdate],
 ) -> Result<Vec<(usize, String)>> {
@@ -73,11 +76,12 @@ fn choose_placeholders(
         if changed.is_empty() || changed.iter().any(|at| parked.iter().any(|(p, _)| p == at)) {
             continue;
         }
-        let values =
-            changed.iter().filter_map(|at| Some((*at, unused_value(relation, columns[*at])?)));
+        let values = changed
+            .iter()
+            .filter_map(|at| Some((*at, unused_value(relation, plan, columns[*at])?)));
         // Prefer NULL, which never conflicts.
         match values.min_by_key(|(_, value)| value != "NULL") {
-            Some(value) if !relation.partitioned => parked.push(value),
+            Some(value) if !relation.partitioned || plan.site.is_some() => parked.push(value),
             _ => {
                 return Err(refused(
                     "rows swap unique values, and no temporary value is available",
@@ -89,9 +93,14 @@ fn choose_placeholders(
 }
 
 /// A value that no row has, other ones for other `v.n`; if some row has it anyway, the statement fails.
-fn unused_value(relation: &Relation, (column, storage): Planned<'_>) -> Option<String> {
+fn unused_value(
+    relation: &Relation,
+    plan: &Plan,
+    (column, storage): Planned<'_>,
+) -> Option<String> {
     let name = quoted(&column.name);
-    let highest = format!("(SELECT max({name}) FROM {})", relation.from());
+    let highest =
+        format!("(SELECT max({name}) FROM {} WHERE true{})", relation.from(), plan.and_site());
     let is_nullable = relation.table.column(&column.name).is_some_and(|column| !column.not_null);
     Some(match storage.base {
         _ if is_nullable => "NULL".into(),

@@ -19,9 +19,13 @@ use crate::endpoint::{Key, Plan, Row, short};
 use crate::error::{Error, Result};
 
 /// Whether a trigger, rule or column type may change a written row.
-fn may_alter(relation: &Relation, columns: &[Planned<'_>]) -> bool {
+fn may_alter(relation: &Relation, plan: &Plan, columns: &[Planned<'_>]) -> bool {
     let has_hooks = !relation.table.triggers.is_empty() || !relation.rules.is_empty();
-    has_hooks || columns.iter().any(|(_, storage)| !storage.verbatim)
+    let may_alter_site = plan.site.as_ref().is_some_and(|site| {
+        let mut all = relation.table.columns.iter().zip(&relation.storage);
+        all.any(|(column, storage)| column.name == site.column && !storage.verbatim)
+    });
+    has_hooks || may_alter_site || columns.iter().any(|(_, storage)| !storage.verbatim)
 }
 
 impl BatchWriter<'_> {
@@ -34,7 +38,10 @@ impl BatchWriter<'_> {
         let has_doubts = |row: &Vec<Value>| {
             columns.iter().zip(row).any(|(column, value)| is_doubtful(*column, value))
         };
-        let is_sure = || !may_alter(self.relation, columns) && !written.into_iter().any(has_doubts);
+        let is_sure = || {
+            !may_alter(self.relation, self.batch.plan, columns)
+                && !written.into_iter().any(has_doubts)
+        };
         if self.batch.puts.is_empty() || is_sure() {
             return Ok(());
         }

@@ -7,7 +7,7 @@
 //! Many sites may add the same thing at once. A site that loses the race reads the catalogue again, and adds what is
 //! still missing.
 
-use super::{MAX_VALUE_CHARS, Site, schema};
+use super::{MAX_VALUE_CHARS, Site, catalogue};
 use crate::change::layout::{ROWID, is_system_table};
 use crate::codes;
 use crate::endpoint::ddl::{
@@ -21,7 +21,7 @@ use crate::error::{Error, Result};
 pub(super) fn make(central: &mut dyn Endpoint, site: &Site, tables: &[Table]) -> Result<()> {
     let engine = central.engine();
     let find_missing = |central: &mut dyn Endpoint| {
-        let schema = schema::read(central)?;
+        let schema = catalogue::read(central)?;
         let mut missing = Vec::new();
         for table in tables {
             // A second table in another letter case would take the first one's place for some sites.
@@ -45,7 +45,7 @@ pub(super) fn add_columns(
 ) -> Result<()> {
     let additions = shared_columns(additions, site, central.engine())?;
     let find_missing = |central: &mut dyn Endpoint| {
-        let schema = schema::read(central)?;
+        let schema = catalogue::read(central)?;
         let Some(table) = schema.tables.iter().find(|table| table.name == additions.name) else {
             let message = format!("B has no table {}", additions.name);
             return Err(
@@ -72,6 +72,10 @@ fn add_missing<T>(
     let mut missing = find_missing(central)?;
     while !missing.is_empty() {
         let Err(error) = add(central, &missing) else { break };
+        #[cfg(feature = "planted")]
+        if crate::planted("site-loses-race") {
+            return Err(error);
+        }
         let attempted = missing.len();
         missing = find_missing(central)?;
         if missing.len() >= attempted {

@@ -15,7 +15,11 @@ pub(super) const PREFIX: &str = "site-table/";
 /// The names of the tables that any site has written.
 pub(crate) fn written_by_sites(endpoint: &mut dyn Endpoint) -> Result<Vec<String>> {
     let entries = endpoint.state(PREFIX)?;
-    Ok(entries.iter().filter_map(|(name, _)| name.strip_prefix(PREFIX)).map(str::to_owned).collect())
+    Ok(entries
+        .iter()
+        .filter_map(|(name, _)| name.strip_prefix(PREFIX))
+        .map(str::to_owned)
+        .collect())
 }
 
 /// The site column by which a table was written, among these state entries.
@@ -81,10 +85,7 @@ pub(super) fn refuse_other_writer(
 }
 
 /// The check before a sync: fails if the endpoint has no site, and sites write one of these tables.
-pub(crate) fn refuse_without_site(
-    endpoint: &mut dyn Endpoint,
-    tables: &[Table],
-) -> Result<()> {
+pub(crate) fn refuse_without_site(endpoint: &mut dyn Endpoint, tables: &[Table]) -> Result<()> {
     if endpoint.site().is_some() {
         return Ok(());
     }

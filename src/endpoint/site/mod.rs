@@ -19,6 +19,7 @@
 //!
 //! Left out: B's own triggers and rules, which can change any row.
 
+mod catalogue;
 mod constraints;
 mod create;
 mod marks;

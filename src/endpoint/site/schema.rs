@@ -1,17 +1,11 @@
 //! The central database's catalogue, against which plans are checked.
-//!
-//! A gateway creates a view for every request, so the catalogue is cached with the connection. Only a check that
-//! passes may rely on the cache: a failed check is repeated with a fresh catalogue.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::{Constraints, Site, SiteScope};
 use crate::codes;
-use crate::endpoint::{Endpoint, Engine, Plan, Table};
+use crate::endpoint::{Engine, Plan, Table};
 use crate::error::{Error, Result};
-
-/// How long a running sync may overlook a new constraint.
-const MAX_AGE: Duration = Duration::from_secs(10);
 
 /// An endpoint that can be a central database. It must apply [`Plan::site`] to every read and write.
 pub trait Central {
@@ -24,43 +18,14 @@ pub trait Central {
 
 /// The catalogue as it was last read.
 #[derive(Debug, Default)]
-pub struct SchemaCache(Option<CentralSchema>);
+pub struct SchemaCache(pub(super) Option<CentralSchema>);
 
 #[derive(Debug)]
 pub(super) struct CentralSchema {
-    engine: Engine,
+    pub engine: Engine,
     pub tables: Vec<Table>,
-    constraints: Constraints,
-    read_at: Instant,
-}
-
-fn central(endpoint: &mut dyn Endpoint) -> Result<&mut dyn Central> {
-    endpoint.central().ok_or_else(|| {
-        Error::invalid(codes::NOT_HERE, "this kind of endpoint cannot hold the rows of sites")
-            .hint("use SQLite, PostgreSQL or MySQL as the central database")
-    })
-}
-
-/// Reads the catalogue, and caches it.
-pub(super) fn read(endpoint: &mut dyn Endpoint) -> Result<&CentralSchema> {
-    let engine = endpoint.engine();
-    // Tables come first, so that a table created meanwhile is not seen without its constraints.
-    let tables = endpoint.tables()?;
-    let central = central(endpoint)?;
-    let constraints = central.constraints()?;
-    let schema = CentralSchema { engine, tables, constraints, read_at: Instant::now() };
-    Ok(central.schema_cache().0.insert(schema))
-}
-
-/// Checks an untrusted plan, and limits it to the site.
-pub(super) fn scoped(endpoint: &mut dyn Endpoint, site: &Site, plan: &Plan) -> Result<Plan> {
-    if let Some(cached) = &central(endpoint)?.schema_cache().0
-        && cached.read_at.elapsed() < MAX_AGE
-        && let Ok(plan) = cached.scoped(site, plan)
-    {
-        return Ok(plan);
-    }
-    read(endpoint)?.scoped(site, plan)
+    pub constraints: Constraints,
+    pub read_at: Instant,
 }
 
 impl CentralSchema {
@@ -77,7 +42,8 @@ impl CentralSchema {
         SiteScope::new(self.engine, &table.name, column, site)
     }
 
-    fn scoped(&self, site: &Site, plan: &Plan) -> Result<Plan> {
+    /// The plan limited to the site. Fails if the plan names anything that the site cannot see.
+    pub fn scoped(&self, site: &Site, plan: &Plan) -> Result<Plan> {
         let Some(table) = self.tables.iter().find(|table| table.name == plan.table) else {
             return Err(mismatch(plan, "B has no such table"));
         };

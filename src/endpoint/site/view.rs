@@ -5,13 +5,13 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::{Site, SiteScope, create, marks, schema};
+use super::{Site, SiteScope, catalogue, create, marks, schema};
 use crate::codes;
 use crate::endpoint::registry::{self, RegistryReply, RegistryRequest};
 use crate::endpoint::table::is_meant;
 use crate::endpoint::{
-    Probe, Summary,    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Range, Sink,
-    Skipped, Table, Traffic, canon,
+    Applied, Batch, Chunk, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Probe, Range,
+    Sink, Skipped, Summary, Table, Traffic, canon,
 };
 use crate::error::{Error, Result};
 
@@ -62,7 +62,7 @@ impl<'e> SiteView<'e> {
 
     /// Checks a plan against the catalogue, and limits it to the site.
     fn scoped(&mut self, plan: &Plan) -> Result<Plan> {
-        schema::scoped(&mut *self.inner, &self.site, plan)
+        catalogue::scoped(&mut *self.inner, &self.site, plan)
     }
 
     fn scoped_with_version(&mut self, plan: &Plan) -> Result<Plan> {
@@ -80,7 +80,10 @@ impl<'e> SiteView<'e> {
                 canon::split_multiset_key(key)?;
             }
         }
-        self.inner.end()?;
+        // PostgreSQL's `apply` ends the snapshot itself, and `end` would make it describe the table for every batch.
+        if self.engine() != Engine::Postgres {
+            self.inner.end()?;
+        }
         marks::mark(&mut *self.inner, &self.site, &plan)?;
         let prefix = self.site.state_prefix();
         let state =
@@ -280,7 +283,7 @@ impl Endpoint for SiteView<'_> {
     }
 
     fn warnings(&mut self, tables: &[Table]) -> Result<Vec<String>> {
-        let schema = schema::read(&mut *self.inner)?;
+        let schema = catalogue::read(&mut *self.inner)?;
         let names: Vec<&str> = schema.tables.iter().map(|table| table.name.as_str()).collect();
         let is_named =
             |own: &&Table| tables.iter().any(|table| is_meant(&table.name, &own.name, &names));

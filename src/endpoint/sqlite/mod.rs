@@ -14,10 +14,13 @@ mod describe;
 mod failure;
 mod filter;
 mod held_types;
+mod indexes;
 mod pages;
 mod read;
 mod read_only;
 mod record;
+mod site;
+mod registry;
 mod snapshot_copy;
 #[cfg(test)]
 mod tests;
@@ -30,10 +33,14 @@ use std::time::Duration;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, InterruptHandle, OpenFlags};
 
+pub(crate) use create::makes_the_table;
 pub use read_only::open_to_read;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
+use super::table::Index;
+use super::site::{Central, SchemaCache, refuse_unscoped};
+use super::registry::{RegistryReply, RegistryRequest};
 use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Sink, Skipped, Table,
 };
@@ -52,6 +59,7 @@ pub struct SqliteEndpoint {
     /// Interrupts the one that reads.
     interrupt: Arc<Mutex<InterruptHandle>>,
     leaves: Leaves,
+    schema_cache: SchemaCache,
     /// Tables whose keys SQLite does not give in canonical order.
     unordered: HashSet<String>,
 }
@@ -105,8 +113,8 @@ impl SqliteEndpoint {
     pub fn over(connection: Connection, address: String) -> Result<SqliteEndpoint> {
         prepare(&connection).map_err(failed)?;
         let interrupt = Arc::new(Mutex::new(connection.get_interrupt_handle()));
-        let (own, leaves, unordered) = Default::default();
-        Ok(SqliteEndpoint { address, connection, own, interrupt, leaves, unordered })
+        let (own, leaves, schema_cache, unordered) = Default::default();
+        Ok(SqliteEndpoint { address, connection, own, interrupt, leaves, schema_cache, unordered })
     }
 
     /// Reads by another connection from now on, and gives back the one before.
@@ -128,6 +136,10 @@ impl Endpoint for SqliteEndpoint {
 
     fn engine(&self) -> Engine {
         Engine::Sqlite
+    }
+
+    fn central(&mut self) -> Option<&mut dyn Central> {
+        Some(self)
     }
 
     fn tables(&mut self) -> Result<Vec<Table>> {
@@ -222,7 +234,8 @@ impl Endpoint for SqliteEndpoint {
         if plan.filter.is_some() {
             return Ok(None);
         }
-        let sql = format!("SELECT count(*) FROM {}", quoted(&plan.table));
+        let of_site = plan.where_clause(&[]);
+        let sql = format!("SELECT count(*) FROM {}{of_site}", quoted(&plan.table));
         let count = self.connection.query_row(&sql, [], |row| row.get::<_, i64>(0));
         Ok(u64::try_from(count.map_err(failed)?).ok())
     }
@@ -235,7 +248,12 @@ impl Endpoint for SqliteEndpoint {
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.end()?;
         filter::check(&self.connection, batch.plan)?;
+        refuse_unscoped(self, &[*batch])?;
         apply::apply(&mut self.connection, batch)
+    }
+
+    fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
+        super::registry::answer(self, request)
     }
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {
@@ -243,10 +261,11 @@ impl Endpoint for SqliteEndpoint {
     }
 
     fn detailed(&mut self, tables: Vec<Table>) -> Result<Vec<Table>> {
-        tables
-            .into_iter()
-            .map(|table| held_types::with_held_types(&self.connection, table))
-            .collect()
+        let detailed = |mut table: Table| {
+            table.details = Some(indexes::details(&self.connection, &table.name)?);
+            held_types::with_held_types(&self.connection, table)
+        };
+        tables.into_iter().map(detailed).collect()
     }
 
     fn create_statements(&self, tables: &[Table]) -> Result<Vec<String>> {
@@ -259,6 +278,19 @@ impl Endpoint for SqliteEndpoint {
         Ok(format!("ALTER TABLE {} ADD COLUMN {definition}", quoted(table)))
     }
 
+    fn add_columns(&mut self, additions: &Table) -> Result<()> {
+        self.create(&create::add_columns_statements(additions))
+    }
+
+    fn add_index(&mut self, table: &str, index: &Index) -> Result<()> {
+        self.end()?;
+        let existing = indexes::details(&self.connection, table)?.indexes;
+        if existing.iter().any(|other| other.columns == index.columns) {
+            return Ok(());
+        }
+        self.create(&[index.statement(table, Engine::Sqlite)])
+    }
+
     fn create(&mut self, statements: &[String]) -> Result<()> {
         self.end()?;
         create::run(&mut self.connection, statements).map_err(failed)
@@ -267,5 +299,9 @@ impl Endpoint for SqliteEndpoint {
     fn interrupt(&self) -> Interrupt {
         let handle = self.interrupt.clone();
         Box::new(move || handle.lock().expect("no panic inside").interrupt())
+    }
+
+    fn unordered_tables(&mut self) -> Option<&mut HashSet<String>> {
+        Some(&mut self.unordered)
     }
 }

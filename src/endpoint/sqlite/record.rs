@@ -47,10 +47,11 @@ pub(super) struct RecordReader<'c> {
 }
 
 impl<'c> RecordReader<'c> {
-    /// None where only SQL can read it: a filter, another order, columns that are computed, text that is not
+    /// None where only SQL can read it: a filter, a site, another order, columns that are computed, text that is not
     /// UTF-8, or no transaction that would hold the pages together.
     pub fn of(connection: &'c Connection, plan: &Plan) -> Result<Option<RecordReader<'c>>> {
-        if plan.filter.is_some() || plan.key > 1 || connection.is_autocommit() {
+        let is_partial = plan.filter.is_some() || plan.site.is_some();
+        if is_partial || plan.key > 1 || connection.is_autocommit() {
             return Ok(None);
         }
         let encoding: String =
@@ -190,7 +191,7 @@ mod tests {
         let names = select.query_map([table], |row| row.get::<_, String>(0)).unwrap();
         let column = |name| PlannedColumn { name, declared: String::new(), agreed: Type::Stored };
         let columns = names.map(|name| column(name.unwrap())).collect();
-        Plan { table: table.into(), columns, key, version: None, filter: None }
+        Plan { table: table.into(), columns, key, version: None, filter: None, site: None }
     }
 
     type Rows = Vec<(Vec<u8>, Vec<u8>)>;

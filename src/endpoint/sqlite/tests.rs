@@ -18,7 +18,7 @@ fn plan(columns: &[(&str, &str)]) -> Plan {
         agreed: Type::Stored,
     });
     let (table, columns) = ("t".into(), columns.collect());
-    Plan { table, columns, key: 1, version: None, filter: None }
+    Plan { table, columns, key: 1, version: None, filter: None, site: None }
 }
 
 fn text(text: &str) -> Value {
