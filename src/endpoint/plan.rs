@@ -65,8 +65,6 @@ impl Plan {
     /// ` WHERE …` with these conditions, the site and the filter; empty if there are none.
     pub(super) fn where_clause(&self, conditions: &[String]) -> String {
         let site = self.site.as_ref().map(SiteScope::condition);
-        #[cfg(feature = "planted")]
-        let site = site.filter(|_| !crate::planted("read-all-sites"));
         // The second pair of brackets keeps a filter such as `a) OR (b` from escaping the other conditions.
         let filter = self.condition().map(|filter| format!("({filter})"));
         let all: Vec<String> = conditions.iter().cloned().chain(site).chain(filter).collect();

@@ -90,7 +90,10 @@ pub(super) fn columns(
         pending.retain(|pending| pending.covers_any(names));
         notes.extend(indexes::postpone(ends, &pending, options)?);
     }
-    if !options.dry_run {
+    if options.dry_run {
+        notes
+            .push(format!("{}: this dry run compares only the columns that B already has", b.name));
+    } else {
         match ends.1.add_columns(&additions) {
             // A gateway of 0.3.0 adds no columns.
             Err(error) if error.code() == codes::NOT_HERE => {

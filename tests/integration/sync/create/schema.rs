@@ -24,7 +24,7 @@ fn references_are_spelled_as_b_has_their_parents() {
         );
         create(&a.url, &b.url, &[]);
         a.run("CREATE TABLE later (id INTEGER PRIMARY KEY REFERENCES users); INSERT INTO later VALUES (1)");
-        create(&a.url, &b.url, &["--table", "later"]);
+        create(&a.url, &b.url, &["--tables", "later"]);
         assert_eq!(b.delete_rules(), ["CASCADE", "NO ACTION", "NO ACTION", "NO ACTION"]);
     }
 }
