@@ -108,6 +108,9 @@ codes! {
     AUTH_SCOPE, retry: No,
         "the token lacks the scope that the request needs",
         "use a token that has it; `syncline token create NAME --scope DATABASE:SCOPE` makes one";
+    AUTH_SITE, retry: No,
+        "the token is bound to a site, and may not do this",
+        "use it only at a gateway, with the token's own --site and without --where";
     BACKING_CHANGING, retry: Yes,
         "other programs changed rows in the backing database while they were being adopted",
         "nothing was changed; try again, if possible while those programs do not write";
@@ -446,8 +449,8 @@ codes! {
         "another change of this database was recorded first",
         "look at `syncline cluster status`, and repeat if it is still needed";
     EXCLUDE_UNKNOWN, retry: No,
-        "the table to exclude is not in the first schema of the search_path",
-        "names are as PostgreSQL has them, without quotes and without the schema";
+        "the table to exclude is not in the imported file, or in the first schema of the search_path",
+        "write the name as the database has it, without quotes and without the schema";
     EXPORT_FAILED, retry: Yes,
         "an export did not arrive whole",
         "try again; the node's log may say more";
@@ -481,9 +484,12 @@ codes! {
     GATEWAY_REFUSED, retry: No,
         "a gateway or another node refused the request, with a code that cannot be passed on",
         "see the message";
+    GATEWAY_SPOOL_FULL, retry: Yes,
+        "the gateway has no room to store a request or a response",
+        "try again; check that the gateway's TMPDIR is writable and has free space";
     GATEWAY_VERSION, retry: No,
         "the gateway and its client speak different protocols",
-        "the gateway and its client must run the same version of syncline";
+        "upgrade the gateway or its client, whichever is older";
     GENERATED_COLUMN_FAILS, retry: No,
         "a generated column cannot be computed for an existing row",
         "correct those rows first, or guard the expression with CASE";
@@ -594,6 +600,9 @@ codes! {
     KEYS_COLLIDE, retry: No,
         "two keys of A would be one row in B, whose collation does not tell them apart",
         "give B's key column a binary collation, or leave the table out with --exclude";
+    KEYS_DIFFER, retry: No,
+        "a table's keys differ, so an update would become a delete and an insert, and reset columns that are not synced",
+        "give B the key of A, or use --site if B collects several sources";
     KEY_REFUSED, retry: No,
         "the table's key would not tell its rows apart, or names a column twice",
         "make a new table with the key that you want, copy the rows, drop this one, and rename the new one";
@@ -692,6 +701,9 @@ codes! {
     MYSQL_URL_INVALID, retry: No,
         "the MySQL URL cannot be read",
         "it reads mysql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE";
+    NAME_RESERVED, retry: No,
+        "a site would create a table or column whose name is reserved in the central database",
+        "rename it in A, or leave the table out with --exclude";
     NAME_TOO_LONG, retry: No,
         "the name of a table or column is too long for B",
         "rename it in A, or leave the table out with --exclude";
@@ -771,6 +783,9 @@ codes! {
     ORIGIN_REFUSED, retry: No,
         "a web page of an origin that is not listed may not use this node",
         "list the origin in the configuration, or call from a program";
+    OTHER_SOURCE, retry: No,
+        "a row would overwrite a row outside --where, in a table that another source has written",
+        "sync each source with --site COLUMN=VALUE";
     OUTCOME_UNKNOWN, retry: Unknown,
         "the write was not confirmed, and may or may not have happened",
         "ask with the receipt, or send it again with the same Idempotency-Key";
@@ -944,11 +959,38 @@ codes! {
         "this gateway cannot begin another session",
         "try again when another diff or sync has ended";
     SESSION_BUSY, retry: Yes,
-        "this session is still running an earlier call",
+        "this session is busy with another call",
         "try again when that one has ended";
     SESSION_EXPIRED, retry: Yes,
         "there is no such session: it idled for too long, or was ended",
         "run the same command again";
+    SESSION_REPLACED, retry: Yes,
+        "a newer sync of the same site has replaced this session",
+        "run only one sync for each site at a time";
+    SITE_BUSY, retry: Yes,
+        "another copy of the source may still be syncing as this site",
+        "give a clone its own --site; after a power loss, wait for two minutes plus --every";
+    SITE_COLUMN, retry: No,
+        "the site column is missing in a table of B, has an unsuitable type, or also exists in A",
+        "name a text, integer or UUID column that only B has, or leave the table out with --exclude";
+    SITE_EMPTY, retry: No,
+        "in `syncline sites`: the site's database has no table to sync",
+        "check the address of A at that site";
+    SITE_KEYS, retry: No,
+        "a primary, unique or cascading key in B does not keep the rows of different sites apart",
+        "add the site column to the key that the message names, and keep SET NULL from changing that column";
+    SITE_REQUIRED, retry: No,
+        "the table in B holds the rows of sites, and the sync does not name a site by the same column",
+        "pass --site COLUMN=VALUE, or leave the table out with --exclude";
+    SITE_TAKEN, retry: No,
+        "the site belongs to another source",
+        "give a clone its own --site; after a move, stop the old sync and run `syncline sites B --site COLUMN=VALUE --release`";
+    SITE_UNKNOWN, retry: No,
+        "B has no record of this site",
+        "`syncline sites B` lists the sites";
+    SITE_VALUE, retry: No,
+        "the site is malformed, or B cannot store its value or tell it from another site's",
+        "write COLUMN=VALUE, and spell the value as B stores it";
     SNAPSHOTS_BUSY, retry: Yes,
         "this node is already sending its limit of snapshots to other nodes",
         "retry when one has finished";
@@ -1083,6 +1125,9 @@ codes! {
     TABLE_NOT_FOUND, retry: No,
         "there is no such table",
         ".tables lists them";
+    TABLE_PAUSED, retry: No,
+        "a table is not synced, because it refers to a paused table",
+        "remove the cause that paused the other table; both tables then resume";
     TABLE_UNSUPPORTED, retry: No,
         "the table has more columns than PostgreSQL is sure to hold",
         "split the table";
