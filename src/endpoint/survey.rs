@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::sort::OUT_OF_ORDER;
 use super::{Endpoint, Key, Plan, Range, hex_key, reached_end, stop_reading};
 use crate::change::Digest;
+use crate::codes;
 use crate::error::Result;
 
 /// The most rows that [`Measure::List`] returns.
@@ -125,7 +125,7 @@ impl<'a> Tally<'a> {
 pub(crate) fn answer<E: Endpoint + ?Sized>(endpoint: &mut E, probe: &Probe<'_>) -> Result<Summary> {
     match answer_once(endpoint, probe) {
         // The endpoint has learned that it must sort.
-        Err(error) if error.code() == OUT_OF_ORDER => answer_once(endpoint, probe),
+        Err(error) if error.code() == codes::KEYS_OUT_OF_ORDER => answer_once(endpoint, probe),
         summary => summary,
     }
 }

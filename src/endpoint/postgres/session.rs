@@ -44,6 +44,8 @@ pub(super) struct SyncSession {
     place: PostgresPlace,
     open: Option<TransactionKind>,
     traffic: Traffic,
+    /// Whether the state table existed when it was last looked for.
+    pub has_seen_state: bool,
     /// The driver owns the socket, so the limit applies to the statements and rows that pass through here.
     pub rate: RateLimit,
 }
@@ -89,8 +91,14 @@ impl SyncSession {
     pub fn open(place: &PostgresPlace, access: Access) -> Result<SyncSession> {
         let inner = PostgresSession::open(place, &ERRORS, None)?;
         let (place, traffic) = (place.clone(), Traffic::default());
-        let mut session =
-            SyncSession { inner, place, open: None, rate: RateLimit::default(), traffic };
+        let mut session = SyncSession {
+            inner,
+            place,
+            open: None,
+            rate: RateLimit::default(),
+            traffic,
+            has_seen_state: false,
+        };
         session.set_up(access)?;
         Ok(session)
     }

@@ -161,8 +161,26 @@ fn folded(kind: Kind, payload: &[u8]) -> Option<Vec<u8>> {
     let is_bulk = kind == Kind::Rows || payload.len() > 1 << 20;
     let level = if is_bulk { Compression::fast() } else { Compression::new(4) };
     let mut encoder = DeflateEncoder::new(begin, level);
-    encoder.write_all(payload).ok()?;
+    let mut rest = payload;
+    // Each long column gets a compression block of its own, with codes that fit its values.
+    while kind == Kind::Columns
+        && let Some(column) = take_column(&mut rest)
+    {
+        encoder.write_all(column).ok()?;
+        if column.len() >= WORTH {
+            encoder.flush().ok()?;
+        }
+    }
+    encoder.write_all(rest).ok()?;
     encoder.finish().ok().filter(|folded| folded.len() < payload.len())
+}
+
+/// Takes the next column of a frame, with its length.
+fn take_column<'a>(payload: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut rest = *payload;
+    let length = usize::try_from(super::canon::take_varint(&mut rest).ok()?).ok()?;
+    let end = payload.len() - rest.get(length..)?.len();
+    payload.split_off(..end)
 }
 
 fn unfolded(sent: &[u8]) -> Result<Vec<u8>> {

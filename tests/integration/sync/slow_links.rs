@@ -123,7 +123,8 @@ fn an_idle_round_over_many_tables_takes_few_round_trips() {
                     "{site:?}: {idle:?}"
                 );
             }
-            let fresh = Link::new(&place, &gateway.url, site).round(&options);
+            link = Link::new(&place, &gateway.url, site);
+            let fresh = link.round(&options);
             assert!(fresh.round_trips <= most_trips, "{site:?}: {fresh:?}");
         }
     }
@@ -139,6 +140,18 @@ fn a_direct_connection_sends_the_queries_of_all_tables_together() {
         link.round(&options);
         let idle = link.round(&options);
         assert!(idle.round_trips <= 40, "{idle:?}");
+    }
+}
+
+#[test]
+fn a_direct_batch_takes_few_requests() {
+    let Some(server) = Server::get() else { return };
+    let options = SyncOptions { batch_target: Duration::from_secs(600), ..following(&[]) };
+    // The check for sites, BEGIN, the lookup, COPY and COMMIT. Without a site, a sequence is advanced too.
+    for (site, requests) in [(None, 6), (Some("site=north"), 5)] {
+        let load = |rows| Link::new(&source(rows), &server.database(), site).round(&options);
+        let second_batch = load(2_000).round_trips - load(500).round_trips;
+        assert!(second_batch <= requests, "{site:?}: {second_batch}");
     }
 }
 
