@@ -459,6 +459,14 @@ const ROWS: &[Row] = &[
         ],
     },
     Row {
+        command: "sites",
+        address: "connects to the central database, or to the client address of its gateway.",
+        examples: &[
+            ("Check that every site has synced within ten minutes", "central.db --max-age 10m"),
+            ("Let a site move to another machine", "central.db --site site=north --release"),
+        ],
+    },
+    Row {
         command: "gateway",
         address: "listens on a client address (port 8080 by default), which you give to `diff` or `sync`.",
         examples: &[(

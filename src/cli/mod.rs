@@ -40,6 +40,7 @@ mod runtime;
 mod security;
 mod serve;
 mod shell;
+mod sites;
 mod status;
 mod supervisor;
 mod sync;
@@ -77,6 +78,7 @@ pub fn run(command: Command) -> Outcome {
         Command::Release(arguments) => adopt::release(&arguments),
         Command::Diff(arguments) => diff::run(&arguments),
         Command::Sync(arguments) => sync::run(&arguments),
+        Command::Sites(arguments) => sites::run(&arguments),
         Command::Token(arguments) => token::run(&arguments),
         Command::Gateway(arguments) => gateway::run(&arguments),
         Command::Forward(arguments) => forward::run(&arguments),

@@ -60,7 +60,7 @@ pub use chunk::{Chunk, Range};
 pub use early_stop::{reached_end, stop_reading};
 pub use engine::Engine;
 pub use plan::{Plan, PlannedColumn};
-pub use registry::{RegistryReply, RegistryRequest};
+pub use registry::request::{RegistryReply, RegistryRequest};
 #[cfg(any(feature = "mysql", feature = "postgres"))]
 pub(crate) use short::short;
 pub use skipped::{Skipped, SkippedKind};
@@ -321,7 +321,7 @@ pub trait Endpoint: Send {
 
     /// Reads or changes the records of the sites that sync into this database. It ends an open snapshot.
     fn registry(&mut self, _request: &RegistryRequest) -> Result<RegistryReply> {
-        Err(registry::unsupported(self.address()))
+        Err(registry::request::unsupported(self.address()))
     }
 
     /// Text that tells this database on its running server from any copy of it. It may change when the server restarts.

@@ -303,7 +303,7 @@ impl Endpoint for HttpEndpoint {
     fn registry(&mut self, request: &RegistryRequest) -> Result<RegistryReply> {
         self.session.get_mut().has_snapshot = false;
         let reply = self.ask_if_known(&Call::Registry { request: request.clone() })?;
-        reply.ok_or_else(|| super::registry::unsupported(&self.address))
+        reply.ok_or_else(|| super::registry::request::unsupported(&self.address))
     }
 
     fn state(&mut self, prefix: &str) -> Result<Vec<(String, String)>> {

@@ -15,87 +15,31 @@
 
 pub(crate) mod ownership;
 pub(crate) mod record;
+pub(super) mod request;
+mod text;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::Endpoint;
 use super::site::Site;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
-use ownership::{Claim, Verdict};
-use record::{SiteRecord, SiteReport};
+use record::SiteRecord;
+
+pub(crate) use request::{ClaimReply, Operation, RegistryReply, RegistryRequest, SiteList};
+pub(crate) use text::bounded;
 
 const PREFIX: &str = "registry/";
 /// Only the processes of one site compete for its record, so few attempts are needed.
 const MAX_ATTEMPTS: usize = 10;
-const MAX_TEXT_BYTES: usize = 300;
-
-/// A request of [`Endpoint::registry`].
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RegistryRequest(pub(crate) Operation);
-
-/// The reply to a [`RegistryRequest`].
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct RegistryReply(serde_json::Value);
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Operation {
-    /// Lists one site, or all sites.
-    List(Option<Site>),
-    Claim(Site, Claim),
-    Report(Site, SiteReport),
-    /// Lets the next source that claims the site have it.
-    Release(Site),
-    /// Removes the site's record. Its rows stay.
-    Forget(Site),
-}
 
 impl Operation {
-    /// `None` stands for all sites.
-    fn site(&self) -> Option<&Site> {
-        match self {
-            Operation::List(site) => site.as_ref(),
-            Operation::Claim(site, _)
-            | Operation::Report(site, _)
-            | Operation::Release(site)
-            | Operation::Forget(site) => Some(site),
-        }
-    }
-
-    pub fn writes(&self) -> bool {
-        !matches!(self, Operation::List(_))
-    }
-
-    /// The event's name in a gateway's audit log, if the operation is an operator's decision.
-    pub fn audited(&self) -> Option<&'static str> {
-        match self {
-            Operation::Release(_) => Some("site_release"),
-            Operation::Forget(_) => Some("site_forget"),
-            Operation::List(_) | Operation::Claim(..) | Operation::Report(..) => None,
-        }
-    }
-
     /// Sends the operation to `b`. `List` returns a [`SiteList`], `Claim` a [`ClaimReply`], and the others `()`.
     pub fn send<T: serde::de::DeserializeOwned>(self, b: &mut dyn Endpoint) -> Result<T> {
         let reply = b.registry(&RegistryRequest(self))?;
         serde_json::from_value(reply.0)
             .map_err(|_| super::wire::garbled("a reply about sites was expected"))
     }
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct SiteList {
-    /// B's clock, in seconds of Unix time.
-    pub now: u64,
-    pub sites: Vec<SiteRecord>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ClaimReply {
-    pub verdict: Verdict,
-    /// The tables for which the record lists a problem.
-    pub tables: Vec<String>,
 }
 
 /// What the registry needs from an engine, besides [`Endpoint::state`].
@@ -204,20 +148,6 @@ fn parse(name: &str, text: &str) -> Result<SiteRecord> {
     })
 }
 
-/// Cuts text from a site to a fixed length. Replaces characters that could move the cursor or reorder a line.
-pub(crate) fn bounded(text: &str) -> String {
-    let mut out = String::new();
-    for c in text.chars() {
-        if out.len() + c.len_utf8() > MAX_TEXT_BYTES {
-            out.push('…');
-            break;
-        }
-        let reorders = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        out.push(if c.is_control() || reorders { ' ' } else { c });
-    }
-    out
-}
-
 /// Refuses a request in a site's session that concerns any other site.
 pub(super) fn require_site(request: &RegistryRequest, site: &Site) -> Result<()> {
     if request.0.site().map(Site::id) == Some(site.id()) {
@@ -226,11 +156,6 @@ pub(super) fn require_site(request: &RegistryRequest, site: &Site) -> Result<()>
     let message = format!("this session is limited to {site}");
     Err(Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, message)
         .hint("open a session without a site to see the other sites"))
-}
-
-pub(super) fn unsupported(address: &str) -> Error {
-    Error::invalid(codes::GATEWAY_VERSION, format!("{address} keeps no records of sites"))
-        .hint("name the central database itself, or upgrade its gateway")
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::bounded;
+use super::text::bounded;
 
 /// The limit of each list in [`Ownership`]. The oldest entry gives way.
 const MAX_ENTRIES: usize = 8;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::bounded;
 use super::ownership::Ownership;
+use super::text::bounded;
 use crate::endpoint::site::Site;
 
 /// The tables that a record names. The others are summed up in one entry.

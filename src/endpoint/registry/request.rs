@@ -1,0 +1,75 @@
+//! The registry's requests and replies, as they travel to a gateway.
+
+use serde::{Deserialize, Serialize};
+
+use super::ownership::{Claim, Verdict};
+use super::record::{SiteRecord, SiteReport};
+use crate::codes;
+use crate::endpoint::site::Site;
+use crate::error::Error;
+
+/// A request of [`Endpoint::registry`](crate::endpoint::Endpoint::registry).
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RegistryRequest(pub(crate) Operation);
+
+/// The reply to a [`RegistryRequest`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct RegistryReply(pub(super) serde_json::Value);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Operation {
+    /// Lists one site, or all sites.
+    List(Option<Site>),
+    Claim(Site, Claim),
+    Report(Site, SiteReport),
+    /// Lets the next source that claims the site have it.
+    Release(Site),
+    /// Removes the site's record. Its rows stay.
+    Forget(Site),
+}
+
+impl Operation {
+    /// `None` stands for all sites.
+    pub fn site(&self) -> Option<&Site> {
+        match self {
+            Operation::List(site) => site.as_ref(),
+            Operation::Claim(site, _)
+            | Operation::Report(site, _)
+            | Operation::Release(site)
+            | Operation::Forget(site) => Some(site),
+        }
+    }
+
+    pub fn writes(&self) -> bool {
+        !matches!(self, Operation::List(_))
+    }
+
+    /// The event's name in a gateway's audit log, if the operation is an operator's decision.
+    pub fn audited(&self) -> Option<&'static str> {
+        match self {
+            Operation::Release(_) => Some("site_release"),
+            Operation::Forget(_) => Some("site_forget"),
+            Operation::List(_) | Operation::Claim(..) | Operation::Report(..) => None,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SiteList {
+    /// B's clock, in seconds of Unix time.
+    pub now: u64,
+    pub sites: Vec<SiteRecord>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ClaimReply {
+    pub verdict: Verdict,
+    /// The tables for which the record lists a problem.
+    pub tables: Vec<String>,
+}
+
+pub(crate) fn unsupported(address: &str) -> Error {
+    Error::invalid(codes::GATEWAY_VERSION, format!("{address} keeps no records of sites"))
+        .hint("name the central database itself, or upgrade its gateway")
+}
