@@ -21,7 +21,7 @@ use super::pair::Pair;
 use super::questions::{Question, ask, ask_both};
 use super::relink::complete;
 use super::versions::{TINY, are_doubted};
-use super::{recent, sources, walk};
+use super::{recent, source_check, walk};
 
 /// Begins the snapshots, and fills each job's `work`. Returns whether A was asked for a snapshot that lets other
 /// programs write meanwhile.
@@ -100,7 +100,7 @@ fn put_new_rows(
     if jobs.iter().all(|job| job.since.is_none()) {
         return Ok(());
     }
-    sources::record(ends.1, jobs, writing)?;
+    source_check::record(ends.1, jobs, writing)?;
     let cycles = Cycle::all(jobs, ends.1.engine());
     for at in 0..jobs.len() {
         let job = &mut jobs[at];

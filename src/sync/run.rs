@@ -39,7 +39,7 @@ use super::rate::Rate;
 use super::relink::{complete, unlink};
 use super::retry::{release_equal, retry_held};
 use super::site::address_with_site;
-use super::sources::{self, Sources};
+use super::source_check;
 use super::versions;
 use super::work::Counts;
 
@@ -202,7 +202,7 @@ fn round(
     let mut writing = WriteContext::new(options, stop, events, keep);
     writing.rate = rate;
     pauses.apply(&mut jobs);
-    writing.sources = Sources::load(ends, &mut jobs, &mut writing)?;
+    writing.sources = source_check::load(ends, &mut jobs, &mut writing)?;
     let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);
     let ended = both(ends, |end, _| end.end());
     unreported.add(&jobs);
@@ -215,7 +215,7 @@ fn round(
     unreported.move_into(&mut jobs);
     let tables = jobs.into_iter().map(TableJob::report).collect();
     let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
-    let paused = pauses.report(writing.sources.vanished(&pairs.only_b));
+    let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
     Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
 }
 
@@ -257,7 +257,7 @@ fn in_snapshot(
         (writing.events)(Event::Note(&warning));
     }
     ends.1.end()?;
-    sources::record(ends.1, jobs, writing)?;
+    source_check::record(ends.1, jobs, writing)?;
     // The first writes may remove the evidence of a restore, which an interrupted round would need again.
     let void = jobs.iter().filter(|job| job.went_back && job.must_begin_anew());
     writing.save_positions(ends.1, void.map(|job| (job.pair, job.position.unknown())))?;
