@@ -22,7 +22,7 @@ pub(super) struct Tuples {
     carry: Vec<u8>,
 }
 
-pub(super) struct TupleFields<'a>(&'a [u8]);
+pub(super) struct TupleFields<'a>(pub &'a [u8]);
 
 impl<'a> TupleFields<'a> {
     /// The next one; none if it is NULL.

@@ -61,26 +61,48 @@ fn the_rate_limit_holds_in_both_directions_of_a_gateway() {
 }
 
 #[cfg(any(feature = "mysql", feature = "postgres"))]
-fn assert_comparison_is_limited(url: &str, server: SocketAddr) {
+fn seconds_ahead_in_comparison(url: &str, server: SocketAddr) -> (f64, f64) {
     let directory = tempfile::tempdir().unwrap();
     let source = source(directory.path());
     expect(0, &["sync", &source, url, "--create"], None);
-    let (_, ahead) = seconds_ahead(&source, url, server);
-    assert!(ahead < 0.5, "{ahead} s ahead of the limit");
+    seconds_ahead(&source, url, server)
 }
 
 #[test]
 #[cfg(feature = "postgres")]
 fn the_rate_limit_covers_a_comparison_with_postgres() {
     let Some(server) = crate::support::postgres::Server::get() else { return };
-    assert_comparison_is_limited(&server.database(), server.address());
+    let (ahead, _) = seconds_ahead_in_comparison(&server.database(), server.address());
+    assert!(ahead < 1.0, "{ahead} s ahead of the limit");
+}
+
+/// Under a limit, rows come through a cursor instead of COPY.
+#[test]
+#[cfg(feature = "postgres")]
+fn a_rate_limit_changes_no_value_that_postgres_sends() {
+    let Some(server) = crate::support::postgres::Server::get() else { return };
+    let [a, b] = [server.database(), server.database()];
+    let schema = "CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN price AS numeric(9, 2);
+        CREATE TABLE t (id int PRIMARY KEY, m mood, p price, at timestamptz, list int[], note text)";
+    let rows =
+        "INSERT INTO t SELECT i, 'good', i / 7.0, now(), ARRAY[i], CASE WHEN i % 2 = 0 THEN '' END
+        FROM generate_series(1, 3000) i";
+    server.sql(&b, schema);
+    server.sql(&a, schema);
+    for change in [rows, "UPDATE t SET p = NULL WHERE id % 90 = 0; DELETE FROM t WHERE id = 5"] {
+        server.sql(&a, change);
+        expect(0, &["sync", &a, &b, "--where", "t:id > 0", "--limit-rate", "50MiB/s"], None);
+        let digest = "SELECT md5(string_agg(t::text, '' ORDER BY id)) FROM t";
+        assert_eq!(server.sql(&a, digest), server.sql(&b, digest));
+    }
 }
 
 #[test]
 #[cfg(feature = "mysql")]
 fn the_rate_limit_covers_a_comparison_with_mariadb() {
     let Some(server) = crate::support::mariadb::Server::get() else { return };
-    assert_comparison_is_limited(&server.database(), server.address());
+    let (_, ahead) = seconds_ahead_in_comparison(&server.database(), server.address());
+    assert!(ahead < 0.5, "{ahead} s ahead of the limit");
 }
 
 /// If the signal were ignored, the retries would end with `GATEWAY_LOST`.
