@@ -104,7 +104,7 @@ impl Exchange {
     /// Stores the bytes at `offset` of the request. Bytes that are known already, or that follow a gap, are ignored.
     pub fn receive(&self, offset: u64, bytes: &[u8]) -> Result<()> {
         if offset.saturating_add(bytes.len() as u64) > self.request_bytes {
-            return Err(super::malformed());
+            return Err(super::decode::malformed());
         }
         let mut state = self.state();
         state.check_not_cancelled()?;

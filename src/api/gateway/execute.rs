@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::context::SessionContext;
+use super::decode::{malformed, parsed};
 use super::reply::Reply;
-use super::{malformed, parsed};
 use crate::codes;
 use crate::endpoint::site::{SiteView, refuse_without_site};
 use crate::endpoint::sqlite::Access;

@@ -27,6 +27,7 @@
 
 mod access;
 mod context;
+mod decode;
 mod exchange;
 mod execute;
 mod pool;
@@ -50,23 +51,22 @@ use super::http::body;
 use super::http::handler::ApiRequest;
 use super::http::limits::HttpLimits;
 use super::http::reply::{self as http_reply, ApiResult};
-use crate::buffers::Share;
 use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::wire::resume::RECEIVED;
 use crate::endpoint::wire::{
-    Frame, FrameReader, FrameWriter, Hello, Kind as FrameKind, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
+    FrameWriter, Hello, Kind as FrameKind, PREVIOUS_PROTOCOL, PROTOCOL, Welcome,
 };
 use crate::endpoint::{Endpoint, Engine};
 use crate::engine::Database;
 use crate::error::{Error, Kind, Result};
 use context::SessionContext;
+use decode::{frames, malformed, parsed};
 use pool::Lease;
 use session::Owner;
 use worker::{Job, Workers};
 
-/// Opens the endpoint that is served.
-pub type Opener = dyn Fn(Access) -> Result<Box<dyn Endpoint>> + Send + Sync;
+pub use pool::Opener;
 
 const BYTES: &str = "application/octet-stream";
 
@@ -245,33 +245,4 @@ fn written_by_clients(database: &str) -> Error {
     Error::new(Kind::Forbidden, codes::ENDPOINT_FORBIDDEN, what).hint(
         "a node can be A, not B: sync into a database of its own, or write here with SQL through the node",
     )
-}
-
-fn malformed() -> Error {
-    Error::invalid(codes::REQUEST_INVALID, "the body is not what a gateway takes")
-        .hint("the gateway and its client must run the same version of syncline")
-}
-
-/// All frames of a body. They can grow a thousandfold, so `share` covers each before it is decompressed.
-fn frames(bytes: &[u8], share: &mut Share) -> Result<Vec<Frame>> {
-    let mut reader = FrameReader::default();
-    reader.push(bytes);
-    let mut frames = Vec::new();
-    let mut total = 0;
-    loop {
-        total += reader.next_size();
-        share.cover(total)?;
-        let Some(frame) = reader.take().map_err(damaged)? else { break };
-        frames.push(frame);
-    }
-    if reader.is_within_a_frame() { Err(malformed()) } else { Ok(frames) }
-}
-
-/// It was damaged on its way here: the client may send it again.
-fn damaged(error: Error) -> Error {
-    Error::retry(codes::GATEWAY_GARBLED, error.message()).hint(error.hint_text())
-}
-
-fn parsed<T: serde::de::DeserializeOwned>(frame: &Frame) -> Option<T> {
-    serde_json::from_slice(&frame.payload).ok().filter(|_| frame.kind == FrameKind::Json)
 }

@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Opener;
 use crate::background::Background;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, Engine};
 use crate::error::Result;
+
+/// Opens the endpoint that is served.
+pub type Opener = dyn Fn(Access) -> Result<Box<dyn Endpoint>> + Send + Sync;
 
 const MAX_CONNECTIONS: usize = 20;
 pub(super) const MAX_DEDICATED: usize = 16;

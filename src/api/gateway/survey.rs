@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use super::access::authorize_call;
 use super::context::SessionContext;
-use super::malformed;
+use super::decode::malformed;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::wire::Call;
 use crate::endpoint::wire::unchanged::{MAX_PROBES, SurveyRequest, tag};

@@ -29,7 +29,7 @@ pub(super) async fn receive(
     let progress = match session.delivery {
         Delivery::StreamedOnce => None,
         Delivery::Spooled | Delivery::Streamed => {
-            Some(Progress::from_headers(headers).map_err(super::damaged)?)
+            Some(Progress::from_headers(headers).map_err(super::decode::damaged)?)
         }
     };
     let Some(progress) = progress else {

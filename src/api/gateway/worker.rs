@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
+use super::decode::frames;
 use super::exchange::Exchange;
-use super::pool::{Lease, Pool};
+use super::execute;
+use super::pool::{Lease, Opener, Pool};
 use super::reply::Reply;
 use super::session::{Dedicated, Session, Status};
 use super::sessions::{Sessions, full};
 use super::spool::Spool;
-use super::{Opener, execute, frames};
 use crate::api::auth::principal::Principal;
 use crate::background::Background;
 use crate::buffers::Buffers;

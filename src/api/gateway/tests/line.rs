@@ -156,7 +156,7 @@ fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
                         proxy.harm_once(there, back);
                         match asked(&proxy.url()) {
                             Err(error) => {
-                                let is_cut = [there, back].contains(&Harm::Cut(place));
+                                let is_cut = back == Harm::Cut(place);
                                 assert!(!is_cut, "a cut at {place} was not resumed: {error}");
                                 errors.fetch_add(1, Ordering::SeqCst);
                             }
@@ -189,9 +189,8 @@ fn a_connection_that_closes_as_a_call_leaves_costs_no_read_and_repeats_no_write(
     assert_eq!(endpoint.tables().unwrap().len(), 2);
 }
 
-fn harms(place: u64) -> [(Harm, Harm); 4] {
+fn harms(place: u64) -> [(Harm, Harm); 3] {
     [
-        (Harm::Cut(place), Harm::None),
         (Harm::None, Harm::Turn(place)),
         (Harm::None, Harm::Cut(place)),
         (Harm::Turn(place), Harm::None),

@@ -33,9 +33,10 @@ fn a_row_crosses_a_link_whose_connections_are_much_shorter() {
 }
 
 #[test]
-fn a_write_runs_once_wherever_its_response_is_cut() {
-    for place in (0..1_600).step_by(scenario_size(61, 23, 1)) {
+fn a_write_runs_once_wherever_its_connection_is_cut() {
+    for place in (0..1_600).step_by(scenario_size(61, 41, 1)) {
         write_and_read(10, |proxy| proxy.harm_once(Harm::None, Harm::Cut(place)));
+        write_and_read(10, |proxy| proxy.harm_once(Harm::Cut(place), Harm::None));
     }
 }
 
