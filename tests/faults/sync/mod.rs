@@ -1,3 +1,4 @@
-//! `sync` over random histories.
+//! `sync` over random histories, and from many sites over bad lines.
 
 mod histories;
+mod sites;

@@ -1,0 +1,322 @@
+//! Many sites sync into one central database through a gateway, each with its own token.
+//!
+//! Every site has a line of 256 kbit/s with a round trip of 300 ms, which breaks every three to six seconds from the
+//! start of the test to its end.
+//!
+//! 1. All sites start at once with `--create`. The centre then adds columns and a constraint of its own.
+//! 2. The applications write and delete at random. At random steps, each site takes a backup, restores it, and has its
+//!    `sync` killed. Half of the sites migrate their schema, a third write a row that the centre refuses, and one
+//!    writes a row of 50 MB. The gateway is killed too.
+//! 3. The writes stop. Each site's rows must become equal to its application's, except for the row listed as held.
+//!
+//! [`isolation`] checks the states in between. The databases' own clients read all rows that are compared.
+
+mod application;
+mod centre;
+mod isolation;
+mod processes;
+mod rows;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::support::thin_line::{BYTES_A_SECOND, Noticed};
+use crate::support::{PATIENCE, Random, scenario_size, sized};
+use application::{REFUSED_ORDER, create_probe};
+use centre::{Centre, md5};
+use processes::{Gateway, Site, create_site_token};
+use rows::{Row, select_migrated};
+
+const STEP: Duration = Duration::from_secs(1);
+/// Each site has each of its faults once in this many steps.
+const STEPS_PER_CYCLE: usize = 36;
+
+#[test]
+#[ignore = "it waits for slow lines: ./test --ci"]
+fn many_sites_on_bad_lines_end_equal_in_postgres() {
+    if let Some(centre) = Centre::postgres() {
+        run(centre, scenario_size(20, 20, 200));
+    }
+}
+
+#[test]
+#[ignore = "it waits for slow lines: ./test --ci"]
+fn many_sites_on_bad_lines_end_equal_in_mariadb() {
+    if let Some(centre) = Centre::mariadb() {
+        run(centre, scenario_size(4, 4, 20));
+    }
+}
+
+#[test]
+#[ignore = "it waits for slow lines: ./test --ci"]
+fn many_sites_on_bad_lines_end_equal_in_sqlite() {
+    let folder = tempfile::tempdir().unwrap();
+    run(Centre::sqlite(&folder.path().join("centre.db")), scenario_size(4, 4, 20));
+}
+
+fn run(centre: Centre, sites: usize) {
+    let mut world = World::start(centre, sites);
+    world.wait_for("the tables", PATIENCE, World::missing_tables);
+    world.centre.customize();
+    for site in &mut world.sites {
+        site.application.write_first_rows();
+    }
+    world.wait_for("the first rows", PATIENCE, World::differences);
+    world.centre.review_rows();
+    let reviewed = world.centre.reviewed_rows();
+
+    // The random part takes at least three connections to cross the line.
+    let random_bytes = sized(450_000, 2_000_000, 50_000_000);
+    let file = large_file(random_bytes, &mut world.random);
+    world.sites[0].application.write_file(&file);
+    for cycle in 0..sized(1, 3, 20) {
+        world.run_cycle(cycle == 0);
+    }
+
+    let transfer = Duration::from_secs(random_bytes as u64) / BYTES_A_SECOND;
+    world.wait_for("the large row", PATIENCE + 2 * transfer, World::missing_file);
+    world.wait_for("equal rows", PATIENCE, World::differences);
+    world.wait_for("the list of held rows", PATIENCE, World::wrongly_listed);
+    let files = world.centre.sql("SELECT concat_ws(' ', site, id, md5(body)) FROM files");
+    assert_eq!(files, format!("{} 1 {}\n", world.sites[0].name, md5(&file)));
+    assert_eq!(world.differences(), [""; 0]);
+    world.check_history(&reviewed);
+}
+
+fn large_file(random_bytes: usize, random: &mut Random) -> Vec<u8> {
+    let mut file = vec![0; 50_000_000];
+    for chunk in file[..random_bytes].chunks_exact_mut(8) {
+        chunk.copy_from_slice(&random.number().to_le_bytes());
+    }
+    file
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
+    BackUp,
+    RestoreInPlace,
+    RestoreAsNewFile,
+    KillSync,
+    Upgrade,
+    WriteRefusedOrder,
+}
+
+/// The events of one site in one cycle, with their steps. The site's number decides, so that every kind occurs.
+fn schedule(number: usize, is_first_cycle: bool, random: &mut Random) -> Vec<(usize, Event)> {
+    let third = STEPS_PER_CYCLE / 3;
+    let restore = if number % 4 < 2 { Event::RestoreInPlace } else { Event::RestoreAsNewFile };
+    let restore_step = 2 * third + random.below(third);
+    let mut events = vec![
+        (random.below(third), Event::BackUp),
+        (restore_step, restore),
+        (random.below(STEPS_PER_CYCLE), Event::KillSync),
+    ];
+    if is_first_cycle && number % 2 == 1 {
+        events.push((random.below(2 * third), Event::Upgrade));
+    }
+    if is_first_cycle && number % 3 == 2 {
+        // The restore removes the first one, so the row must be held a second time.
+        events.push((third, Event::WriteRefusedOrder));
+        events.push((restore_step, Event::WriteRefusedOrder));
+    }
+    events
+}
+
+/// Breaks a site's line every three to six seconds, until the returned sender is dropped.
+fn keep_breaking(site: &Site, seed: u64) -> mpsc::Sender<()> {
+    let (sender, receiver) = mpsc::channel();
+    let line = site.line.clone();
+    let mut random = Random::new(seed);
+    thread::spawn(move || {
+        loop {
+            let lifetime = Duration::from_millis(3000 + random.below(3000));
+            if receiver.recv_timeout(lifetime) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+            line.break_connections(random.pick(&[Noticed::ByBothEnds, Noticed::ByClientOnly]));
+        }
+    });
+    sender
+}
+
+fn is_refused(row: &Row) -> bool {
+    row.table == "orders" && row.id == REFUSED_ORDER
+}
+
+struct World {
+    sites: Vec<Site>,
+    gateway: Gateway,
+    centre: Centre,
+    random: Random,
+    /// The centre's rows when they were last read.
+    sample: Vec<Row>,
+    probe: PathBuf,
+    /// How many of their own values the sites have read with `diff`.
+    probed_values: usize,
+    _breakers: Vec<mpsc::Sender<()>>,
+    _folder: tempfile::TempDir,
+}
+
+impl World {
+    fn start(centre: Centre, count: usize) -> World {
+        let mut random = Random::fresh();
+        let folder = tempfile::tempdir().unwrap();
+        let probe = folder.path().join("probe.db");
+        create_probe(&probe);
+        let names = (0..count).map(|number| format!("{}{number}", isolation::NAME_PREFIX));
+        let tokens: Vec<_> =
+            names.clone().map(|name| create_site_token(folder.path(), &name)).collect();
+        let gateway = Gateway::start(folder.path(), &centre.url);
+        let sites: Vec<_> = names
+            .zip(tokens)
+            .map(|(name, token)| Site::start(folder.path(), name, token, &gateway, random.number()))
+            .collect();
+        let breakers = sites.iter().map(|site| keep_breaking(site, random.number())).collect();
+        World {
+            sites,
+            gateway,
+            centre,
+            random,
+            sample: Vec::new(),
+            probe,
+            probed_values: 0,
+            _breakers: breakers,
+            _folder: folder,
+        }
+    }
+
+    fn run_cycle(&mut self, is_first: bool) {
+        let schedules: Vec<_> = (0..self.sites.len())
+            .map(|number| schedule(number, is_first, &mut self.random))
+            .collect();
+        let gateway_kills = [4 + self.random.below(8), 16 + self.random.below(12)];
+        for step in 0..STEPS_PER_CYCLE {
+            let began = Instant::now();
+            for (site, events) in self.sites.iter_mut().zip(&schedules) {
+                site.application.write_at_random();
+                for (_, event) in events.iter().filter(|(due, _)| *due == step) {
+                    apply(site, *event);
+                }
+            }
+            if gateway_kills.contains(&step) {
+                self.gateway.service.kill_and_restart(|| ());
+                self.gateway.wait_until_listening();
+            }
+            self.take_sample();
+            if step % 3 == 0 {
+                let site = &self.sites[self.random.below(self.sites.len())];
+                self.probed_values +=
+                    isolation::check_text(site, &site.diff(&self.probe, &self.gateway));
+            }
+            thread::sleep(STEP.saturating_sub(began.elapsed()));
+        }
+    }
+
+    fn take_sample(&mut self) {
+        let sample = self.centre.rows();
+        isolation::check_samples(&self.sites, &self.sample, &sample);
+        self.sample = sample;
+    }
+
+    /// Waits until nothing is `missing`. Only a lack of progress fails the wait, so a busy machine just takes longer.
+    fn wait_for(&mut self, what: &str, patience: Duration, missing: fn(&mut World) -> Vec<String>) {
+        let began = Instant::now();
+        let mut fewest = usize::MAX;
+        let mut progressed = began;
+        loop {
+            self.gateway.service.assert_running();
+            for site in &mut self.sites {
+                site.sync.assert_running();
+            }
+            let missing = missing(self);
+            if missing.is_empty() {
+                return eprintln!("waited {:.0?} for {what}", began.elapsed());
+            }
+            if missing.len() < fewest {
+                fewest = missing.len();
+                progressed = Instant::now();
+            }
+            let first = &missing[..missing.len().min(20)];
+            assert!(progressed.elapsed() < 2 * patience, "timed out: {what}: {first:#?}");
+            thread::sleep(STEP);
+        }
+    }
+
+    fn missing_tables(&mut self) -> Vec<String> {
+        let tables = ["customers", "orders", "visits", "files"].into_iter();
+        tables.filter(|table| !self.centre.has_column(table, "site")).map(String::from).collect()
+    }
+
+    fn missing_file(&mut self) -> Vec<String> {
+        self.take_sample();
+        if self.centre.sql("SELECT site FROM files").is_empty() {
+            vec!["files 1".into()]
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// The rows that the centre has more or less often than the applications.
+    fn differences(&mut self) -> Vec<String> {
+        self.take_sample();
+        let mut central = self.sample.clone();
+        if self.centre.has_column("refunds", "site") && self.centre.has_column("orders", "discount")
+        {
+            central.extend(Row::parse_all(&self.centre.sql(&select_migrated("site"))));
+        }
+        let mut surplus = BTreeMap::<Row, i64>::new();
+        for row in central {
+            *surplus.entry(row).or_default() += 1;
+        }
+        for Site { name, application, .. } in &self.sites {
+            let migrated = Row::parse_all(
+                &application.query_new_schema(&select_migrated(&format!("'{name}'"))),
+            );
+            for row in application.rows.iter().chain(&migrated).filter(|row| !is_refused(row)) {
+                *surplus.entry(row.clone()).or_default() -= 1;
+            }
+        }
+        surplus.retain(|_, count| *count != 0);
+        surplus.iter().map(|(row, count)| format!("{count:+} at the centre: {row:?}")).collect()
+    }
+
+    /// The sites for which `syncline sites` does not count exactly the refused rows.
+    fn wrongly_listed(&mut self) -> Vec<String> {
+        let listed = self.gateway.list_sites();
+        let mut wrong = Vec::new();
+        for site in &self.sites {
+            let refused = site.application.rows.iter().filter(|row| is_refused(row)).count();
+            let entry = listed.iter().find(|entry| entry["site"] == site.name);
+            if entry.is_none_or(|entry| entry["held"] != refused) {
+                wrong.push(format!("{} has {refused} refused rows: {entry:?}", site.name));
+            }
+        }
+        wrong
+    }
+
+    fn check_history(&self, reviewed: &[Row]) {
+        if self.centre.runs_triggers() {
+            isolation::check_audit(&self.sites, &self.centre);
+        }
+        isolation::check_own_columns(&self.sites, &self.centre, reviewed);
+        let recognized: usize = self.sites.iter().map(isolation::check_received).sum();
+        // A check that sees none of a site's own data would not see another site's either.
+        assert!(recognized > 0, "no compressed frame was understood");
+        assert!(self.probed_values > 0, "diff printed no values");
+    }
+}
+
+fn apply(site: &mut Site, event: Event) {
+    let application = &mut site.application;
+    match event {
+        Event::BackUp => application.back_up(),
+        Event::RestoreInPlace => application.restore_in_place(),
+        Event::RestoreAsNewFile => site.sync.kill_and_restart(|| application.restore_as_new_file()),
+        Event::KillSync => site.sync.kill_and_restart(|| ()),
+        Event::Upgrade => application.upgrade(),
+        Event::WriteRefusedOrder => application.write_refused_order(),
+    }
+}
