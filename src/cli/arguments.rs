@@ -41,6 +41,8 @@ pub enum DemoPreset {
     Writers,
     /// An application on plain SQLite, its mirror and two followers; the mirror is killed and catches up.
     Mirror,
+    /// Three sites sync into one database; one restores a backup, and one writes a row that is refused.
+    Sites,
 }
 
 #[derive(Debug, Args, Default)]

@@ -8,7 +8,7 @@ use clap::Args;
 use super::arguments::LogFormat;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
-use super::serve::bind;
+use super::serve::{bind, stdin_ended};
 use super::{configure, log};
 use crate::api::{Gateway, HttpLimits, Opener, Server};
 use crate::config::{Config, Flag, keys};
@@ -35,6 +35,9 @@ pub struct GatewayArgs {
     /// How log lines are written.
     #[arg(long, value_enum, default_value_t = LogFormat::Text)]
     pub log_format: LogFormat,
+    /// Ends when standard input does (for a parent that must not leave it behind).
+    #[arg(long, hide = true)]
+    pub until_stdin_ends: bool,
 }
 
 pub fn run(arguments: &GatewayArgs) -> Outcome {
@@ -51,7 +54,7 @@ fn start(arguments: &GatewayArgs) -> Outcome {
     let security = ServerSecurity::of(&config)?;
     let server = server(&config, &security, arguments);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(serve(&config, security, server, &address))
+    runtime.block_on(serve(&config, security, server, &address, arguments.until_stdin_ends))
 }
 
 fn server(config: &Config, security: &ServerSecurity, arguments: &GatewayArgs) -> Server {
@@ -74,13 +77,17 @@ async fn serve(
     security: ServerSecurity,
     server: Server,
     address: &str,
+    until_stdin_ends: bool,
 ) -> Outcome {
     let listener = bind(&config.node.listen, "--listen").await?;
     let mut signals = Signals::listen(security.clone())?;
     let scheme = scheme(config);
     tracing::info!("gateway of {address} at {scheme}://{}", listener.local_addr()?);
     let shutdown = async {
-        let end = signals.end().await;
+        let end = tokio::select! {
+            end = signals.end() => end,
+            () = stdin_ended(until_stdin_ends) => "the parent process has exited",
+        };
         tracing::info!("draining: {end}");
     };
     let served = server.serve(listener, None, shutdown).await;

@@ -385,7 +385,7 @@ async fn any_stopped(databases: &[Database], cluster: Option<&Cluster>) -> (u8, 
 }
 
 /// Resolves when the parent process closes standard input; never unless `wanted`.
-async fn stdin_ended(wanted: bool) {
+pub(super) async fn stdin_ended(wanted: bool) {
     if !wanted {
         return std::future::pending().await;
     }

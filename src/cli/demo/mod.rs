@@ -16,6 +16,7 @@ mod mirror;
 mod nodes;
 mod quorum;
 mod relay;
+mod sites;
 mod view;
 mod writers;
 
@@ -73,6 +74,7 @@ async fn show(arguments: &DemoArgs) -> Outcome {
         DemoPreset::Relay => return relay::show(arguments).await,
         DemoPreset::Writers => return writers::show(arguments).await,
         DemoPreset::Mirror => return mirror::show(arguments).await,
+        DemoPreset::Sites => return sites::show(arguments).await,
         DemoPreset::Readers => {}
     }
     let nodes = Nodes::start(arguments.port, arguments.preset).await?;

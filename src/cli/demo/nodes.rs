@@ -69,6 +69,7 @@ impl Nodes {
             DemoPreset::Relay => [("east", "leader"), ("west", "follower"), ("queue", "leader")],
             DemoPreset::Mirror => [("mirror", "leader"), ("b", "follower"), ("c", "follower")],
             DemoPreset::Writers => [("a", "writer"), ("b", "writer"), ("c", "writer")],
+            DemoPreset::Sites => unreachable!("the demo of sites starts no nodes"),
         };
         let all: Result<Vec<DemoNode>, Failure> = (port..)
             .zip(names)
@@ -134,7 +135,7 @@ pub fn new_folder() -> io::Result<tempfile::TempDir> {
 }
 
 /// Checks all ports before any process starts.
-fn check_ports(port: u16) -> Result<(), Failure> {
+pub fn check_ports(port: u16) -> Result<(), Failure> {
     let hint = "choose others: `syncline demo --port 9000` takes 9000 to 9002 and 9010 to 9012";
     let taken = |port: u16, e: &io::Error| {
         let message = format!("port {port} cannot be used: {e}");

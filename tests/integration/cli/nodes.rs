@@ -364,6 +364,40 @@ fn the_mirror_demo_ships_a_migration_that_it_missed() {
     assert!(out.ends_with("are equal\n"), "{out}");
 }
 
+#[test]
+fn the_sites_demo_follows_a_restore_and_holds_a_refused_row() {
+    let ports = Ports::reserve(DEMO_PORTS);
+    let out = ok(&["demo", "sites", "--port", &ports.port(0).to_string(), "--for", "1s"]);
+    let words = out.split_whitespace().collect::<Vec<_>>().join(" ");
+    let mut rest = words.as_str();
+    for part in [
+        "orders 10 5 2 0 equal",
+        "orders 2 5 10 0 equal",
+        "held: orders 101",
+        "north 300 300 south 200 200 west 102 102 the rows of all sites are equal",
+    ] {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part:?} is missing:\n{out}")).1;
+    }
+}
+
+#[test]
+fn the_sites_demos_gateway_ends_when_the_demo_is_killed() {
+    let temp = tempfile::tempdir().unwrap();
+    let ports = Ports::reserve(DEMO_PORTS);
+    let mut demo = command(&["demo", "sites", "--port", &ports.port(0).to_string()])
+        .env("TMPDIR", temp.path())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let listens = || std::net::TcpStream::connect(ports.address(0)).is_ok();
+    // The demo prints nothing until its gateway listens.
+    std::io::Read::read_exact(demo.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    assert!(listens());
+    demo.kill().unwrap();
+    demo.wait().unwrap();
+    wait_until("the gateway is gone", || !listens());
+}
+
 /// However the demo dies, its nodes end with it.
 #[test]
 fn the_demos_nodes_end_when_the_demo_is_killed() {
