@@ -17,6 +17,7 @@
 //! | `backup` | a continuous backup, and its restore | Litestream; the same node without a backup |
 //! | `previous` | `quorum`, `relay` and `writers` | another version of Syncline |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
+//! | `sites` | sites that sync through a gateway | the same rows as CSV, plain and gzipped |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |
 //! | `visible` | from the writer's answer to visible at a reader | (none: absolute) |
 //! | `report` | memory and start-up of the real binary | (none: absolute) |
@@ -64,6 +65,7 @@ mod reader;
 mod relay;
 mod report;
 mod served;
+mod sites;
 mod sync;
 mod table;
 mod transactions;
@@ -171,6 +173,8 @@ enum Bench {
     Previous(previous::Args),
     /// Comparing and syncing two databases.
     Sync(sync::Args),
+    /// Sites that sync into one database through a gateway.
+    Sites(sites::Args),
     /// A CSV file into a node.
     Import(import::Args),
     /// Memory and start-up.
@@ -222,6 +226,7 @@ fn run(settings: &Settings, command: Bench) -> Result<()> {
         Bench::Backup(args) => backup::run(settings, &args),
         Bench::Previous(args) => previous::run(settings, &args),
         Bench::Sync(args) => sync::run(settings, &args),
+        Bench::Sites(args) => sites::run(settings, &args),
         Bench::Import(args) => import::run(settings, &args),
         Bench::Report(args) => report::run(settings, &args),
         Bench::Facts => facts::run(settings),

@@ -91,6 +91,9 @@ _syncline() {
             syncline,shell)
                 cmd="syncline__subcmd__shell"
                 ;;
+            syncline,sites)
+                cmd="syncline__subcmd__sites"
+                ;;
             syncline,status)
                 cmd="syncline__subcmd__status"
                 ;;
@@ -370,6 +373,9 @@ _syncline() {
             syncline__subcmd__help,shell)
                 cmd="syncline__subcmd__help__subcmd__shell"
                 ;;
+            syncline__subcmd__help,sites)
+                cmd="syncline__subcmd__help__subcmd__sites"
+                ;;
             syncline__subcmd__help,status)
                 cmd="syncline__subcmd__help__subcmd__status"
                 ;;
@@ -497,7 +503,7 @@ _syncline() {
 
     case "${cmd}" in
         syncline)
-            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
+            opts="-h -V --help --version demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 1 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1451,7 +1457,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__demo)
-            opts="-h --port --for --no-traffic --help readers leader quorum relay writers mirror"
+            opts="-h --port --for --no-traffic --help readers leader quorum relay writers mirror sites"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1473,7 +1479,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__diff)
-            opts="-h --database --tables --exclude --where --columns --rows --settle --types --json --help"
+            opts="-h --database --tables --exclude --where --columns --site --rows --settle --types --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -1496,6 +1502,10 @@ _syncline() {
                     return 0
                     ;;
                 --columns)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --site)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1933,7 +1943,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help)
-            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init help"
+            opts="demo serve shell status health explain config import verify held promote cluster database resolve adopt release diff sync token gateway forward conflicts lock end export backup restore init sites help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2646,6 +2656,20 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__help__subcmd__sites)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__help__subcmd__status)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
@@ -3058,6 +3082,28 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__sites)
+            opts="-h --max-age --site --release --forget --json --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --max-age)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --site)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__status)
             opts="-h --database --watch --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
@@ -3077,7 +3123,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__sync)
-            opts="-c -h --database --config --tables --exclude --where --columns --follow --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
+            opts="-c -h --database --config --tables --exclude --where --columns --site --follow --every --dry-run --create --version-column --overlap --walk --state --max-delete --yes --limit-rate --force-retry --json --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -3108,6 +3154,10 @@ _syncline() {
                     return 0
                     ;;
                 --columns)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --site)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -3161,13 +3211,17 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__token__subcmd__create)
-            opts="-c -h --scope --expires --file --config --dir --help"
+            opts="-c -h --scope --site --expires --file --config --dir --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --scope)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --site)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

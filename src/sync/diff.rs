@@ -20,8 +20,8 @@ use super::give_way;
 use super::held::show_key;
 use super::long_reads::is_long;
 use super::options::DiffOptions;
-use super::site;
 use super::pair::{NotCompared, Pair, Pairs};
+use super::site;
 
 /// Rows rechecked per table. The report counts the rest.
 const MAX_RECHECKED: usize = 50_000;

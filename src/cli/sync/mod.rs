@@ -159,8 +159,13 @@ pub fn run(arguments: &SyncArgs) -> Outcome {
     let b = arguments.b.as_deref().unwrap_or_default();
     let (a, b) = target::sides(a, b, arguments.database.as_deref()).map_err(refuse)?;
     let options = arguments.options().map_err(refuse)?;
-    let job =
-        SyncCommand { a: Reloading::new(a), b: Reloading::new(b), site: arguments.selected.site.clone(), options, json: arguments.json };
+    let job = SyncCommand {
+        a: Reloading::new(a),
+        b: Reloading::new(b),
+        site: arguments.selected.site.clone(),
+        options,
+        json: arguments.json,
+    };
     match arguments.follow {
         false => job.once(&stop).map_err(refuse),
         true => job.follow(arguments.every, &stop, is_transient),

@@ -41,8 +41,8 @@ mod registry;
 mod relation;
 mod sequences;
 mod session;
-mod snapshot;
 mod site;
+mod snapshot;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -53,12 +53,13 @@ use std::sync::Arc;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
+use super::registry::{RegistryReply, RegistryRequest};
 use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::sqlite::Access;
 use super::table::Index;
-use super::registry::{RegistryReply, RegistryRequest};
 use super::{
-    Probe, Summary,    Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Sink, Skipped, Table, Traffic,
+    Applied, Batch, Column, Endpoint, Engine, Horizon, Key, Plan, Probe, Sink, Skipped, Summary,
+    Table, Traffic,
 };
 use crate::codes;
 use crate::error::{Error, Result};

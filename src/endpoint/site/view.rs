@@ -260,7 +260,7 @@ impl Endpoint for SiteView<'_> {
         let entries =
             entries.filter_map(|(name, value)| Some((name.strip_prefix(&own)?.to_owned(), value)));
         #[cfg(feature = "planted")]
-        if crate::planted("read-all-sites") {
+        if crate::planted("read-all-sites") && prefix != "source/" {
             return Ok(entries.chain(self.inner.state("registry/")?).collect());
         }
         Ok(entries.collect())

@@ -78,6 +78,7 @@ fn table(connection: &Connection, name: &str) -> Result<Table> {
         rows: about_rows(connection, name),
         bytes: None,
         made_by: made_by(connection, name)?,
+        details: None,
     })
 }
 

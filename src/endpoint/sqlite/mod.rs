@@ -19,8 +19,8 @@ mod pages;
 mod read;
 mod read_only;
 mod record;
-mod site;
 mod registry;
+mod site;
 mod snapshot_copy;
 #[cfg(test)]
 mod tests;
@@ -38,9 +38,9 @@ pub use read_only::open_to_read;
 
 use super::chunk::{Chunk, Range};
 use super::digests::Leaves;
-use super::table::Index;
-use super::site::{Central, SchemaCache, refuse_unscoped};
 use super::registry::{RegistryReply, RegistryRequest};
+use super::site::{Central, SchemaCache, refuse_unscoped};
+use super::table::Index;
 use super::{
     Applied, Batch, Column, Endpoint, Engine, Horizon, Interrupt, Key, Plan, Sink, Skipped, Table,
 };

@@ -24,8 +24,8 @@
 mod call;
 mod columns;
 mod parts;
-pub(crate) mod unchanged;
 pub(crate) mod resume;
+pub(crate) mod unchanged;
 
 use std::io::{Read, Write};
 

@@ -87,7 +87,7 @@ pub fn check_text(site: &Site, text: &str) -> usize {
 /// Checks the bytes that a site's line has delivered, and the compressed frames among them. Returns how often the
 /// frames name the site itself. A frame that a break has cut is checked up to the cut.
 pub fn check_received(site: &Site) -> usize {
-    let received = site.line.recording.lock().unwrap().take().unwrap();
+    let received = site.line.recording.lock().unwrap().clone().unwrap();
     check_text(site, &String::from_utf8_lossy(&received));
     let mut own = 0;
     for start in 0..received.len() {

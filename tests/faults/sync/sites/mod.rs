@@ -65,6 +65,9 @@ fn run(centre: Centre, sites: usize) {
         site.application.write_first_rows();
     }
     world.wait_for("the first rows", PATIENCE, World::differences);
+    for site in &world.sites {
+        isolation::check_received(site);
+    }
     world.centre.review_rows();
     let reviewed = world.centre.reviewed_rows();
 
