@@ -179,6 +179,11 @@ const SECTIONS: &[Section] = &[
         prefixes: &["diff", "sync"],
     },
     Section {
+        title: "Many sites",
+        introduction: "SQLite files sync into PostgreSQL through a gateway, each with its own token. A proxy counts bytes and round trips.",
+        prefixes: &["sites"],
+    },
+    Section {
         title: "Beside the last release",
         introduction: "The baseline is the last release of Syncline. The two programs take turns in going first, for 11\n\
             measurements each.",
