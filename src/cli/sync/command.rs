@@ -57,17 +57,19 @@ impl SyncCommand {
         opened
     }
 
-    /// `lists_held`: print newly held rows, because no report will.
+    /// With the `log` of `--follow`, newly held rows are printed at once, because no report will list them.
     fn round(
         &self,
-        lists_held: bool,
         opened: &mut EndpointPair,
         reporter: &mut Option<SiteReporter>,
         progress: &mut Progress,
-        notes: &mut Notes,
+        log: Option<&mut FollowLog>,
         stop: &AtomicBool,
     ) -> crate::error::Result<SyncReport> {
         let json = self.json;
+        let lists_held = log.is_some();
+        let mut own_notes = Notes::default();
+        let notes = log.map_or(&mut own_notes, |log| &mut log.notes);
         let mut held = BTreeMap::<String, usize>::new();
         let mut show = |event: Event<'_>| match (json, &event) {
             (true, Event::Row { table, key, difference, .. }) => {
@@ -113,8 +115,7 @@ impl SyncCommand {
         let reporter = &mut self.reporter(None);
         let mut opened = self.open(reporter)?;
         let mut progress = Progress::new(self.json);
-        let report =
-            self.round(false, &mut opened, reporter, &mut progress, &mut Notes::default(), stop)?;
+        let report = self.round(&mut opened, reporter, &mut progress, None, stop)?;
         let traffic = traffic(&opened);
         match self.json {
             true => print(&lines(&report, &self.options, progress.began(), traffic))?,
@@ -195,7 +196,7 @@ impl SyncCommand {
             None => self.open(reporter)?,
         };
         let mut progress = Progress::new(true);
-        let report = self.round(true, &mut ends, reporter, &mut progress, &mut log.notes, stop)?;
+        let report = self.round(&mut ends, reporter, &mut progress, Some(log), stop)?;
         log.print_round(&report)?;
         *opened = Some(ends);
         Ok(())
