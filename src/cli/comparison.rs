@@ -107,6 +107,26 @@ fn not_a_pair(entry: &str, by: char, what: &str) -> Error {
 
 pub type EndpointPair = (Box<dyn Endpoint>, Box<dyn Endpoint>);
 
+/// The endpoints that stay open between two rounds.
+#[derive(Default)]
+pub struct KeptEndpoints {
+    a: Option<Box<dyn Endpoint>>,
+    b: Option<Box<dyn Endpoint>>,
+}
+
+impl KeptEndpoints {
+    /// Closes SQLite files, because a restore may replace them. An open connection would keep reading the old file. It
+    /// would also keep the application from removing its WAL, which SQLite would then apply to the restored file.
+    pub fn without_files((a, b): EndpointPair) -> KeptEndpoints {
+        let [a, b] = [a, b].map(|end| (!end.address().starts_with("sqlite:")).then_some(end));
+        KeptEndpoints { a, b }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.a.is_none() && self.b.is_none()
+    }
+}
+
 /// Opens A for reading and B with `b_access`.
 ///
 /// With `is_new`, a missing file B is treated as empty and is not created.
@@ -117,12 +137,24 @@ pub fn open_both(
     b_access: Access,
     is_new: bool,
 ) -> Result<EndpointPair> {
+    open_missing(KeptEndpoints::default(), a, b, site, b_access, is_new)
+}
+
+/// Like [`open_both`], but reuses the endpoints in `kept`.
+pub fn open_missing(
+    kept: KeptEndpoints,
+    a: &str,
+    b: &str,
+    site: Option<&Site>,
+    b_access: Access,
+    is_new: bool,
+) -> Result<EndpointPair> {
     let of = |side: &str, error: Error| {
         Error::new(error.kind(), error.code(), format!("{side}: {}", error.message()))
             .hint(error.hint_text().to_owned())
     };
-    let a = open(a, Access::Read).map_err(|error| of("A", error))?;
-    let b = match open_target(b, b_access, site) {
+    let a = kept.a.map_or_else(|| open(a, Access::Read), Ok).map_err(|error| of("A", error))?;
+    let b = match kept.b.map_or_else(|| open_target(b, b_access, site), Ok) {
         Err(error) if is_new && error.code() == codes::ENDPOINT_NOT_FOUND => {
             none_yet(b).ok_or(error).map(|empty| match site {
                 Some(site) => Box::new(SiteView::owning(empty, site)),

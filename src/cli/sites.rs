@@ -149,7 +149,7 @@ impl ListedSite {
                 ));
             }
         }
-        if let Some(error) = record.last_error.as_ref().filter(|_| record.is_failing) {
+        if let Some(error) = record.open_error().filter(|_| self.problems.contains(&"error")) {
             lines.push(format!("{} ({})", error.message, error.code));
         }
         for table in &record.tables {

@@ -109,6 +109,14 @@ pub struct Batch<'a> {
     pub state: &'a [(String, Option<String>)],
 }
 
+#[cfg(any(feature = "postgres", feature = "mysql"))]
+impl Batch<'_> {
+    /// Such a batch fails quickly on a lock, because other sites may need its connection. The site waits and retries.
+    pub(crate) fn has_site_rows(&self) -> bool {
+        self.plan.site.is_some() && self.puts.len() + self.deletes.len() > 0
+    }
+}
+
 /// What [`Endpoint::apply`] did.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
@@ -354,6 +362,12 @@ pub trait Endpoint: Send {
     #[doc(hidden)]
     fn unordered_tables(&mut self) -> Option<&mut std::collections::HashSet<String>> {
         None
+    }
+
+    /// Whether the endpoint's file was removed or replaced after it was opened.
+    #[doc(hidden)]
+    fn is_replaced(&self) -> bool {
+        false
     }
 
     /// What went over the wire.

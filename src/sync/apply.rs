@@ -32,6 +32,8 @@ use super::tuner::{MOST_BYTES, Tuner};
 /// The backoff after a transient error.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+/// Further pauses for a site that meets a lock, because a server does not wait for locks on behalf of a site.
+const SITE_LOCK_PAUSES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(4)];
 /// The most rows and bytes collected after unique conflicts.
 const MAX_CONFLICTING: (usize, usize) = (100_000, 4 * MOST_BYTES);
 
@@ -311,6 +313,9 @@ impl<'t, 'a> TableWriter<'t, 'a> {
 
     pub(super) fn write_with(&mut self, part: SubBatch<'_>, pauses: &[Duration]) -> Result<()> {
         let mut pauses_left = pauses.iter();
+        let waits_for_locks =
+            !pauses.is_empty() && self.b.site().is_some() && self.b.engine() != Engine::Sqlite;
+        let mut lock_pauses_left = SITE_LOCK_PAUSES.iter().filter(|_| waits_for_locks);
         loop {
             self.writing.check_stop()?;
             let error = match self.try_once(part) {
@@ -324,7 +329,11 @@ impl<'t, 'a> TableWriter<'t, 'a> {
                 Fault::Row => return self.isolate_refused(part, error, pauses),
                 Fault::Nobody => self.tuner.failed(),
             }
-            match pauses_left.next() {
+            let mut pause = pauses_left.next();
+            if pause.is_none() && error.code() == codes::ENDPOINT_BUSY {
+                pause = lock_pauses_left.next();
+            }
+            match pause {
                 Some(pause) => std::thread::sleep(*pause),
                 // B still answers, so one row is too large for the connection, or locked.
                 None if part.len() > 0 && !self.is_locked(&error) && self.b.state("-").is_ok() => {
@@ -376,6 +385,7 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         self.writing.keep.keep(&state)?;
         self.tuner.succeeded(part.len(), started.elapsed());
         self.refused.taken += part.len() as u64;
+        self.refused.consecutive_locked = 0;
         self.unsaved.clear();
         self.is_position_kept |= self.position.is_some();
         for key in part.keys() {

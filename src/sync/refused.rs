@@ -25,6 +25,8 @@ use super::work::Spool;
 
 /// The initial budget of rows to isolate.
 const MAX_BISECTED: u64 = 300;
+/// After so many locked rows without a successful write, the whole table counts as locked.
+const MAX_CONSECUTIVE_LOCKED: u32 = 4;
 /// Refused rows after which the user is warned.
 const WARN_AFTER: u64 = 50;
 /// Held rows per table; further ones are skipped.
@@ -41,6 +43,8 @@ pub(super) struct RefusedRows {
     notable: u64,
     /// Rows that B took.
     pub taken: u64,
+    /// Rows that were found locked since the last successful write.
+    pub consecutive_locked: u32,
     skipped: Option<Spool>,
     /// Rows that were skipped.
     pub rows: u64,
@@ -127,6 +131,11 @@ impl TableWriter<'_, '_> {
         }
         let row = part.puts.first().map(|(_, row)| &row[..]);
         let Some(key) = part.keys().next().cloned() else { return Err(error) };
+        self.refused.consecutive_locked += u32::from(error.code() == codes::ENDPOINT_BUSY);
+        if self.refused.consecutive_locked >= MAX_CONSECUTIVE_LOCKED {
+            let what = format!("{} is locked in B: {}", self.pair.name(), error.message());
+            return Err(Error::retry(codes::ENDPOINT_BUSY, what).hint(error.hint_text().to_owned()));
+        }
         self.refused.found += 1;
         let is_new_conflict = error.code() == codes::VALUE_TAKEN && !self.held.contains_key(&key);
         let is_notable = is_new_conflict || !is_transient(&error);

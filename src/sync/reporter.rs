@@ -39,14 +39,22 @@ pub(crate) struct SiteReporter {
     site: Site,
     b: Reloading<String>,
     process: String,
+    /// See [`SiteReport::selection`].
+    selection: String,
     /// The pause between rounds, or `None` for a single run.
     every: Option<Duration>,
     has_lease: bool,
 }
 
 impl SiteReporter {
-    pub fn new(site: Site, b: Reloading<String>, every: Option<Duration>) -> SiteReporter {
-        SiteReporter { site, b, process: new_process_name(), every, has_lease: false }
+    pub fn new(
+        site: Site,
+        b: Reloading<String>,
+        every: Option<Duration>,
+        tables: &[String],
+    ) -> SiteReporter {
+        let selection = bounded(&tables.join(","));
+        SiteReporter { site, b, process: new_process_name(), selection, every, has_lease: false }
     }
 
     /// Runs [`sync_once`], unless the site belongs to another source.
@@ -114,7 +122,12 @@ impl SiteReporter {
 
     fn report(&mut self, b: &mut dyn Endpoint, outcome: RoundOutcome) -> Result<()> {
         let lease_seconds = self.every.map_or(0, |every| every.saturating_add(LEASE).as_secs());
-        let report = SiteReport { process: self.process.clone(), lease_seconds, outcome };
+        let report = SiteReport {
+            process: self.process.clone(),
+            selection: self.selection.clone(),
+            lease_seconds,
+            outcome,
+        };
         Operation::Report(self.site.clone(), report).send::<()>(b)?;
         self.has_lease &= lease_seconds > 0;
         Ok(())
@@ -147,7 +160,12 @@ impl Drop for SiteReporter {
         let site = self.site.clone();
         let address = self.b.get();
         let process = self.process.clone();
-        let report = SiteReport { process, lease_seconds: 0, outcome: RoundOutcome::Stopped };
+        let report = SiteReport {
+            process,
+            selection: self.selection.clone(),
+            lease_seconds: 0,
+            outcome: RoundOutcome::Stopped,
+        };
         let (finished, wait) = mpsc::channel();
         let thread = Background::spawn("site-lease", move |_| {
             if let Ok(mut b) = open_site(&address, Access::Write, &site) {
@@ -175,6 +193,11 @@ fn outcome(report: &SyncReport, options: &SyncOptions, mut recorded: Vec<String>
         problems.push(TableProblem { table: paused.table.clone(), held: 0, paused: true, reason });
     }
     problems.extend(report.tables.iter().filter_map(table_problem));
+    let is_paused = |table: &String| report.paused.iter().any(|paused| paused.table == *table);
+    for table in report.only_b.iter().filter(|table| !is_paused(table)) {
+        let reason = "A no longer has it; use --exclude if it was dropped on purpose".to_owned();
+        problems.push(TableProblem { table: table.clone(), held: 0, paused: false, reason });
+    }
     for skipped in report.left_out() {
         let reason = "it cannot be synced; use --exclude if you do not need its rows".to_owned();
         problems.push(TableProblem { table: skipped.name.clone(), held: 0, paused: false, reason });
@@ -192,6 +215,7 @@ fn outcome(report: &SyncReport, options: &SyncOptions, mut recorded: Vec<String>
         compared_all: options.compare_all,
         tables: bounded_tables(&problems),
         unselected: recorded,
+        selects_all: selected.is_empty() && options.selection.exclude.is_empty(),
     })
 }
 

@@ -142,6 +142,11 @@ impl Lease {
         Ok(&mut **self.endpoint.insert(endpoint))
     }
 
+    /// Closes the connection if its file has been replaced. The connection must not hold a snapshot.
+    pub fn close_if_replaced(&mut self) {
+        self.endpoint.take_if(|endpoint| endpoint.is_replaced());
+    }
+
     /// Returns a shared connection to the pool. `end` drops its snapshot, and its cached digests and table descriptions.
     pub fn give_back(mut self) {
         assert!(self.is_shared);
@@ -158,6 +163,9 @@ impl Lease {
 /// PostgreSQL's endpoint notices a closed connection by itself. MySQL's notices only when a query fails, and `warnings` is
 /// a query that reads no rows of the user's tables.
 fn if_alive(mut endpoint: Box<dyn Endpoint>) -> Option<Box<dyn Endpoint>> {
+    if endpoint.is_replaced() {
+        return None;
+    }
     (endpoint.engine() != Engine::Mysql || endpoint.warnings(&[]).is_ok()).then_some(endpoint)
 }
 

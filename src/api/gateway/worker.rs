@@ -135,6 +135,9 @@ impl Workers {
         let mut context = session.context.lock().expect("a panic ends the session");
         context.principal = principal;
         let mut reply = Reply::new(exchange.clone());
+        if !context.has_snapshot {
+            lease.close_if_replaced();
+        }
         let result = lease.endpoint().and_then(|endpoint| {
             let mut share = buffers.share();
             let frames = frames(&request.read(0, usize::MAX)?, &mut share)?;

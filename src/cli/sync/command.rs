@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use super::follow_log::{FollowLog, Notes};
 use super::report::{HELD_SHOWN, lines, more_held, text};
 use crate::cli::comparison::{
-    EndpointPair, Progress, cost, is_error_of_a, open_both, refused, traffic,
+    EndpointPair, KeptEndpoints, Progress, cost, is_error_of_a, open_missing, refused, traffic,
 };
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{note, print, print_line, printable};
@@ -37,12 +37,17 @@ impl SyncCommand {
     /// Only a site reports its rounds, and a dry run writes nothing.
     fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
         let site = self.site.clone().filter(|_| !self.options.dry_run)?;
-        Some(SiteReporter::new(site, self.b.clone(), every))
+        Some(SiteReporter::new(site, self.b.clone(), every, &self.options.selection.tables))
     }
 
-    fn open(&self, reporter: &mut Option<SiteReporter>) -> crate::error::Result<EndpointPair> {
+    fn open(
+        &self,
+        kept: KeptEndpoints,
+        reporter: &mut Option<SiteReporter>,
+    ) -> crate::error::Result<EndpointPair> {
         let access = if self.options.dry_run { Access::Read } else { Access::Write };
-        let opened = open_both(
+        let opened = open_missing(
+            kept,
             &self.a.get(),
             &self.b.get(),
             self.site.as_ref(),
@@ -113,7 +118,7 @@ impl SyncCommand {
 
     pub(super) fn once(&self, stop: &AtomicBool) -> crate::error::Result<Exit> {
         let reporter = &mut self.reporter(None);
-        let mut opened = self.open(reporter)?;
+        let mut opened = self.open(KeptEndpoints::default(), reporter)?;
         let mut progress = Progress::new(self.json);
         let report = self.round(&mut opened, reporter, &mut progress, None, stop)?;
         let traffic = traffic(&opened);
@@ -146,14 +151,16 @@ impl SyncCommand {
             self.json,
         );
         let reporter = &mut self.reporter(Some(every));
-        let mut opened: Option<EndpointPair> = None;
+        let mut kept = KeptEndpoints::default();
+        let mut has_synced = false;
         let mut last_error = String::new();
         while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
-            let was_open = opened.is_some();
-            match self.follow_once(&mut opened, reporter, &mut log, stop) {
+            let was_open = !kept.is_empty();
+            match self.follow_once(&mut kept, reporter, &mut log, stop) {
                 Ok(()) => {
                     last_error.clear();
+                    has_synced = true;
                     // The names are spelled correctly. From now on, an excluded table may be dropped.
                     self.options.allow_unknown_excludes = true;
                 }
@@ -162,8 +169,11 @@ impl SyncCommand {
                 Err(error) if was_open && error.code() == codes::ENDPOINT_LOGIN => continue,
                 // The gateway has restarted.
                 Err(error) if was_open && error.code() == codes::SESSION_EXPIRED => continue,
-                Err(error) if is_transient(&error) => {
-                    opened = None;
+                // A database that has disappeared is probably being restored.
+                Err(error)
+                    if is_transient(&error)
+                        || (has_synced && error.code() == codes::ENDPOINT_NOT_FOUND) =>
+                {
                     let said = error.to_string();
                     if said != last_error {
                         note(format_args!(
@@ -186,19 +196,16 @@ impl SyncCommand {
 
     fn follow_once(
         &self,
-        opened: &mut Option<EndpointPair>,
+        kept: &mut KeptEndpoints,
         reporter: &mut Option<SiteReporter>,
         log: &mut FollowLog,
         stop: &AtomicBool,
     ) -> crate::error::Result<()> {
-        let mut ends = match opened.take() {
-            Some(ends) => ends,
-            None => self.open(reporter)?,
-        };
+        let mut ends = self.open(std::mem::take(kept), reporter)?;
         let mut progress = Progress::new(true);
         let report = self.round(&mut ends, reporter, &mut progress, Some(log), stop)?;
+        *kept = KeptEndpoints::without_files(ends);
         log.print_round(&report)?;
-        *opened = Some(ends);
         Ok(())
     }
 }

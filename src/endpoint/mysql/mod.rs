@@ -179,6 +179,9 @@ impl Endpoint for MysqlEndpoint {
     fn apply(&mut self, batch: &Batch<'_>) -> Result<Applied> {
         self.end()?;
         refuse_unscoped(self, &[*batch])?;
+        if batch.has_site_rows() {
+            return self.session.with_short_lock_waits(|session| apply::apply(session, batch));
+        }
         apply::apply(&mut self.session, batch)
     }
 

@@ -294,6 +294,19 @@ impl MysqlSession {
         done
     }
 
+    /// Waits only one second for a lock, which is MySQL's minimum.
+    pub fn with_short_lock_waits<T>(
+        &mut self,
+        work: impl FnOnce(&mut MysqlSession) -> Result<T>,
+    ) -> Result<T> {
+        self.run("SET innodb_lock_wait_timeout = 1, lock_wait_timeout = 1")?;
+        let done = work(self);
+        if self.run("SET innodb_lock_wait_timeout = 10, lock_wait_timeout = 10").is_err() {
+            self.lose();
+        }
+        done
+    }
+
     /// Does all of this in one transaction, or nothing.
     pub fn transaction<T>(
         &mut self,

@@ -309,7 +309,11 @@ impl Endpoint for PostgresEndpoint {
         refuse_unscoped(self, &[*batch])?;
         let relation = self.readable(batch.plan)?;
         let mut writer = BatchWriter { session: self.session()?, relation: &relation, batch };
-        let applied = retry_while_locked(WRITE_RETRY_LIMIT, || writer.run());
+        let applied = if batch.has_site_rows() {
+            writer.run()
+        } else {
+            retry_while_locked(WRITE_RETRY_LIMIT, || writer.run())
+        };
         if applied.is_err() {
             self.forget();
         }

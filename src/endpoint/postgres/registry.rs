@@ -24,7 +24,10 @@ impl RecordStore for PostgresEndpoint {
                     retry_while_locked(WRITE_RETRY_LIMIT, || session.batch(STATE))?;
                 }
                 let new = quote(new);
-                format!("INSERT INTO _syncline_sync VALUES ({name}, {new}) ON CONFLICT DO NOTHING")
+                // Naming the key makes this fail during a restore, where a duplicate would break the restore.
+                format!(
+                    "INSERT INTO _syncline_sync VALUES ({name}, {new}) ON CONFLICT (name) DO NOTHING"
+                )
             }
             Swap::Update { old, new } => format!(
                 "UPDATE _syncline_sync SET value = {} WHERE name = {name} AND value = {}",

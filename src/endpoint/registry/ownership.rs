@@ -169,7 +169,7 @@ impl Ownership {
     }
 }
 
-fn push_bounded<T>(list: &mut Vec<T>, entry: T) {
+pub(super) fn push_bounded<T>(list: &mut Vec<T>, entry: T) {
     if list.len() >= MAX_ENTRIES {
         list.remove(0);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::ownership::Ownership;
+use super::ownership::{Ownership, push_bounded};
 use super::text::bounded;
 use crate::endpoint::site::Site;
 
@@ -27,6 +27,15 @@ pub(crate) struct SiteRecord {
     pub last_error: Option<RecordedError>,
     /// No round has succeeded since `last_error`.
     pub is_failing: bool,
+    /// The syncs whose last round failed, oldest first. A sync of other tables does not clear their errors.
+    #[serde(default)]
+    failed_syncs: Vec<FailedSync>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct FailedSync {
+    selection: String,
+    error: RecordedError,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +57,9 @@ pub(crate) struct TableProblem {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SiteReport {
     pub process: String,
+    /// The sync's `--tables`, which tells the syncs of one site apart.
+    #[serde(default)]
+    pub selection: String,
     pub lease_seconds: u64,
     pub outcome: RoundOutcome,
 }
@@ -73,6 +85,9 @@ pub(crate) struct FinishedRound {
     pub tables: Vec<TableProblem>,
     /// Tables that this sync did not select, whose recorded problems therefore stay.
     pub unselected: Vec<String>,
+    /// The sync has neither `--tables` nor `--exclude`.
+    #[serde(default)]
+    pub selects_all: bool,
 }
 
 impl SiteRecord {
@@ -85,6 +100,7 @@ impl SiteRecord {
             tables: Vec::new(),
             last_error: None,
             is_failing: false,
+            failed_syncs: Vec::new(),
         }
     }
 
@@ -93,14 +109,21 @@ impl SiteRecord {
         if is_owner {
             self.ownership.renew(&report.process, report.lease_seconds, now);
         }
+        let selection = bounded(&report.selection);
         match &report.outcome {
-            RoundOutcome::Finished(round) if is_owner => self.finish(round, now),
+            RoundOutcome::Finished(round) if is_owner => {
+                self.failed_syncs.retain(|sync| !round.selects_all && sync.selection != selection);
+                self.finish(round, now);
+            }
             // This source lost the site during its round, and may have overwritten the owner's rows.
             RoundOutcome::Finished(_) => self.ownership.compare_all = true,
             // Errors need no lease, because a sync that cannot open its database cannot make a claim.
             RoundOutcome::Failed { code, message } => {
                 let code = bounded(code);
-                self.last_error = Some(RecordedError { at: now, code, message: bounded(message) });
+                let error = RecordedError { at: now, code, message: bounded(message) };
+                self.last_error = Some(error.clone());
+                self.failed_syncs.retain(|sync| sync.selection != selection);
+                push_bounded(&mut self.failed_syncs, FailedSync { selection, error });
                 self.is_failing = true;
             }
             RoundOutcome::Stopped => {}
@@ -120,6 +143,11 @@ impl SiteRecord {
         self.tables = bounded_tables(kept.chain(&round.tables));
     }
 
+    /// The newest error from which its sync has not recovered.
+    pub fn open_error(&self) -> Option<&RecordedError> {
+        self.failed_syncs.last().map(|sync| &sync.error)
+    }
+
     pub fn held_rows(&self) -> u64 {
         self.tables.iter().map(|table| table.held).fold(0, u64::saturating_add)
     }
@@ -136,7 +164,10 @@ impl SiteRecord {
                 "second-source",
                 self.ownership.refused.iter().any(|second| is_recent(second.seen_at)),
             ),
-            ("error", self.is_failing),
+            (
+                "error",
+                self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)),
+            ),
             ("overdue", !self.last_round.is_some_and(is_recent)),
             ("paused", self.paused_tables().next().is_some()),
             ("held", self.held_rows() > 0),

@@ -25,7 +25,15 @@ fn claim(record: &mut SiteRecord, instance: &str, now: u64) -> Verdict {
 
 fn finish(record: &mut SiteRecord, process: &str, round: FinishedRound, now: u64) {
     let outcome = RoundOutcome::Finished(round);
-    record.report(&SiteReport { process: process.into(), lease_seconds: 0, outcome }, now);
+    record.report(
+        &SiteReport {
+            process: process.into(),
+            selection: String::new(),
+            lease_seconds: 0,
+            outcome,
+        },
+        now,
+    );
 }
 
 #[test]

@@ -26,7 +26,8 @@ mod snapshot_copy;
 mod tests;
 
 use std::collections::HashSet;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,6 +54,8 @@ use failure::failed;
 /// A SQLite file.
 pub struct SqliteEndpoint {
     address: String,
+    /// The path that was opened, and its [`file_id`] at that time.
+    file: Option<(PathBuf, (u64, u64))>,
     connection: Connection,
     /// The file's own connection, while `connection` reads a copy.
     own: Option<Connection>,
@@ -84,6 +87,11 @@ fn prepare(connection: &Connection) -> rusqlite::Result<()> {
     connection.execute_batch("PRAGMA foreign_keys = OFF; PRAGMA cache_size = -8000")
 }
 
+/// The device and inode. No other file can get them while this one is open.
+fn file_id(path: &Path) -> Option<(u64, u64)> {
+    path.metadata().ok().map(|file| (file.dev(), file.ino()))
+}
+
 impl SqliteEndpoint {
     /// Opens a file. One that is to be written may be new.
     pub fn open(path: &Path, access: Access) -> Result<SqliteEndpoint> {
@@ -106,7 +114,9 @@ impl SqliteEndpoint {
                 Connection::open_with_flags(path, flags).map_err(|e| cannot(e.to_string()))?
             }
         };
-        SqliteEndpoint::over(connection, format!("sqlite:{}", path.display()))
+        let file = file_id(path).map(|id| (path.to_owned(), id));
+        let endpoint = SqliteEndpoint::over(connection, format!("sqlite:{}", path.display()))?;
+        Ok(SqliteEndpoint { file, ..endpoint })
     }
 
     /// Over a connection of one's own, such as one to a database in memory.
@@ -114,7 +124,16 @@ impl SqliteEndpoint {
         prepare(&connection).map_err(failed)?;
         let interrupt = Arc::new(Mutex::new(connection.get_interrupt_handle()));
         let (own, leaves, schema_cache, unordered) = Default::default();
-        Ok(SqliteEndpoint { address, connection, own, interrupt, leaves, schema_cache, unordered })
+        Ok(SqliteEndpoint {
+            address,
+            file: None,
+            connection,
+            own,
+            interrupt,
+            leaves,
+            schema_cache,
+            unordered,
+        })
     }
 
     /// Reads by another connection from now on, and gives back the one before.
@@ -299,6 +318,10 @@ impl Endpoint for SqliteEndpoint {
     fn interrupt(&self) -> Interrupt {
         let handle = self.interrupt.clone();
         Box::new(move || handle.lock().expect("no panic inside").interrupt())
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.file.as_ref().is_some_and(|(path, id)| file_id(path) != Some(*id))
     }
 
     fn unordered_tables(&mut self) -> Option<&mut HashSet<String>> {

@@ -94,3 +94,20 @@ fn unreadable_records_are_not_good_news() {
     company.expect(5, "sites B", "STATE_CORRUPT");
     assert!(company.metrics().contains("\nsyncline_sites_up 0\n"));
 }
+
+#[test]
+fn a_sync_of_other_tables_does_not_hide_an_error() {
+    let company = Company::new();
+    company.sql("north.db", "CREATE TABLE u (id INTEGER PRIMARY KEY)");
+    company.expect(2, &format!("{NORTH} --tables u"), "MISSING_TABLE");
+    for others in ["--tables t", "--exclude u"] {
+        company.expect(0, &format!("{NORTH} {others}"), "");
+        company.expect(1, "sites B", "(MISSING_TABLE)");
+    }
+    company.expect(0, &format!("{NORTH} --tables u --create"), "");
+    company.expect(0, "sites B", "ok");
+
+    company.expect(2, &format!("{NORTH} --tables typo"), "NO_SUCH_TABLE");
+    company.expect(0, NORTH, "");
+    company.expect(0, "sites B", "ok");
+}

@@ -2,6 +2,7 @@
 
 mod clones;
 mod listing;
+mod restores;
 mod tokens;
 
 use std::fs;

@@ -114,3 +114,31 @@ fn sync_and_diff_start_over_after_a_migration() {
         });
     }
 }
+
+/// Isolating each locked row would take hours, and keep a connection of the gateway busy.
+#[test]
+fn a_site_reports_a_table_that_stays_locked_and_then_writes() {
+    let central = "CREATE TABLE t (site text, id int, PRIMARY KEY (site, id))";
+    let Some(b) = Database::postgres(central) else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let rows =
+        "CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (1), (2), (3), (4), (5)";
+    let a = sqlite(&directory, rows);
+    let gateway = super::gateway(&b.url);
+    let lock = "DO $$ BEGIN LOCK t IN SHARE MODE; PERFORM pg_sleep(60); \
+        EXCEPTION WHEN query_canceled THEN END $$";
+    let unlock = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity \
+        WHERE datname = current_database() AND wait_event = 'PgSleep'";
+    thread::scope(|scope| {
+        scope.spawn(|| b.sql(lock));
+        wait_for_event(&b, "PgSleep");
+        let mut sync = command(&["sync", &a, &gateway.url, "--site", "site=north"]);
+        let mut sync = sync.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(sync.stderr.take().unwrap()).lines();
+        let is_reported = lines.any(|line| line.unwrap().contains("t is locked in B"));
+        b.sql(unlock);
+        assert!(sync.wait().unwrap().success());
+        assert!(is_reported);
+    });
+    assert_eq!(b.sql("SELECT count(*) FROM t"), "5");
+}
