@@ -111,7 +111,7 @@ pub(super) fn put(
         }
         let is_missed = version_below(plan, row, mark.as_ref())? && !writer.held.contains_key(key);
         missed += u64::from(is_missed);
-        match blocked_by(&waits, plan, row)? {
+        match blocked_by(&waits, plan, key, row)? {
             None => writer.put(key, row),
             Some(why) => writer.hold_back(key, row, &why),
         }

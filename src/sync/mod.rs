@@ -34,6 +34,7 @@ pub mod apply;
 pub mod compare;
 mod create;
 mod cycle;
+mod deadlock;
 mod deferred;
 pub mod diff;
 mod dry_run;

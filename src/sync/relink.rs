@@ -148,7 +148,7 @@ fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[K
 }
 
 /// What was applied; none if B refused it because of its rows.
-fn unless_refused(applied: Result<Applied>) -> Result<Option<Applied>> {
+pub(super) fn unless_refused(applied: Result<Applied>) -> Result<Option<Applied>> {
     match applied {
         Ok(applied) => Ok(Some(applied)),
         Err(error) if fault(&error) == Fault::Row => Ok(None),

@@ -8,6 +8,7 @@ use crate::error::{Error, Kind, Result};
 
 use super::apply::WriteContext;
 use super::compare::{Ends, LOOKED_UP, rows_of_both};
+use super::deadlock::free_unique_values;
 use super::held::{Held, show_key};
 use super::hidden::hidden_keys;
 use super::job::TableJob;
@@ -17,16 +18,19 @@ use super::parents::Parent;
 pub(super) struct MissingParents {
     parent: Parent,
     keys: HashSet<Key>,
+    is_same_table: bool,
 }
 
 /// Why a row has to wait for one of these; none if it need not.
 pub(super) fn blocked_by(
     parents: &[MissingParents],
     plan: &Plan,
+    own_key: &[u8],
     row: &[u8],
 ) -> Result<Option<Error>> {
-    for MissingParents { parent, keys } in parents {
-        if let Some(key) = parent.key_in(&plan.values(row)?).filter(|key| keys.contains(key)) {
+    for MissingParents { parent, keys, is_same_table } in parents {
+        let blocks = |key: &Key| keys.contains(key) && !(*is_same_table && key == own_key);
+        if let Some(key) = parent.key_in(&plan.values(row)?).filter(blocks) {
             let what = format!("it refers to a held row of {}: {}", parent.name, show_key(&key));
             return Ok(Some(Error::new(Kind::Behind, codes::PARENT_HELD, what)));
         }
@@ -50,7 +54,8 @@ pub(super) fn missing_parents(
             keys.extend(parent.missing(b, held.keys().cloned().collect())?);
         }
         if !keys.is_empty() {
-            missing.push(MissingParents { parent: parent.clone(), keys });
+            let is_same_table = parent.at == at;
+            missing.push(MissingParents { parent: parent.clone(), keys, is_same_table });
         }
     }
     Ok(missing)
@@ -59,6 +64,18 @@ pub(super) fn missing_parents(
 /// Retries each table's held rows together: they may have conflicted with each other, or their parents may have
 /// arrived.
 pub(super) fn retry_held(
+    ends: &mut Ends<'_>,
+    jobs: &mut [TableJob<'_>],
+    writing: &mut WriteContext<'_>,
+) -> Result<()> {
+    retry_while_rows_arrive(ends, jobs, writing)?;
+    if free_unique_values(ends, jobs)? {
+        retry_while_rows_arrive(ends, jobs, writing)?;
+    }
+    Ok(())
+}
+
+fn retry_while_rows_arrive(
     ends: &mut Ends<'_>,
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
@@ -81,7 +98,7 @@ pub(super) fn retry_held(
             let mut gone: HashSet<Key> = keys.iter().cloned().collect();
             ends.0.rows(plan, &keys, &mut |key, row| {
                 gone.remove(key);
-                match blocked_by(&waits, plan, row)? {
+                match blocked_by(&waits, plan, key, row)? {
                     None => writer.put_again(key, row),
                     Some(_) => Ok(()),
                 }
