@@ -80,7 +80,7 @@ fn respell(names: &mut [String], table: &Table) {
     }
 }
 
-/// Gives a referring column its parent's type if the column has no real type, or if the parent is text.
+/// Gives a referring column its parent's type if the column has no real type, or if either column is text.
 fn adopt_types(key: &ForeignKey, child: &mut Table, parent: &Table) {
     for (name, parent_name) in key.columns.iter().zip(&key.parent_columns) {
         let Some(referenced) = parent.column(parent_name) else { continue };
@@ -89,7 +89,8 @@ fn adopt_types(key: &ForeignKey, child: &mut Table, parent: &Table) {
         };
         let is_parent_text = matches!(referenced.kind, Type::Text { .. } | Type::Stored);
         let differs = discriminant(&column.kind) != discriminant(&referenced.kind);
-        if differs && (is_parent_text || !is_standard(&column.declared)) {
+        let is_text = matches!(column.kind, Type::Text { .. });
+        if differs && (is_parent_text || is_text || !is_standard(&column.declared)) {
             column.kind = referenced.kind;
             column.size = referenced.size;
             column.scale = referenced.scale;

@@ -167,6 +167,19 @@ pub(super) fn run(session: &mut MysqlSession, statements: &[String]) -> Result<(
     done
 }
 
+/// The most characters that a column of this key may have. Longer columns share the space that short ones leave.
+fn longest_in_key(table: &Table, key: &[String]) -> u32 {
+    let share = characters_per_column(table, key);
+    let (short, long): (Vec<u32>, Vec<u32>) = key
+        .iter()
+        .filter_map(|name| table.column(name))
+        .filter(|column| matches!(column.kind, Type::Text { .. } | Type::Stored | Type::Bytes))
+        .map(|column| column.size.unwrap_or(DEFAULT_KEY_CHARACTERS).max(1))
+        .partition(|size| *size <= share);
+    let unused: u32 = short.iter().map(|size| share - size).sum();
+    share + unused / long.len().max(1) as u32
+}
+
 /// Foreign keys without named columns are left out: what they refer to is not known here.
 fn create_statement(table: &Table, dialect: Dialect) -> String {
     let carried = Carried::of(table, Engine::Mysql);
@@ -181,7 +194,7 @@ fn create_statement(table: &Table, dialect: Dialect) -> String {
     let in_row = carried.columns().count() <= MAX_INLINE_COLUMNS;
     let layout = |column: &Column| {
         let of_keys = keys().filter(|key| key.contains(&column.name));
-        let in_key = of_keys.map(|key| characters_per_column(table, key)).min();
+        let in_key = of_keys.map(|key| longest_in_key(table, key)).min();
         ColumnLayout { in_key, in_row, is_own: carried.is_same_engine }
     };
     let columns = carried.columns();
