@@ -1,6 +1,6 @@
 //! Reconstructs `CREATE TABLE` from the catalogue, since PostgreSQL does not keep the text.
 
-use super::describe;
+use super::describe::{self, unless_dropped};
 use super::details::details;
 use super::session::SyncSession;
 use crate::endpoint::Table;
@@ -41,11 +41,12 @@ pub(super) fn with_definitions(
             )
         }));
         let own = rows.iter().filter(|row| row.get::<_, u32>(0) == relation.oid);
-        let parts: Vec<&str> = own.map(|row| row.get(1)).collect();
+        let parts: Vec<&str> = own.map(|row| unless_dropped(row, 1)).collect::<Result<_>>()?;
         table.made_by =
             vec![format!("{POSTGRES}CREATE TABLE {} ({})", relation.sql, parts.join(", "))];
-        let own = indexes.iter().filter(|row| row.get::<_, u32>(0) == relation.oid);
-        table.made_by.extend(own.map(|row| row.get::<_, String>(1)));
+        for row in indexes.iter().filter(|row| row.get::<_, u32>(0) == relation.oid) {
+            table.made_by.push(unless_dropped(row, 1)?);
+        }
     }
     Ok(tables)
 }

@@ -10,6 +10,7 @@
 use std::collections::HashMap;
 
 use tokio_postgres::Row;
+use tokio_postgres::types::FromSql;
 
 use super::base::Base;
 use super::locks::MAY_LOCK;
@@ -17,8 +18,9 @@ use super::relation::{ColumnStorage, IncomingKey, Relation};
 use super::sequences;
 use super::session::{SyncSession, quote};
 use crate::change::quoted;
+use crate::codes;
 use crate::endpoint::{Column, ForeignKey, OnDelete, Skipped, SkippedKind, Table};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// A table's display name, and its name in SQL.
 pub(super) const NAME: &str = "CASE WHEN n.nspname = current_schema() THEN c.relname::text \
@@ -57,6 +59,15 @@ impl RelationSet {
     }
 }
 
+/// The result of a catalogue function, such as `has_table_privilege`. These functions ignore the query's snapshot, and
+/// return NULL for an object that has just been dropped.
+pub(super) fn unless_dropped<'r, T: FromSql<'r>>(row: &'r Row, place: usize) -> Result<T> {
+    row.get::<_, Option<T>>(place).ok_or_else(|| {
+        Error::retry(codes::ENDPOINT_CONFLICT, "the schema changed while it was being read")
+            .hint("run the same command again")
+    })
+}
+
 fn oid(row: &Row, place: usize) -> u32 {
     row.get::<_, u32>(place)
 }
@@ -77,7 +88,7 @@ fn tables(session: &mut SyncSession, name: Option<&str>) -> Result<Vec<Relation>
             AND n.nspname <> 'information_schema' AND c.relname !~ '^_syncline_' \
             AND has_schema_privilege(n.oid, 'USAGE') AND {named} ORDER BY 2"
     );
-    Ok(session.rows(&sql)?.iter().map(relation).collect())
+    session.rows(&sql)?.iter().map(relation).collect()
 }
 
 /// Views, materialized ones, and tables of other servers, unless an extension owns them; and tables in schemas without
@@ -101,12 +112,12 @@ pub(super) fn skipped(session: &mut SyncSession) -> Result<Vec<Skipped>> {
     Ok(session.rows(&sql)?.iter().map(skipped).collect())
 }
 
-fn relation(row: &Row) -> Relation {
+fn relation(row: &Row) -> Result<Relation> {
     let number = |place| row.get::<_, Option<i64>>(place).and_then(|n| u64::try_from(n).ok());
     let (columns, key, unique, foreign_keys, triggers) = Default::default();
     let (rows, bytes) = (number(4), number(5));
     let name = row.get(1);
-    Relation {
+    Ok(Relation {
         table: Table {
             name,
             columns,
@@ -125,13 +136,13 @@ fn relation(row: &Row) -> Relation {
         storage: Vec::new(),
         referenced: Vec::new(),
         rules: row.get(6),
-        may_lock: row.get(7),
-        may_write: row.get(8),
+        may_lock: unless_dropped(row, 7)?,
+        may_write: unless_dropped(row, 8)?,
         lockable_parents: Vec::new(),
         lockable_children: Vec::new(),
         partition_keys: Vec::new(),
         snapshot_condition: None,
-    }
+    })
 }
 
 /// Domains with what lies under them, whatever lies between.
@@ -164,14 +175,14 @@ fn columns(session: &mut SyncSession, of: &mut RelationSet) -> Result<()> {
     );
     for row in session.rows(&sql)? {
         let relation = of.relation(&row);
-        let (column, storage) = column(&row);
+        let (column, storage) = column(&row)?;
         relation.table.columns.push(column);
         relation.storage.push(storage);
     }
     Ok(())
 }
 
-fn column(row: &Row) -> (Column, ColumnStorage) {
+fn column(row: &Row) -> Result<(Column, ColumnStorage)> {
     let under: &str = row.get(4);
     let base = Base::named(under);
     let typmod: i32 = row.get(5);
@@ -197,10 +208,10 @@ fn column(row: &Row) -> (Column, ColumnStorage) {
         identity: row.get(8),
         sequences: row.get(11),
         manual_sequence: row.get("manual"),
-        readable: row.get(12),
+        readable: unless_dropped(row, 12)?,
         verbatim: base != Base::Other || under == "citext" || row.get(13),
     };
-    (column, storage)
+    Ok((column, storage))
 }
 
 /// The numbers in a type's brackets, as its modifier holds them.

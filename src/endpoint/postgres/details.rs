@@ -2,14 +2,17 @@
 
 use std::collections::HashMap;
 
+use super::describe::unless_dropped;
 use super::session::SyncSession;
 use crate::endpoint::table::{Index, IndexColumn, TableDetails};
 use crate::error::Result;
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 12] = [
+const UNSUPPORTED: [&str; 13] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
+    "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
+        JOIN pg_class c ON c.oid = indexrelid WHERE NOT c.relispartition AND pg_partition_root(indrelid) <> indrelid",
     "SELECT conrelid, pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'x'",
     "SELECT conrelid, 'DEFERRABLE of ' || conname FROM pg_constraint WHERE contype IN ('p', 'u') AND condeferrable",
     // These two catalogue columns exist from PostgreSQL 15 on.
@@ -34,13 +37,13 @@ pub(super) fn details(session: &mut SyncSession, oids: &str) -> Result<HashMap<u
         "SELECT DISTINCT * FROM ({features}) f(oid, what) WHERE oid IN ({oids}) ORDER BY 1, 2"
     );
     for row in session.rows(&sql)? {
-        tables.entry(row.get(0)).or_default().unsupported.push(row.get(1));
+        tables.entry(row.get(0)).or_default().unsupported.push(unless_dropped(&row, 1)?);
     }
     for row in session.rows(&indexes(oids))? {
         let details = tables.entry(row.get(0)).or_default();
-        let is_plain: bool = row.get(2);
+        let is_plain: bool = unless_dropped(&row, 2)?;
         if !is_plain {
-            details.unsupported.push(format!("an index ({})", row.get::<_, &str>(3)));
+            details.unsupported.push(format!("an index ({})", unless_dropped::<&str>(&row, 3)?));
             continue;
         }
         let parts = row.get::<_, Vec<String>>(4).into_iter().zip(row.get::<_, Vec<i16>>(5));

@@ -56,7 +56,8 @@ pub(super) fn failed(error: rusqlite::Error) -> Error {
         _ if is_taken(&error) => Error::new(Kind::Behind, codes::VALUE_TAKEN, text.clone())
             .hint("another row has this value; change or delete that row first"),
         _ if matches!(error, rusqlite::Error::SqlInputError { .. })
-            || text.starts_with("no such table") =>
+            || text.starts_with("no such table")
+            || text.starts_with("no such column") =>
         {
             let what = format!("SQLite rejected the statement: {text}");
             Error::invalid(codes::ENDPOINT_STATEMENT, what)

@@ -157,9 +157,11 @@ fn omitted_features_of_postgres_are_named() {
             span int4range, EXCLUDE USING gist (span WITH &&)); \
         CREATE UNLOGGED TABLE c () INHERITS (p); ALTER TABLE p ENABLE ROW LEVEL SECURITY; \
         CREATE INDEX positive ON p (id) WHERE id > 0; CREATE INDEX hashed ON p USING hash (id); \
-        CREATE TABLE parts (id int) PARTITION BY RANGE (id); COMMENT ON TABLE p IS 'people'";
+        CREATE TABLE parts (id int) PARTITION BY RANGE (id); COMMENT ON TABLE p IS 'people'; \
+        CREATE TABLE part PARTITION OF parts DEFAULT; CREATE UNIQUE INDEX own ON part (id)";
     let Some(text) = notes(Engine::Postgres, Engine::Postgres, schema) else { return };
     assert_mentions(&text, &["INHERITS (p)", "PARTITION BY", "EXCLUDE", "UNLOGGED", "COMMENT"]);
+    assert_mentions(&text, &["the partition-level index own"]);
     assert_mentions(
         &text,
         &["INDEX positive", "INDEX hashed", "row-level security", "ALWAYS of id"],
