@@ -70,6 +70,13 @@ impl StateStore {
         format!("{}/position/{}", self.prefix, pair.slot)
     }
 
+    /// Removes a table's positions, including those that were saved for other columns.
+    pub(super) fn forget_positions(&mut self, b: &mut dyn Endpoint, pair: &Pair) -> Result<()> {
+        let saved = self.entries(b, &format!("{}/position/{}/", self.prefix, pair.name()))?;
+        let removed: Vec<_> = saved.into_iter().map(|(name, _)| (name, None)).collect();
+        if removed.is_empty() { Ok(()) } else { self.write(b, pair.plan(1), &removed) }
+    }
+
     /// The prefix of the indexes that `--create` has yet to create.
     pub(super) fn index_prefix(&self) -> String {
         format!("{}/index/", self.prefix)

@@ -35,7 +35,8 @@ pub(super) fn look(
         let horizon = ends.0.begin()?;
         recent::check(ends, jobs, horizon, writing.options)?;
         let blocks_writers = ends.0.snapshot_warning()?.is_some();
-        let whole = jobs.iter().filter(|job| walk::needs_whole(job)).map(|job| job.pair);
+        let whole =
+            jobs.iter().filter(|job| walk::needs_whole(job, writing.options)).map(|job| job.pair);
         if !(blocks_writers && (is_long(ends, whole) || is_long_write(ends.0, jobs)?)) {
             send_and_compare(ends, jobs, writing)?;
             if !(blocks_writers && is_long_write(ends.0, jobs)?) {
@@ -128,13 +129,16 @@ fn compare_ranges(
     jobs: &mut [TableJob<'_>],
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    if jobs.iter().any(|job| job.walk.is_some()) {
+    if jobs.iter().any(|job| job.walk.is_some() || !job.recent.is_empty()) {
         ends.1.begin()?;
     }
     let surveyed = survey_ranges(ends, jobs, writing.options.dry_run)?;
     for (job, surveyed) in jobs.iter_mut().zip(surveyed) {
         (writing.events)(Event::Comparing { table: job.pair.name() });
         compare_table(ends, job, surveyed)?;
+        if walk::extend_for_guard(ends, job, writing.options)? {
+            compare_table(ends, job, None)?;
+        }
         let differing = job.work.counts.all();
         (writing.events)(Event::Compared { table: job.pair.name(), differing });
     }

@@ -114,6 +114,14 @@ impl fmt::Display for NotCompared {
     }
 }
 
+/// Whether A's table has a key, but the plan matches its rows by other columns.
+pub(super) fn ignores_own_key(a: &Table, plan: &Plan) -> bool {
+    let is_matched_by = |key: &Vec<String>| {
+        key.len() == plan.key && plan.columns[..plan.key].iter().all(|c| key.contains(&c.name))
+    };
+    !a.key.is_empty() && !is_matched_by(&a.key) && !a.unique.iter().any(is_matched_by)
+}
+
 fn slot(table: &str, agreement: &Agreement) -> String {
     let plans = serde_json::to_vec(&(&agreement.a, &agreement.b)).unwrap_or_default();
     format!("{table}/{:016x}", xxh3_64(&plans))
@@ -259,8 +267,8 @@ impl Selection {
                     continue;
                 }
             };
-            if agreement.a.is_multiset() {
-                // A row cannot be found again by its version.
+            if agreement.a.is_multiset() || ignores_own_key(table, &agreement.a) {
+                // A row's new version would be inserted beside its old one.
                 (agreement.a.version, agreement.b.version) = (None, None);
             }
             let slot = slot(&table.name, &agreement);

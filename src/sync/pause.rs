@@ -19,6 +19,9 @@ use super::job::TableJob;
 use super::options::SyncOptions;
 use super::pair::{Pair, Pairs};
 
+/// How often a round starts again after a rejected statement. Each step of a migration can cause one.
+const MAX_RESTARTS: usize = 10;
+
 /// A table that a round left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Paused {
@@ -92,14 +95,26 @@ impl Pauses {
         options: &SyncOptions,
         mut round: impl FnMut(&mut Ends<'_>, &mut Pauses) -> Result<T>,
     ) -> Result<T> {
-        let mut has_probed = false;
+        let mut restarts = 0;
         loop {
             match round(ends, self) {
                 Err(error) if error.code() == codes::TABLE_PAUSED => {}
-                Err(error) if self.is_enabled && !has_probed && is_rejected_statement(&error) => {
+                Err(error)
+                    if self.is_enabled
+                        && restarts < MAX_RESTARTS
+                        && is_rejected_statement(&error) =>
+                {
                     // Either a migration ran during the round, or a condition names a column that is gone.
-                    has_probed = true;
-                    self.probe_conditions(ends, options)?;
+                    restarts += 1;
+                    self.probe(ends, options, |pair| pair.plan(0).filter.is_some())?;
+                }
+                Err(error) if self.is_enabled && error.code() == codes::ENDPOINT_FORBIDDEN => {
+                    // A migration may have created a table without granting SELECT on it.
+                    let paused = self.causes.len();
+                    self.probe(ends, options, |_| true)?;
+                    if self.causes.len() == paused {
+                        return Err(error);
+                    }
                 }
                 result => return result,
             }
@@ -114,11 +129,20 @@ impl Pauses {
         }
     }
 
-    fn probe_conditions(&mut self, ends: &mut Ends<'_>, options: &SyncOptions) -> Result<()> {
+    /// Reads one key of each suspected table, and pauses the tables that cannot be read.
+    fn probe(
+        &mut self,
+        ends: &mut Ends<'_>,
+        options: &SyncOptions,
+        is_suspect: fn(&Pair) -> bool,
+    ) -> Result<()> {
         let (pairs, _) = options.selection.pair_leniently(ends.0, ends.1)?;
-        for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).filter.is_some()) {
+        for pair in pairs.pairs.iter().filter(|pair| is_suspect(pair)) {
             match both(ends, |end, side| end.nth_key(pair.plan(side), None, 1)) {
-                Err(error) if is_rejected_statement(&error) => {
+                Err(error)
+                    if is_rejected_statement(&error)
+                        || error.code() == codes::ENDPOINT_FORBIDDEN =>
+                {
                     self.refuse(pair.name(), error)?;
                 }
                 probed => drop(probed?),

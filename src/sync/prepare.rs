@@ -163,7 +163,7 @@ fn refuse_still_missing(pairs: &Pairs, pauses: &mut Pauses) -> Result<()> {
 
 /// Reports B's warnings, and those about the options.
 fn warn(mut warnings: Vec<String>, pairs: &Pairs, options: &SyncOptions, events: &mut Events<'_>) {
-    for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).is_multiset()) {
+    for pair in pairs.pairs.iter().filter(|pair| pair.plan(0).version.is_none()) {
         warnings.extend(unequal_keys::warning(pair));
         let name = pair.name();
         if options.selection.versions.iter().any(|(table, _)| table.eq_ignore_ascii_case(name)) {

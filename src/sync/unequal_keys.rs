@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::held::show_key;
 use super::job::TableJob;
-use super::pair::Pair;
+use super::pair::{Pair, ignores_own_key};
 
 /// A warning for a table without a common key, if that has an effect that the user may not expect.
 pub(super) fn warning(pair: &Pair) -> Option<String> {
@@ -18,7 +18,7 @@ pub(super) fn warning(pair: &Pair) -> Option<String> {
         return None;
     }
     let unsynced = unsynced_columns(pair);
-    let effect = match (pair.a.key.is_empty(), unsynced.is_empty()) {
+    let effect = match (key_of_a(pair).is_empty(), unsynced.is_empty()) {
         (true, true) if pair.b.key.is_empty() => return None,
         (_, true) => "is deleted and inserted again".to_owned(),
         (true, false) => format!("is deleted and inserted again, which resets {unsynced} in B"),
@@ -31,18 +31,13 @@ pub(super) fn warning(pair: &Pair) -> Option<String> {
 pub(super) fn lossy_update(ends: &mut Ends<'_>, job: &mut TableJob<'_>) -> Result<Option<Error>> {
     let pair = job.pair;
     let plan = pair.plan(0);
-    let is_matched_by = |key: &Vec<String>| {
-        key.len() == plan.key && plan.columns[..plan.key].iter().all(|c| key.contains(&c.name))
-    };
-    if pair.a.key.is_empty()
-        || is_matched_by(&pair.a.key)
-        || pair.a.unique.iter().any(is_matched_by)
-        || unsynced_columns(pair).is_empty()
-    {
+    let has_unused_key =
+        ignores_own_key(&pair.a, plan) || plan.is_multiset() && !key_of_a(pair).is_empty();
+    if !has_unused_key || unsynced_columns(pair).is_empty() {
         return Ok(None);
     }
     let place = |name: &String| plan.columns.iter().position(|column| column.name == *name);
-    let Some(places) = pair.a.key.iter().map(place).collect::<Option<Vec<_>>>() else {
+    let Some(places) = key_of_a(pair).iter().map(place).collect::<Option<Vec<_>>>() else {
         // A's key is not synced, so any insert may be the other half of an update.
         return Ok((job.work.counts.only_in_a > 0).then(|| refusal(pair, "a changed row")));
     };
@@ -81,6 +76,12 @@ fn still_in_a(
     Ok(rows_of(ends.0, &by_own_key, &keys)?.into_keys().min())
 }
 
+/// A's key, or else a unique key that permits NULL in A and is the key in B. One NULL turns a SQLite primary key into that.
+fn key_of_a(pair: &Pair) -> &Vec<String> {
+    let nullable = pair.a.unique.iter().find(|key| pair.a.key.is_empty() && **key == pair.b.key);
+    nullable.unwrap_or(&pair.a.key)
+}
+
 /// B's stored columns that the sync does not write, separated by commas.
 fn unsynced_columns(pair: &Pair) -> String {
     let is_synced = |name: &str| pair.plan(1).columns.iter().any(|column| column.name == name);
@@ -90,7 +91,16 @@ fn unsynced_columns(pair: &Pair) -> String {
 }
 
 fn refusal(pair: &Pair, row: &str) -> Error {
-    let key = pair.a.key.join(", ");
+    let key = key_of_a(pair).join(", ");
+    if pair.a.key.is_empty() {
+        let what = format!(
+            "{} permits NULL in ({key}) in A, so {row} would be deleted and inserted again, which resets {} in B",
+            pair.name(),
+            unsynced_columns(pair)
+        );
+        let hint = format!("give every row of A a value in ({key}), and declare the key NOT NULL");
+        return Error::invalid(codes::KEYS_DIFFER, what).hint(hint);
+    }
     let what = format!(
         "{} has the key ({key}) only in A, so {row} would be deleted and inserted again, which resets {} in B",
         pair.name(),

@@ -13,8 +13,9 @@ use super::compare::Ends;
 use super::job::TableJob;
 use super::options::SyncOptions;
 use super::position::SyncPosition;
-use super::questions::ask;
+use super::questions::{ask, ask_both};
 use super::versions::{TINY, are_doubted};
+use super::work::Work;
 
 /// A step is due after this part of `--walk`.
 const STEP_SHARE: f64 = 0.01;
@@ -24,6 +25,8 @@ const STEP_ROWS: u64 = 1_000;
 const SMALL_STEPS: usize = 25;
 /// After this part of `--walk`, a step does not wait for other tables.
 const OVERDUE_SHARE: f64 = 0.05;
+/// The whole table is compared when this multiple of the outstanding deletes would exceed `--max-delete`.
+const GUARD_MARGIN: u64 = 4;
 
 /// The part of the table that is owed. A clock that was set back must not stop the walk.
 fn share(position: &SyncPosition, options: &SyncOptions) -> f64 {
@@ -35,10 +38,43 @@ pub(super) fn is_due(position: &SyncPosition, options: &SyncOptions) -> bool {
 }
 
 /// Whether the whole table must be compared, regardless of the time.
-pub(super) fn needs_whole(job: &TableJob<'_>) -> bool {
+pub(super) fn needs_whole(job: &TableJob<'_>, options: &SyncOptions) -> bool {
     let counts = job.rows_of_a.zip(job.rows_in_b());
-    let has_deletes = counts.is_some_and(|(a, b)| a <= TINY && b > a);
+    let has_deletes =
+        counts.is_some_and(|(a, b)| a <= TINY && b > a || nears_guard(job, a, b, options));
     !job.is_trusted || has_deletes || are_doubted(job.pair, &job.kept)
+}
+
+/// Whether the outstanding deletes must be found together. In steps, a mass delete would pass the guard, while ordinary
+/// deletes that wait for the walk would add up until they trip the guard.
+fn nears_guard(job: &TableJob<'_>, rows_of_a: u64, rows_of_b: u64, options: &SyncOptions) -> bool {
+    let surplus = rows_of_b.saturating_sub(rows_of_a);
+    job.may_delete
+        && !options.yes
+        && options.max_delete.exceeded_by(surplus.saturating_mul(GUARD_MARGIN), rows_of_b)
+}
+
+/// Counts the rows of a table in which a step has found deletes, unless the round has counted them already. If many
+/// more deletes are outstanding, extends the step to the whole table and returns true.
+pub(super) fn extend_for_guard(
+    ends: &mut Ends<'_>,
+    job: &mut TableJob<'_>,
+    options: &SyncOptions,
+) -> Result<bool> {
+    let has_deletes = job.may_delete && job.work.counts.only_in_b > 0;
+    if !has_deletes || options.yes || job.is_whole() || job.rows_of_b.is_some() {
+        return Ok(false);
+    }
+    let count = || vec![(job.pair, Measure::Count)];
+    let (mut of_a, mut of_b) = ask_both(ends, &[count(), count()])?;
+    let rows_of_b = of_b.take().rows;
+    job.rows_of_b = Some(rows_of_b.saturating_sub(job.applied.inserted));
+    if !nears_guard(job, of_a.take().rows, rows_of_b, options) {
+        return Ok(false);
+    }
+    job.work = Work::new();
+    advance(job, Range::ALL);
+    Ok(true)
 }
 
 /// Sets each job's `walk`, and advances its position in memory.
@@ -62,7 +98,7 @@ pub(super) fn plan(
         let owed = ((rows as f64 * share.min(1.0)).ceil() as u64).max(least).max(1);
         let step = owed.min(limit.unwrap_or(u64::MAX));
         let has_turn = share >= STEP_SHARE && steps.len() < SMALL_STEPS;
-        if needs_whole(job) {
+        if needs_whole(job, options) {
             advance(job, Range::ALL);
         } else if share >= 1.0 && step == owed {
             job.step = Some(step);

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::{Value as Json, json};
 
 use super::report::{sentence, table_line};
+use crate::cli::comparison::not_compared;
 use crate::cli::output::{note, print_line, printable};
 use crate::error::Result;
 use crate::sync::{Paused, SyncReport};
@@ -41,6 +42,12 @@ impl FollowLog {
     }
 
     pub fn print_round(&mut self, report: &SyncReport) -> Result<()> {
+        let left_out: Vec<_> = report.left_out().cloned().collect();
+        for line in not_compared(&left_out, &[]).lines() {
+            if self.notes.insert(line) {
+                note(format_args!("{} → {}: {line}", self.a, self.b));
+            }
+        }
         self.notes.previous = std::mem::take(&mut self.notes.current);
         self.print_pauses(&report.paused)?;
         self.paused.clone_from(&report.paused);

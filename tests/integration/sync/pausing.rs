@@ -190,3 +190,77 @@ fn a_pause_and_its_end_are_reported_once() {
         assert_eq!(read("err").matches("carts is paused: 2 of 5 rows").count(), 1);
     }
 }
+
+/// Syncs this many sales, and returns options under which each round walks over ten of them.
+fn many_sales(rows: usize, filters: &[&str]) -> (Place, SyncOptions) {
+    let place = Place::with(&format!(
+        "{SHOP}; WITH RECURSIVE n(i) AS (SELECT 201 UNION ALL SELECT i + 1 FROM n WHERE i < {rows})
+         INSERT INTO sales SELECT i, i FROM n"
+    ));
+    let mut options = SyncOptions { walk_least: 10, ..following() };
+    options.selection.versions = vec![("sales".into(), "version".into())];
+    options.selection.filters = filters.iter().map(|sql| ("sales".into(), (*sql).into())).collect();
+    round(&place, &options);
+    (place, options)
+}
+
+/// Under `--where`, ordinary rounds do not count a table of this size.
+#[test]
+fn the_walk_does_not_pass_a_mass_delete_in_small_steps() {
+    let (place, options) = many_sales(60_000, &["id <= 1000"]);
+    place.sql("a.db", "DELETE FROM sales WHERE id < 1000 AND id % 2");
+    assert_eq!(round(&place, &options), ["sales TOO_MANY_DELETES"]);
+    assert_eq!(in_b(&place, "sales WHERE id <= 1000"), 1000);
+}
+
+#[test]
+fn ordinary_deletes_do_not_add_up_to_a_pause_while_they_wait_for_the_walk() {
+    let (place, options) = many_sales(15_000, &[]);
+    for last in [2200, 3400, 4600] {
+        place.sql("a.db", &format!("DELETE FROM sales WHERE id BETWEEN 1000 AND {last}"));
+        assert!(round(&place, &options).is_empty());
+    }
+    place.assert_equal("SELECT count(*) FROM sales");
+}
+
+/// The recent rows are equal, because they have no value in that column.
+#[test]
+fn a_column_that_is_added_to_b_again_is_filled() {
+    let (place, mut options) = many_sales(300, &[]);
+    options.create = true;
+    place.sql("a.db", "ALTER TABLE sales ADD note TEXT; UPDATE sales SET note = 'x' WHERE id = 99");
+    round(&place, &options);
+    place.sql("b.db", "ALTER TABLE sales DROP note");
+    round(&place, &options);
+    assert_eq!(in_b(&place, "sales WHERE note = 'x'"), 1);
+}
+
+#[test]
+fn a_wider_key_does_not_leave_two_versions_of_a_row() {
+    let (place, options) = many_sales(11_000, &[]);
+    place.sql("a.db", "ALTER TABLE sales ADD shop INT NOT NULL DEFAULT 1");
+    place.sql(
+        "b.db",
+        "DROP TABLE sales; CREATE TABLE sales (id, version, shop, own, PRIMARY KEY (shop, id))",
+    );
+    round(&place, &options);
+    place.sql("a.db", "UPDATE sales SET shop = 2, version = 20000 WHERE id = 5000");
+    assert_eq!(round(&place, &options), ["sales KEYS_DIFFER"]);
+    assert_eq!(in_b(&place, "sales WHERE id = 5000"), 1);
+}
+
+#[test]
+fn a_round_survives_a_migration_of_several_steps() {
+    let place =
+        Place::with(&format!("{SHOP}; CREATE TABLE wide (id INTEGER PRIMARY KEY, x, y, z)"));
+    place.sql("a.db", "INSERT INTO wide VALUES (1, 1, 1, 1)");
+    let mut columns = vec!["x", "y", "z"];
+    round_with(&place, &following(), |event| {
+        if matches!(event, Event::Estimate { .. })
+            && let Some(column) = columns.pop()
+        {
+            place.sql("a.db", &format!("ALTER TABLE wide DROP {column}"));
+        }
+    });
+    assert_eq!((columns.len(), in_b(&place, "wide")), (0, 1));
+}

@@ -1,10 +1,14 @@
 //! Tables and columns that the user may not see are named, and never reported as equal.
 
 use serde_json::json;
+use syncline::endpoint::open::open;
+use syncline::endpoint::sqlite::Access;
 use syncline::endpoint::{Skipped, SkippedKind};
 
 use super::{Database, expect, gateway, sqlite};
+use crate::support::files::{Place, Running};
 use crate::support::mariadb::{self, name_in};
+use crate::support::wait_until;
 
 #[test]
 fn a_schema_without_usage_is_named() {
@@ -63,5 +67,40 @@ fn a_gateway_sends_only_kinds_that_a_released_client_knows() {
         let sent = json!(skipped);
         assert_eq!(sent["kind"], "virtual_table");
         assert_eq!(serde_json::from_value::<Skipped>(sent).unwrap(), skipped);
+    }
+}
+
+#[test]
+fn follow_names_the_tables_that_it_may_not_read_and_syncs_the_others() {
+    let Some(database) = Database::postgres(
+        "CREATE TABLE t (id int PRIMARY KEY); CREATE SCHEMA billing; CREATE TABLE billing.bills (id int);
+         CREATE TABLE later (id int PRIMARY KEY); INSERT INTO t VALUES (1); INSERT INTO later VALUES (1);
+         CREATE ROLE few_grants LOGIN; GRANT SELECT ON t TO few_grants",
+    ) else {
+        return;
+    };
+    let place = Place::with("");
+    let url = database.url.replace("postgres@", "few_grants@");
+    let log = std::fs::File::create(place.file("log")).unwrap();
+    let mut command =
+        place.command(&["sync", &url, "b.db", "--create", "--follow", "--every=50ms"]);
+    let _running = Running(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+    let count = |text| std::fs::read_to_string(place.file("log")).unwrap().matches(text).count();
+    wait_until("the readable table is synced", || count("t: 1 inserted") == 1);
+    assert_eq!(count("later is paused"), 1);
+    database.sql("GRANT SELECT ON later TO few_grants");
+    wait_until("the table resumes", || count("later: 1 inserted") == 1);
+    assert_eq!(count("not compared: billing.bills"), 1);
+}
+
+/// The snapshot still lists the dropped object, but PostgreSQL no longer knows its privileges.
+#[test]
+fn a_drop_while_privileges_are_read_is_a_conflict() {
+    let Some(database) = Database::postgres("CREATE TABLE t (id int, x int)") else { return };
+    let mut endpoint = open(&database.url, Access::Read).unwrap();
+    for migration in ["ALTER TABLE t DROP x", "DROP TABLE t"] {
+        endpoint.begin().unwrap();
+        database.sql(migration);
+        assert_eq!(endpoint.tables().unwrap_err().code(), "ENDPOINT_CONFLICT");
     }
 }
