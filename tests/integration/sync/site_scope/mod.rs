@@ -2,6 +2,7 @@
 
 mod isolation;
 mod refusals;
+mod restores;
 
 use rusqlite::Connection;
 use syncline::endpoint::agree::{Wishes, agree};
