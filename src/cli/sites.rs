@@ -128,8 +128,8 @@ impl ListedSite {
         vec![
             printable(&record.site.to_string()),
             if self.problems.is_empty() { "ok".to_owned() } else { self.problems.join(", ") },
-            time(record.last_round),
-            time(record.last_comparison),
+            time(record.last_round()),
+            time(record.last_comparison()),
             number(record.held_rows()),
             record.paused_tables().count().to_string(),
             error,
@@ -152,7 +152,15 @@ impl ListedSite {
         if let Some(error) = record.open_error().filter(|_| self.problems.contains(&"error")) {
             lines.push(format!("{} ({})", error.message, error.code));
         }
-        for table in &record.tables {
+        if record.syncs.len() > 1 && self.problems.contains(&"overdue") {
+            for sync in &record.syncs {
+                let selection =
+                    if sync.selection.is_empty() { "no --tables" } else { &sync.selection };
+                let time = ago(sync.last_round, now);
+                lines.push(format!("the sync with {selection} last finished a round {time}"));
+            }
+        }
+        for table in record.tables() {
             let state = match table.held {
                 _ if table.paused => "is paused".to_owned(),
                 0 => "differs".to_owned(),
@@ -175,12 +183,12 @@ impl ListedSite {
             "type": "site", "column": record.site.column, "site": record.site.value,
             "problems": self.problems,
             "source": record.ownership.owner.as_ref().map(|owner| &owner.name),
-            "last_round": record.last_round.map(time),
-            "age_seconds": record.last_round.and_then(|at| age(at, now)),
-            "last_comparison": record.last_comparison.map(time),
+            "last_round": record.last_round().map(time),
+            "age_seconds": record.last_round().and_then(|at| age(at, now)),
+            "last_comparison": record.last_comparison().map(time),
             "held": record.held_rows(),
             "paused": record.paused_tables().collect::<Vec<_>>(),
-            "tables": record.tables,
+            "tables": record.tables().collect::<Vec<_>>(),
             "last_error": error,
             "refused_sources": refused.collect::<Vec<_>>(),
         })

@@ -35,10 +35,7 @@ pub(super) fn prepare(
         refuse_still_missing(&pairs, pauses)?;
     }
     pauses.leave_out(&mut pairs, mismatched)?;
-    // Only the verdict of a single run needs this, and it costs round trips.
-    if !options.pause_tables {
-        site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
-    }
+    site::ignore_central_schema(ends.1, &options.selection, &mut pairs)?;
     warn(warnings, &pairs, options, events);
     estimate(ends, &pairs, events);
     Ok(pairs)

@@ -11,14 +11,16 @@ use super::apply::now;
 use super::compare::Ends;
 use super::event::{Event, Events};
 use super::identity::{has_exited, new_process_name, source_identity};
+use super::pair::Selection;
 use super::{SyncOptions, SyncReport, TableReport, sync_once};
 use crate::background::{Background, StopGuard};
 use crate::codes;
 use crate::endpoint::Endpoint;
 use crate::endpoint::open::{none_yet, open_site};
 use crate::endpoint::registry::ownership::{Claim, Verdict};
-use crate::endpoint::registry::record::{
-    FinishedRound, RoundOutcome, SiteReport, TableProblem, bounded_tables,
+use crate::endpoint::registry::record::{RoundOutcome, SiteReport};
+use crate::endpoint::registry::syncs::{
+    Coverage, FinishedRound, TableProblem, bounded_tables, text_hash,
 };
 use crate::endpoint::registry::{ClaimReply, Operation, bounded};
 use crate::endpoint::site::Site;
@@ -51,9 +53,9 @@ impl SiteReporter {
         site: Site,
         b: Reloading<String>,
         every: Option<Duration>,
-        tables: &[String],
+        selection: &Selection,
     ) -> SiteReporter {
-        let selection = bounded(&tables.join(","));
+        let selection = selection_name(selection);
         SiteReporter { site, b, process: new_process_name(), selection, every, has_lease: false }
     }
 
@@ -68,7 +70,13 @@ impl SiteReporter {
         let source =
             source_identity(ends.0).inspect_err(|error| self.report_error(ends.1, error))?;
         let process = self.process.clone();
-        let claim = Claim { source, process, lease_seconds: LEASE.as_secs(), exited: Vec::new() };
+        let claim = Claim {
+            source,
+            process,
+            selection_hash: selection_hash(&options.selection),
+            lease_seconds: LEASE.as_secs(),
+            exited: Vec::new(),
+        };
         let reply = self.claim(ends.1, &claim)?;
         let compare_all = match reply.verdict {
             Verdict::Granted { compare_all } => compare_all || options.compare_all,
@@ -87,7 +95,7 @@ impl SiteReporter {
         drop(renewal);
 
         let report = result.inspect_err(|error| self.report_error(ends.1, error))?;
-        if let Err(error) = self.report(ends.1, outcome(&report, &options, reply.tables)) {
+        if let Err(error) = self.report(ends.1, outcome(&report, &options)) {
             events(Event::Note(&format!("`syncline sites` may not show this round: {error}")));
         }
         Ok(report)
@@ -182,8 +190,36 @@ fn failed(code: &str, message: &str) -> RoundOutcome {
     RoundOutcome::Failed { code: code.to_owned(), message: bounded(message) }
 }
 
-/// `recorded` names the tables for which B lists a problem.
-fn outcome(report: &SyncReport, options: &SyncOptions, mut recorded: Vec<String>) -> RoundOutcome {
+/// Leaves `--exclude` out, so that a sync keeps its record when a table is excluded to end a problem.
+fn selection_name(selection: &Selection) -> String {
+    let mut options = Vec::new();
+    for (option, names) in [("--tables", &selection.tables), ("--columns", &selection.columns)] {
+        if !names.is_empty() {
+            options.push(format!("{option} {}", names.join(",")));
+        }
+    }
+    options.extend(selection.filters.iter().map(|(table, sql)| format!("--where {table}:{sql}")));
+    let name = options.join(" ");
+    if bounded(&name) == name {
+        return name;
+    }
+    // Two long selections may begin alike.
+    bounded(&format!("({:08x}) {name}", text_hash(&name)))
+}
+
+fn selection_hash(selection: &Selection) -> u32 {
+    text_hash(&format!("{} --exclude {}", selection_name(selection), selection.exclude.join(",")))
+}
+
+/// The conditions and columns that limit the sync of one table.
+fn restriction(selection: &Selection, table: &str) -> String {
+    let filters = selection.filters.iter().map(|(name, sql)| (name.as_str(), sql.as_str()));
+    let columns = selection.columns.iter().filter_map(|column| column.rsplit_once('.'));
+    let of_table = filters.chain(columns).filter(|(name, _)| name.eq_ignore_ascii_case(table));
+    of_table.map(|(_, text)| text).collect::<Vec<_>>().join(",")
+}
+
+fn outcome(report: &SyncReport, options: &SyncOptions) -> RoundOutcome {
     if report.tables.is_empty() && report.paused.is_empty() {
         return failed(codes::SITE_EMPTY, "A has no table to sync");
     }
@@ -203,19 +239,22 @@ fn outcome(report: &SyncReport, options: &SyncOptions, mut recorded: Vec<String>
         problems.push(TableProblem { table: skipped.name.clone(), held: 0, paused: false, reason });
     }
 
-    let selected = &options.selection.tables;
-    recorded.retain(|table| {
-        !selected.is_empty() && !selected.iter().any(|name| name.eq_ignore_ascii_case(table))
-    });
+    let selection = &options.selection;
+    let mut coverage = Coverage::default();
+    let synced = report.tables.iter().map(|table| &table.table);
+    for table in synced.chain(problems.iter().map(|problem| &problem.table)) {
+        coverage.add(table, &restriction(selection, table));
+    }
+    let compared_all = options.compare_all && report.paused.is_empty();
     // `None` sorts first, so one table that was never compared makes the result `None`.
     let compared_at = report.tables.iter().map(|table| table.compared_at).min().flatten();
     let compared_at = compared_at.filter(|_| report.paused.is_empty());
     RoundOutcome::Finished(FinishedRound {
         comparison_age: compared_at.and_then(|at| now().checked_sub(at)),
-        compared_all: options.compare_all,
+        compared_selection: compared_all.then(|| selection_hash(selection)),
         tables: bounded_tables(&problems),
-        unselected: recorded,
-        selects_all: selected.is_empty() && options.selection.exclude.is_empty(),
+        coverage,
+        selects_all: selection_name(selection).is_empty() && selection.exclude.is_empty(),
     })
 }
 

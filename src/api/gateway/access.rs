@@ -26,7 +26,16 @@ pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) ->
         return Ok(());
     };
     if site.map(Site::id) != Some(bound.id()) {
-        let hint = format!("use --site {bound}, which needs a release after 0.3.0");
+        let hint = match (site, access) {
+            (Some(_), _) => format!("use --site {bound}"),
+            (None, Access::Write) => {
+                format!("use --site {bound}, which needs a release after 0.3.0")
+            }
+            (None, Access::Read) => format!(
+                "a site's token works only for B, with --site {bound}; to use this gateway as A, \
+                 use a token with *:replicate and no site"
+            ),
+        };
         return Err(who.denied_to_site("reach the rows of other sites", &hint));
     }
     let wanted = match access {

@@ -13,9 +13,10 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::background::Background;
+use crate::codes;
 use crate::endpoint::sqlite::Access;
 use crate::endpoint::{Endpoint, Engine};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Opens the endpoint that is served.
 pub type Opener = dyn Fn(Access) -> Result<Box<dyn Endpoint>> + Send + Sync;
@@ -148,8 +149,12 @@ impl Lease {
     }
 
     /// Returns a shared connection to the pool. `end` drops its snapshot, and its cached digests and table descriptions.
-    pub fn give_back(mut self) {
+    pub fn give_back(mut self, error: Option<&Error>) {
         assert!(self.is_shared);
+        // This connection may stay read-only after a failover or a changed setting, while a new one can write.
+        if error.is_some_and(|error| error.code() == codes::ENDPOINT_READ_ONLY) {
+            return;
+        }
         if let Some(mut endpoint) = self.endpoint.take()
             && endpoint.end().is_ok()
         {

@@ -65,7 +65,8 @@ impl Sessions {
         let mut table = self.table();
         let has_site = context.site.is_some();
         let is_sibling = |other: &Session| {
-            has_site && other.site == context.site && other.access == context.access
+            let sites = other.site.as_ref().zip(context.site.as_ref());
+            sites.is_some_and(|(other, own)| other.is_same(own)) && other.access == context.access
         };
         let sibling = table.by_name.values().find(|other| is_sibling(other));
         let turn = sibling.map_or_else(Turn::default, |sibling| sibling.turn.clone());

@@ -69,7 +69,7 @@ impl Workers {
         let mut lease = lease.map_err(|_| full())?;
         let work = move || {
             let result = work(lease.endpoint()?);
-            lease.give_back();
+            lease.give_back(result.as_ref().err());
             result
         };
         on_thread(work).await?
@@ -147,7 +147,7 @@ impl Workers {
             })
         });
         if session.site.is_some() {
-            lease.give_back();
+            lease.give_back(result.as_ref().err());
             if context.is_site_writer {
                 self.sessions.replace_older(&session);
             }

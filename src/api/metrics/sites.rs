@@ -35,8 +35,8 @@ pub(super) async fn render(text: &mut String, gateway: &Gateway) {
             }
         }
     };
-    per_site("syncline_site_round_age_seconds", &|site| age(site.last_round?, now));
-    per_site("syncline_site_comparison_age_seconds", &|site| age(site.last_comparison?, now));
+    per_site("syncline_site_round_age_seconds", &|site| age(site.last_round()?, now));
+    per_site("syncline_site_comparison_age_seconds", &|site| age(site.last_comparison()?, now));
     per_site("syncline_site_held_rows", &|site| Some(site.held_rows()));
     per_site("syncline_site_paused_tables", &|site| Some(site.paused_tables().count() as u64));
 

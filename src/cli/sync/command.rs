@@ -37,7 +37,7 @@ impl SyncCommand {
     /// Only a site reports its rounds, and a dry run writes nothing.
     fn reporter(&self, every: Option<Duration>) -> Option<SiteReporter> {
         let site = self.site.clone().filter(|_| !self.options.dry_run)?;
-        Some(SiteReporter::new(site, self.b.clone(), every, &self.options.selection.tables))
+        Some(SiteReporter::new(site, self.b.clone(), every, &self.options.selection))
     }
 
     fn open(
@@ -169,10 +169,8 @@ impl SyncCommand {
                 Err(error) if was_open && error.code() == codes::ENDPOINT_LOGIN => continue,
                 // The gateway has restarted.
                 Err(error) if was_open && error.code() == codes::SESSION_EXPIRED => continue,
-                // A database that has disappeared is probably being restored.
                 Err(error)
-                    if is_transient(&error)
-                        || (has_synced && error.code() == codes::ENDPOINT_NOT_FOUND) =>
+                    if is_transient(&error) || (has_synced && self.awaits_repair(&error)) =>
                 {
                     let said = error.to_string();
                     if said != last_error {
@@ -192,6 +190,19 @@ impl SyncCommand {
             }
         }
         Ok(Exit::Yes)
+    }
+
+    /// Whether a sync that has already worked keeps trying after this error.
+    ///
+    /// A database that has disappeared is probably being restored. A site also waits while it is refused, because one
+    /// mistake at the centre would otherwise stop all sites.
+    fn awaits_repair(&self, error: &Error) -> bool {
+        let is_refused = error.kind() == Kind::Forbidden
+            || matches!(
+                error.code(),
+                codes::ENDPOINT_LOGIN | codes::ENDPOINT_TLS_REFUSED | codes::HOST_REFUSED
+            );
+        error.code() == codes::ENDPOINT_NOT_FOUND || (self.site.is_some() && is_refused)
     }
 
     fn follow_once(

@@ -11,11 +11,12 @@
 //!
 //! Every time in a record comes from B's clock. Sites send only durations, and their text is cut to a fixed length.
 //!
-//! [`ownership`] decides which source may write, and [`record`] judges a site's health.
+//! [`ownership`] decides which source may write, [`syncs`] keeps the last rounds, and [`record`] judges a site's health.
 
 pub(crate) mod ownership;
 pub(crate) mod record;
 pub(super) mod request;
+pub(crate) mod syncs;
 mod text;
 
 use serde::Serialize;
@@ -75,7 +76,6 @@ pub(super) fn answer(
         Operation::List(site) => list(store, site.as_ref()).map(reply),
         Operation::Claim(site, claim) => update(store, site, |record, now| ClaimReply {
             verdict: record.ownership.claim(claim, now),
-            tables: record.tables.iter().map(|table| table.table.clone()).collect(),
         }),
         Operation::Report(site, report) => {
             update(store, site, |record, now| record.report(report, now))

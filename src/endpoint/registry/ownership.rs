@@ -38,6 +38,8 @@ pub(crate) struct Claim {
     pub source: SourceIdentity,
     /// Identifies the running sync.
     pub process: String,
+    /// Identifies the tables, rows and columns that the sync selects.
+    pub selection_hash: u32,
     pub lease_seconds: u64,
     /// Holders of leases that ran on the claimant's machine, and are known to have exited.
     pub exited: Vec<String>,
@@ -83,7 +85,10 @@ pub(crate) struct Ownership {
     predecessors: Vec<String>,
     /// Sources that were turned away, oldest first.
     pub refused: Vec<SecondSource>,
-    pub compare_all: bool,
+    /// Another source may have written the site's rows, so each sync must compare its rows once.
+    compare_all: bool,
+    /// The selections that have been compared since then.
+    compared: Vec<u32>,
 }
 
 impl Ownership {
@@ -105,7 +110,17 @@ impl Ownership {
         self.refused.retain(|second| second.source.instance != source.instance);
         self.owner = Some(source);
         self.renew(&claim.process, claim.lease_seconds, now);
-        Verdict::Granted { compare_all: self.compare_all }
+        let has_compared = self.compared.contains(&claim.selection_hash);
+        Verdict::Granted { compare_all: self.compare_all && !has_compared }
+    }
+
+    pub fn require_comparison(&mut self) {
+        self.compare_all = true;
+        self.compared.clear();
+    }
+
+    pub fn record_comparison(&mut self, selection_hash: u32) {
+        push_bounded(&mut self.compared, selection_hash);
     }
 
     /// Takes the site from `owner`, if `source` may have it.
@@ -120,7 +135,7 @@ impl Ownership {
             self.predecessors.truncate(at);
             self.refuse(owner, now);
             self.confirm_clones();
-            self.compare_all = true;
+            self.require_comparison();
         } else if source.id != owner.id || self.is_clone(source) {
             return Err(Verdict::Refused { owner: owner.name });
         } else {

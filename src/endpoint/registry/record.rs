@@ -5,11 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::ownership::{Ownership, push_bounded};
+use super::syncs::{FinishedRound, SyncRecord, TableProblem, record_round};
 use super::text::bounded;
 use crate::endpoint::site::Site;
 
-/// The tables that a record names. The others are summed up in one entry.
-const MAX_TABLES: usize = 50;
 /// Seconds by which B's clock may step back before the age of a record counts as unknown.
 const CLOCK_TOLERANCE: u64 = 60;
 
@@ -18,11 +17,8 @@ const CLOCK_TOLERANCE: u64 = 60;
 pub(crate) struct SiteRecord {
     pub site: Site,
     pub ownership: Ownership,
-    /// When the last round ended without an error.
-    pub last_round: Option<u64>,
-    /// The oldest of the tables' last complete comparisons.
-    pub last_comparison: Option<u64>,
-    pub tables: Vec<TableProblem>,
+    #[serde(default)]
+    pub syncs: Vec<SyncRecord>,
     /// It stays after the site has recovered.
     pub last_error: Option<RecordedError>,
     /// No round has succeeded since `last_error`.
@@ -45,19 +41,10 @@ pub(crate) struct RecordedError {
     pub message: String,
 }
 
-/// A table whose rows are not all in B.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TableProblem {
-    pub table: String,
-    pub held: u64,
-    pub paused: bool,
-    pub reason: String,
-}
-
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SiteReport {
     pub process: String,
-    /// The sync's `--tables`, which tells the syncs of one site apart.
+    /// The sync's `--tables`, `--where` and `--columns`, which tell the syncs of one site apart.
     #[serde(default)]
     pub selection: String,
     pub lease_seconds: u64,
@@ -76,28 +63,12 @@ pub(crate) enum RoundOutcome {
     Stopped,
 }
 
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct FinishedRound {
-    /// Seconds since the last complete comparison, if the site knows of one.
-    pub comparison_age: Option<u64>,
-    /// The round ignored saved positions, as its claim demanded.
-    pub compared_all: bool,
-    pub tables: Vec<TableProblem>,
-    /// Tables that this sync did not select, whose recorded problems therefore stay.
-    pub unselected: Vec<String>,
-    /// The sync has neither `--tables` nor `--exclude`.
-    #[serde(default)]
-    pub selects_all: bool,
-}
-
 impl SiteRecord {
     pub fn new(site: Site) -> SiteRecord {
         SiteRecord {
             site,
             ownership: Ownership::default(),
-            last_round: None,
-            last_comparison: None,
-            tables: Vec::new(),
+            syncs: Vec::new(),
             last_error: None,
             is_failing: false,
             failed_syncs: Vec::new(),
@@ -113,10 +84,14 @@ impl SiteRecord {
         match &report.outcome {
             RoundOutcome::Finished(round) if is_owner => {
                 self.failed_syncs.retain(|sync| !round.selects_all && sync.selection != selection);
-                self.finish(round, now);
+                self.is_failing = false;
+                if let Some(hash) = round.compared_selection {
+                    self.ownership.record_comparison(hash);
+                }
+                record_round(&mut self.syncs, selection, round, now);
             }
             // This source lost the site during its round, and may have overwritten the owner's rows.
-            RoundOutcome::Finished(_) => self.ownership.compare_all = true,
+            RoundOutcome::Finished(_) => self.ownership.require_comparison(),
             // Errors need no lease, because a sync that cannot open its database cannot make a claim.
             RoundOutcome::Failed { code, message } => {
                 let code = bounded(code);
@@ -130,17 +105,18 @@ impl SiteRecord {
         }
     }
 
-    fn finish(&mut self, round: &FinishedRound, now: u64) {
-        self.last_round = Some(now);
-        self.is_failing = false;
-        if let Some(age) = round.comparison_age {
-            self.last_comparison = now.checked_sub(age);
-        }
-        if round.compared_all {
-            self.ownership.compare_all = false;
-        }
-        let kept = self.tables.iter().filter(|table| round.unselected.contains(&table.table));
-        self.tables = bounded_tables(kept.chain(&round.tables));
+    /// The oldest of the syncs' last rounds that ended without an error.
+    pub fn last_round(&self) -> Option<u64> {
+        self.syncs.iter().map(|sync| sync.last_round).min()
+    }
+
+    /// The oldest of the tables' last complete comparisons.
+    pub fn last_comparison(&self) -> Option<u64> {
+        self.syncs.iter().map(|sync| sync.last_comparison).min().flatten()
+    }
+
+    pub fn tables(&self) -> impl Iterator<Item = &TableProblem> {
+        self.syncs.iter().flat_map(|sync| &sync.tables)
     }
 
     /// The newest error from which its sync has not recovered.
@@ -149,14 +125,14 @@ impl SiteRecord {
     }
 
     pub fn held_rows(&self) -> u64 {
-        self.tables.iter().map(|table| table.held).fold(0, u64::saturating_add)
+        self.tables().map(|table| table.held).fold(0, u64::saturating_add)
     }
 
     pub fn paused_tables(&self) -> impl Iterator<Item = &str> {
-        self.tables.iter().filter(|table| table.paused).map(|table| table.table.as_str())
+        self.tables().filter(|table| table.paused).map(|table| table.table.as_str())
     }
 
-    /// The names of the site's problems, the most urgent first. Empty only if a round succeeded within `max_age`.
+    /// The names of the site's problems, the most urgent first. Empty only if each sync succeeded within `max_age`.
     pub fn problems(&self, now: u64, max_age: Duration) -> Vec<&'static str> {
         let is_recent = |at: u64| age(at, now).is_some_and(|age| age <= max_age.as_secs());
         let checks = [
@@ -168,10 +144,10 @@ impl SiteRecord {
                 "error",
                 self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)),
             ),
-            ("overdue", !self.last_round.is_some_and(is_recent)),
+            ("overdue", !self.last_round().is_some_and(is_recent)),
             ("paused", self.paused_tables().next().is_some()),
             ("held", self.held_rows() > 0),
-            ("differs", self.tables.iter().any(|table| !table.paused && table.held == 0)),
+            ("differs", self.tables().any(|table| !table.paused && table.held == 0)),
         ];
         checks.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name).collect()
     }
@@ -180,22 +156,4 @@ impl SiteRecord {
 /// Seconds since `at`. A time in the future has no age, because the clock was wrong then or is wrong now.
 pub(crate) fn age(at: u64, now: u64) -> Option<u64> {
     (at <= now.saturating_add(CLOCK_TOLERANCE)).then(|| now.saturating_sub(at))
-}
-
-/// Limits the number of tables and their text, without losing a held row from the count.
-pub(crate) fn bounded_tables<'a>(
-    tables: impl IntoIterator<Item = &'a TableProblem>,
-) -> Vec<TableProblem> {
-    let mut out: Vec<TableProblem> = Vec::new();
-    for table in tables {
-        if let Some(others) = out.get_mut(MAX_TABLES) {
-            others.table = "(other tables)".into();
-            others.held = others.held.saturating_add(table.held);
-            others.paused |= table.paused;
-        } else {
-            let reason = bounded(&table.reason);
-            out.push(TableProblem { table: bounded(&table.table), reason, ..*table });
-        }
-    }
-    out
 }

@@ -65,8 +65,6 @@ pub(crate) struct SiteList {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ClaimReply {
     pub verdict: Verdict,
-    /// The tables for which the record lists a problem.
-    pub tables: Vec<String>,
 }
 
 pub(crate) fn unsupported(address: &str) -> Error {

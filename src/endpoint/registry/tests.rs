@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::ownership::{Claim, SourceIdentity, Verdict};
-use super::record::{FinishedRound, RoundOutcome, SiteRecord, SiteReport, TableProblem};
+use super::record::{RoundOutcome, SiteRecord, SiteReport};
+use super::syncs::{FinishedRound, TableProblem};
 
 const GRANTED: Verdict = Verdict::Granted { compare_all: false };
 const HOUR: Duration = Duration::from_secs(3600);
@@ -19,7 +20,13 @@ fn refused() -> Verdict {
 /// All sources have one ID, like clones of a whole machine. Each instance runs one process.
 fn claim(record: &mut SiteRecord, instance: &str, now: u64) -> Verdict {
     let source = SourceIdentity { name: "shop".into(), id: "1".into(), instance: instance.into() };
-    let claim = Claim { source, process: instance.into(), lease_seconds: 100, exited: Vec::new() };
+    let claim = Claim {
+        source,
+        process: instance.into(),
+        selection_hash: 0,
+        lease_seconds: 100,
+        exited: Vec::new(),
+    };
     record.ownership.claim(&claim, now)
 }
 
@@ -63,10 +70,15 @@ fn a_clone_that_finishes_its_round_late_makes_the_original_compare_again() {
     claim(record, "original", 0);
     assert_eq!(claim(record, "clone", 200), GRANTED);
     assert_eq!(claim(record, "original", 210), Verdict::Granted { compare_all: true });
-    finish(record, "original", FinishedRound { compared_all: true, ..Default::default() }, 220);
+    finish(
+        record,
+        "original",
+        FinishedRound { compared_selection: Some(0), ..Default::default() },
+        220,
+    );
     assert_eq!(claim(record, "original", 225), GRANTED);
     finish(record, "clone", FinishedRound::default(), 230);
-    assert_eq!(record.last_round, Some(220));
+    assert_eq!(record.last_round(), Some(220));
     assert_eq!(claim(record, "original", 240), Verdict::Granted { compare_all: true });
 }
 

@@ -64,6 +64,11 @@ impl Site {
         self.column.eq_ignore_ascii_case(name)
     }
 
+    /// Whether both have the same [`Self::id`].
+    pub(crate) fn is_same(&self, other: &Site) -> bool {
+        self.is_column(&other.column) && self.value == other.value
+    }
+
     /// An identifier of 32 hexadecimal digits. Its fixed length keeps it from being a prefix of another site's.
     pub(crate) fn id(&self) -> String {
         let name = format!("{}={}", self.column.to_ascii_lowercase(), self.value);

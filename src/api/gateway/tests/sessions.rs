@@ -167,6 +167,18 @@ async fn a_late_write_of_a_replaced_session_never_runs() {
     assert_eq!(world.call(&old, &late).await, Err("SESSION_REPLACED"));
 }
 
+#[tokio::test]
+async fn the_case_of_the_site_column_does_not_make_another_site() {
+    let mut world = World::new();
+    let write = world.write("value");
+    let old = world.north(Access::Write);
+    let (column, value) = NORTH.split_once('=').unwrap();
+    let site = format!("{}={value}", column.to_uppercase());
+    let newer = world.begin(PROTOCOL, Access::Write, Some(&site)).1;
+    world.call(&newer, &write).await.unwrap();
+    assert_eq!(world.call(&old, &write).await, Err("SESSION_REPLACED"));
+}
+
 /// `diff --site` and a refused clone begin sessions that never write.
 #[tokio::test]
 async fn a_site_has_few_sessions_and_its_writer_stays() {

@@ -111,3 +111,16 @@ fn a_sync_of_other_tables_does_not_hide_an_error() {
     company.expect(0, NORTH, "");
     company.expect(0, "sites B", "ok");
 }
+
+#[test]
+fn a_table_that_only_other_sites_have_is_no_problem() {
+    let company = Company::new();
+    company.sql("south.db", "CREATE TABLE u (id INTEGER PRIMARY KEY); INSERT INTO u VALUES (1)");
+    company.expect(0, &format!("{SOUTH} --create"), "");
+    let _follow = company.spawn(&format!("{NORTH} --follow --every 1h"));
+    wait_until("north has finished a round", || {
+        let first = company.first_listed();
+        first["site"] == "north" && first["last_round"].is_string()
+    });
+    company.expect(0, "sites B", "2 sites, 0 with problems");
+}

@@ -3,6 +3,7 @@
 mod clones;
 mod listing;
 mod restores;
+mod several_syncs;
 mod tokens;
 
 use std::fs;
@@ -61,14 +62,19 @@ impl Company {
     }
 
     fn start_gateway(&mut self, flags: &str) {
+        self.start_gateway_for("central.db", flags);
+    }
+
+    fn start_gateway_for(&mut self, database: &str, flags: &str) {
         self.gateway = None;
         let log = self.path("gateway.log");
-        let mut gateway = self.command(&format!("gateway central.db --listen 127.0.0.1:0 {flags}"));
+        let mut gateway = self.command(&format!("gateway {database} --listen 127.0.0.1:0 {flags}"));
         gateway.stderr(fs::File::create(&log).unwrap());
         self.gateway = Some(Running(gateway.spawn().unwrap()));
         self.b = retry("the gateway listens", || {
             let text = fs::read_to_string(&log).unwrap();
-            let url = text.split_once("central.db at ").and_then(|(_, rest)| rest.split_once('\n'));
+            let url =
+                text.find(" at http").and_then(|at| text[at + " at ".len()..].split_once('\n'));
             url.map(|(url, _)| url.trim().to_owned()).ok_or(text.clone())
         });
     }

@@ -56,3 +56,18 @@ fn a_site_adds_no_record_to_a_half_restored_centre() {
     company.expect(2, NORTH, "");
     assert_eq!(server.sql(&company.b, "SELECT count(*) FROM _syncline_sync").trim(), "0");
 }
+
+#[cfg(feature = "postgres")]
+#[test]
+fn a_gateway_writes_again_after_the_centre_was_read_only() {
+    let Some(server) = crate::support::postgres::Server::get() else { return };
+    let (centre, other) = (server.database(), server.database());
+    server.sql(&centre, super::CENTRAL_TABLE);
+    let name = server.sql(&centre, "SELECT current_database()");
+    server.sql(&other, &format!("ALTER DATABASE {name} SET default_transaction_read_only = on"));
+    let mut company = Company::new();
+    company.start_gateway_for(&centre, "");
+    company.expect(2, NORTH, "ENDPOINT_READ_ONLY");
+    server.sql(&other, &format!("ALTER DATABASE {name} RESET ALL"));
+    wait_until("the site syncs", || company.command(NORTH).output().unwrap().status.success());
+}

@@ -10,7 +10,7 @@ use syncline::endpoint::sqlite::Access;
 use syncline::endpoint::wire::FrameWriter;
 use syncline::endpoint::{Batch, Plan, Range};
 
-use super::{Company, NORTH, SOUTH};
+use super::{Company, NORTH, Running, SOUTH};
 use crate::support::process::{Node, answer};
 use crate::support::program::previous_version;
 use crate::support::{ran_in_own_process, wait_until};
@@ -171,4 +171,33 @@ fn in_a_rolling_upgrade_no_release_takes_the_token_for_an_unbound_one() {
         list.args(["token", "list", "--file"]).arg(company.path("tokens")).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(text.contains("TOKENS_FILE") || text.contains("site(site=north)"), "{text}");
+}
+
+#[test]
+fn the_hint_says_that_the_token_does_not_work_for_a() {
+    let company = Company::with_north_token("write");
+    company.expect(2, "sync B back.db --site site=north --create", "works only for B");
+}
+
+#[test]
+fn a_site_that_has_synced_waits_while_its_token_is_refused() {
+    let company = Company::with_north_token("write");
+    company.expect(0, "token create other --scope *:read --file other", "");
+    let follow = format!("{NORTH} --follow --every 200ms");
+    let log = company.path("sync.log");
+    let stderr = fs::File::create(&log).unwrap();
+    let _sync = Running(company.command(&follow).stderr(stderr).spawn().unwrap());
+    wait_until("a round is reported", || {
+        company.command("sites B --site site=north").output().unwrap().status.success()
+    });
+
+    let tokens = fs::read(company.path("tokens")).unwrap();
+    fs::rename(company.path("other"), company.path("tokens")).unwrap();
+    wait_until("the token is refused", || {
+        fs::read_to_string(&log).unwrap().contains("ENDPOINT_LOGIN")
+    });
+    company.expect(2, &follow, "ENDPOINT_LOGIN");
+    company.sql("north.db", "UPDATE t SET note = 'later'");
+    fs::write(company.path("tokens"), tokens).unwrap();
+    wait_until("the site continues", || company.note("north").unwrap() == "later");
 }
