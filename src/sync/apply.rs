@@ -54,6 +54,8 @@ pub struct WriteContext<'a> {
     pub keep: StateStore,
     pub(super) sources: Sources,
     pub(super) rate: Rate,
+    /// The table whose rows B's user was not permitted to write.
+    pub(super) forbidden_table: Option<String>,
 }
 
 impl<'a> WriteContext<'a> {
@@ -65,7 +67,8 @@ impl<'a> WriteContext<'a> {
         keep: StateStore,
     ) -> WriteContext<'a> {
         let sources = Sources::default();
-        WriteContext { options, stop, events, keep, sources, rate: Rate::new(options.limit_rate) }
+        let rate = Rate::new(options.limit_rate);
+        WriteContext { options, stop, events, keep, sources, rate, forbidden_table: None }
     }
 
     /// Keeps a table's position, in a transaction of its own.
@@ -322,6 +325,13 @@ impl<'t, 'a> TableWriter<'t, 'a> {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
+            // SQLite's permissions apply to the whole file.
+            if error.code() == codes::ENDPOINT_FORBIDDEN
+                && part.len() > 0
+                && self.b.engine() != Engine::Sqlite
+            {
+                self.writing.forbidden_table = Some(self.pair.name().to_owned());
+            }
             match fault(&error) {
                 Fault::Fatal => return Err(error),
                 Fault::Row if self.is_unique_conflict(part, &error) => return self.gather(part),

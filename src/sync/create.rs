@@ -66,6 +66,15 @@ pub(super) fn columns(
     options: &SyncOptions,
     events: &mut Events<'_>,
 ) -> Result<()> {
+    let mut in_b = pair.agreement.only_a.iter().filter_map(|name| pair.b.column(name));
+    if let Some(column) = in_b.find(|column| column.generated) {
+        let what = format!(
+            "{}.{} is a generated column in B, so it cannot store A's values",
+            pair.b.name, column.name
+        );
+        return Err(Error::invalid(codes::COLUMNS_DIFFER, what)
+            .hint("make it an ordinary column in B, or name the other columns with --columns"));
+    }
     let Pair { a, b, .. } = pair;
     let names = &pair.agreement.only_a;
     if !options.create {
@@ -73,7 +82,7 @@ pub(super) fn columns(
         let hint = format!("pass --create, {}", error.hint_text());
         return Err(error.hint(hint));
     }
-    // B may have such a column after all, as a generated column or in another letter case.
+    // B may have such a column after all, in another letter case.
     if names.iter().any(|name| b.column(name).is_some()) {
         return Err(missing_columns(ends.1, pair)?);
     }

@@ -88,6 +88,8 @@ impl Cycle {
             return Ok(());
         };
         let next = match error.code() {
+            // Writing the tables one by one shows which of them must be paused.
+            codes::ENDPOINT_FORBIDDEN if writing.options.pause_tables => error.hint_text(),
             _ if fault(&error) == Fault::Fatal || is_contention(&error) => return Err(error),
             codes::PARENT_MISSING if ends.1.engine() == Engine::Mysql => {
                 "check that A has every parent"

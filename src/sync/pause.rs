@@ -1,7 +1,7 @@
 //! Pauses the tables that cannot be synced, so that `--follow` can continue with the others.
 //!
 //! A pause is not stored. Every call of [`super::sync_once`] begins with all tables and finds the causes again, so a
-//! table resumes as soon as its cause is gone. If a cause appears during the comparison, the round starts again without
+//! table resumes as soon as its cause is gone. If a cause appears during the round, the round starts again without
 //! that table. The code that writes rows therefore never sees a paused table.
 //!
 //! - A table that refers to a paused table is paused too, because its new rows may lack their parents.
@@ -11,11 +11,12 @@
 use serde::{Deserialize, Serialize};
 
 use crate::codes;
-use crate::endpoint::Table;
+use crate::endpoint::{Range, Table};
 use crate::error::{Error, Result};
 
-use super::compare::{Ends, both};
+use super::compare::{Ends, both, totals};
 use super::job::TableJob;
+use super::key_collisions::refuse_collisions;
 use super::options::SyncOptions;
 use super::pair::{Pair, Pairs};
 
@@ -96,6 +97,7 @@ impl Pauses {
         mut round: impl FnMut(&mut Ends<'_>, &mut Pauses) -> Result<T>,
     ) -> Result<T> {
         let mut restarts = 0;
+        let mut has_retried_forbidden = false;
         loop {
             match round(ends, self) {
                 Err(error) if error.code() == codes::TABLE_PAUSED => {}
@@ -113,12 +115,49 @@ impl Pauses {
                     let paused = self.causes.len();
                     self.probe(ends, options, |_| true)?;
                     if self.causes.len() == paused {
-                        return Err(error);
+                        if has_retried_forbidden {
+                            return Err(error);
+                        }
+                        // The privilege may have been granted just before the probe.
+                        has_retried_forbidden = true;
                     }
+                }
+                Err(error) if self.is_enabled && error.code() == codes::KEYS_COLLIDE => {
+                    self.pause_colliding(ends, options, error)?;
                 }
                 result => return result,
             }
         }
+    }
+
+    /// Pauses the table whose keys collide. The error may come from a request about many tables, so this reads the
+    /// tables that it mentions one by one.
+    fn pause_colliding(
+        &mut self,
+        ends: &mut Ends<'_>,
+        options: &SyncOptions,
+        error: Error,
+    ) -> Result<()> {
+        let (pairs, _) = options.selection.pair_leniently(ends.0, ends.1)?;
+        for pair in &pairs.pairs {
+            let is_mentioned = |table: &Table| error.message().contains(&table.name);
+            if self.contains(pair.name()) || !(is_mentioned(&pair.a) || is_mentioned(&pair.b)) {
+                continue;
+            }
+            both(ends, |end, _| end.begin())?;
+            let checked =
+                refuse_collisions(ends.0, pair).and_then(|()| totals(ends, pair, &Range::ALL));
+            both(ends, |end, _| end.end())?;
+            match checked {
+                Err(cause) if cause.code() == codes::KEYS_COLLIDE => {
+                    return self.refuse(pair.name(), cause);
+                }
+                checked => checked?,
+            };
+        }
+        // The rows have been corrected meanwhile, so the next round will succeed.
+        Err(Error::retry(codes::ENDPOINT_CONFLICT, error.message().to_owned())
+            .hint(error.hint_text().to_owned()))
     }
 
     /// Ends the round if one of its tables was paused, so that [`Self::run`] starts it again.

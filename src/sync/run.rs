@@ -13,8 +13,9 @@
 
 use std::sync::atomic::AtomicBool;
 
+use crate::codes;
 use crate::endpoint::survey::Measure;
-use crate::endpoint::{Applied, Endpoint, Range, Summary};
+use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
 use crate::error::Result;
 
 use super::apply::WriteContext;
@@ -206,11 +207,17 @@ fn round(
     let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);
     let ended = both(ends, |end, _| end.end());
     unreported.add(&jobs);
-    done?;
+    match (done, writing.forbidden_table.take()) {
+        (Err(error), Some(table)) if error.code() == codes::ENDPOINT_FORBIDDEN => {
+            pauses.refuse(&table, error)?;
+            pauses.restart_if_paused(&jobs)?;
+        }
+        (done, _) => done?,
+    }
     ended?;
     super::indexes::build(ends.1, &pairs.pairs, &mut writing)?;
     if options.prove && !options.dry_run {
-        prove(ends.1, &mut jobs)?;
+        prove(ends.1, &mut jobs, options)?;
     }
     unreported.move_into(&mut jobs);
     let tables = jobs.into_iter().map(TableJob::report).collect();
@@ -285,10 +292,16 @@ fn in_snapshot(
     Ok(())
 }
 
-/// Compares B, where it was written, with what A's snapshot held.
-fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<()> {
+/// Compares the tables of B that may have changed with what A's snapshot held.
+fn prove(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>], options: &SyncOptions) -> Result<()> {
+    // On a server, a write can change any other table. The list of triggers lacks rules, triggers on partitions and
+    // those that MySQL hides, so only --follow relies on it: its next round compares the tables again.
+    let may_change_others = |job: &TableJob<'_>| {
+        job.applied.written() > 0 && (!options.pause_tables || !job.pair.b.triggers.is_empty())
+    };
+    let checks_all = b.engine() != Engine::Sqlite && jobs.iter().any(may_change_others);
     let unproved = |job: &&mut TableJob<'_>| {
-        job.totals.is_some_and(|totals| job.applied.written() > 0 || !totals.equal())
+        job.totals.is_some_and(|totals| checks_all || job.applied.written() > 0 || !totals.equal())
     };
     let jobs: Vec<_> = jobs.iter_mut().filter(unproved).collect();
     if jobs.is_empty() {

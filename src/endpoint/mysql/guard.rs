@@ -111,7 +111,7 @@ fn refers(
 fn refused(plan: &Plan, referrer: &Referrer, what: &str) -> Error {
     let (table, child) = (&plan.table, &referrer.child);
     let what =
-        format!("a {what} in {table} would cascade to rows of {child} that still refer to it");
+        format!("the {what} in {table} would cascade to rows of {child} that still refer to it");
     Error::new(Kind::Behind, codes::CASCADE_REFUSED, what)
         .hint("delete or change the rows that refer to it first")
 }

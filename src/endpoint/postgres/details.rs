@@ -8,7 +8,7 @@ use crate::endpoint::table::{Index, IndexColumn, TableDetails};
 use crate::error::Result;
 
 /// Each query returns a table's OID and the description of one feature.
-const UNSUPPORTED: [&str; 13] = [
+const UNSUPPORTED: [&str; 14] = [
     "SELECT inhrelid, 'INHERITS (' || inhparent::regclass || ')' FROM pg_inherits",
     "SELECT partrelid, 'PARTITION BY ' || pg_get_partkeydef(partrelid) FROM pg_partitioned_table",
     "SELECT pg_partition_root(indrelid)::oid, 'the partition-level index ' || c.relname FROM pg_index \
@@ -26,6 +26,15 @@ const UNSUPPORTED: [&str; 13] = [
     "SELECT attrelid, 'GENERATED ALWAYS of ' || attname FROM pg_attribute WHERE attidentity = 'a' AND NOT attisdropped",
     "SELECT a.attrelid, 'COLLATE ' || quote_ident(l.collname) || ' of ' || a.attname FROM pg_attribute a \
         JOIN pg_collation l ON l.oid = a.attcollation WHERE l.collname NOT IN ('default', 'C') AND NOT a.attisdropped",
+    // A partition repeats its table's defaults. The second half of the union finds identity columns.
+    "SELECT rel, 'the sharing of the sequence ' || seq::regclass || ' between columns' FROM ( \
+        SELECT rel, seq, count(*) OVER (PARTITION BY seq) AS uses FROM ( \
+            SELECT adrelid, adnum, refobjid FROM pg_attrdef a JOIN pg_depend ON objid = a.oid \
+                WHERE classid = 'pg_attrdef'::regclass AND refclassid = 'pg_class'::regclass \
+            UNION SELECT refobjid, refobjsubid, objid FROM pg_depend \
+                WHERE classid = 'pg_class'::regclass AND deptype = 'i') used(rel, col, seq) \
+        JOIN pg_class s ON s.oid = seq AND s.relkind = 'S' \
+        JOIN pg_class t ON t.oid = rel AND NOT t.relispartition) counted WHERE uses > 1",
     "SELECT objoid, 'COMMENT' FROM pg_description WHERE classoid = 'pg_class'::regclass",
 ];
 

@@ -3,8 +3,10 @@
 mod cycles;
 mod migrations;
 mod partitions;
+mod pausing;
 mod privileges;
 mod sequences;
+mod triggers;
 
 use std::path::Path;
 
