@@ -71,7 +71,7 @@ pub fn check_text(site: &Site, text: &str) -> usize {
     let mut own = 0;
     for rest in text.split(NAME_PREFIX).skip(1) {
         // Without a terminator, a broken connection may have cut the name short.
-        let Some((number, _)) = rest.split_once(['#', '"']) else { continue };
+        let Some((number, _)) = rest.split_once(['#', '"', '\\']) else { continue };
         if number.parse::<u32>().is_ok() {
             assert_eq!(
                 format!("{NAME_PREFIX}{number}"),
