@@ -47,6 +47,9 @@ fn waiters_are_served_in_order_and_one_that_comes_back_goes_last() {
     let first = take(database, "job", "first", LONG);
     // A waiter may learn of its release so late that the next one is back in the line before it.
     let asked = &Mutex::new(Vec::new());
+    // The first waiter keeps the lock until the latecomer has its answer. Otherwise the latecomer's own turn could come.
+    let may_release = &tokio::sync::Mutex::new(());
+    let until_answered = may_release.try_lock().unwrap();
     let waiter = |n: usize| async move {
         for _ in 0..3 {
             asked.lock().unwrap().push(n);
@@ -56,6 +59,7 @@ fn waiters_are_served_in_order_and_one_that_comes_back_goes_last() {
                 panic!()
             };
             served.lock().unwrap().push((n, lock.token));
+            drop(may_release.lock().await);
             database.release_lock(&lock.fence()).await.unwrap();
         }
     };
@@ -70,6 +74,7 @@ fn waiters_are_served_in_order_and_one_that_comes_back_goes_last() {
             database.acquire_lock("job", "late", LONG, Duration::ZERO).await.unwrap(),
             LockOutcome::HeldBy(_)
         ));
+        drop(until_answered);
     };
     wait(futures_util::future::join(join_all((0..12).map(waiter)), holder));
     let (owners, tokens): (Vec<_>, Vec<_>) = served.lock().unwrap().iter().copied().unzip();
