@@ -460,7 +460,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         command: "sites",
-        address: "connects to the central database, or to the client address of its gateway.",
+        address: "no node is contacted. Give the central database, or the URL of its gateway.",
         examples: &[
             ("Check that every site has synced within ten minutes", "central.db --max-age 10m"),
             ("Let a site move to another machine", "central.db --site site=north --release"),
