@@ -30,8 +30,7 @@ impl MemoryEndpoint {
     /// Puts a row of values in the order of its plan, and gives what it replaced.
     pub fn put(&mut self, plan: &Plan, values: &[Value]) -> Option<Row> {
         let key = canon::encode_key(values[..plan.key].iter().map(Value::as_ref));
-        let mut row = Vec::new();
-        values.iter().for_each(|value| canon::put_value(&mut row, value.as_ref()));
+        let row = canon::encode_row(values);
         self.rows_of(plan).insert(key, row)
     }
 

@@ -111,7 +111,8 @@ pub struct Batch<'a> {
 
 #[cfg(any(feature = "postgres", feature = "mysql"))]
 impl Batch<'_> {
-    /// Such a batch fails quickly on a lock, because other sites may need its connection. The site waits and retries.
+    /// Whether the batch changes a site's rows. Such a batch fails quickly on a lock, because other sites may need its
+    /// connection. The site waits and retries.
     pub(crate) fn has_site_rows(&self) -> bool {
         self.plan.site.is_some() && self.puts.len() + self.deletes.len() > 0
     }

@@ -11,7 +11,6 @@ use super::indexes::{self, PendingIndex};
 use super::keep::StateStore;
 use super::options::SyncOptions;
 use super::pair::{Pair, Selection};
-use super::site::address_with_site;
 
 /// Creates these tables of A in B. Fails without `--create`.
 pub(super) fn tables(
@@ -106,9 +105,7 @@ pub(super) fn columns(
             .push(format!("{}: this dry run compares only the columns that B already has", b.name));
     } else {
         // If B had these columns before, a position from that time would leave them empty.
-        let addresses = (ends.0.address(), &*address_with_site(ends.1));
-        StateStore::open(addresses, options.state_file.as_deref(), false)?
-            .forget_positions(ends.1, pair)?;
+        StateStore::for_sync(ends, options)?.forget_positions(ends.1, pair)?;
         match ends.1.add_columns(&additions) {
             // A gateway of 0.3.0 adds no columns.
             Err(error) if error.code() == codes::NOT_HERE => {

@@ -18,7 +18,7 @@ use std::collections::{HashMap, HashSet};
 
 use crate::change::{Digest, Value};
 use crate::codes;
-use crate::endpoint::{Batch, Endpoint, Key, Row, canon};
+use crate::endpoint::{Batch, Endpoint, Key, canon};
 use crate::error::Result;
 
 use super::compare::{Ends, LOOKED_UP, rows_of};
@@ -96,7 +96,7 @@ fn read_links(
                 let mut unique = Vec::new();
                 for (index, columns) in unique_keys.iter().enumerate() {
                     if columns.iter().all(|at| values[*at] != Value::Null) {
-                        let value = encode(columns.iter().map(|at| &values[*at]));
+                        let value = canon::encode_row(columns.iter().map(|at| &values[*at]));
                         unique.push((job.at, index, canon::hash(&value)));
                     }
                 }
@@ -186,14 +186,8 @@ fn set_null(b: &mut dyn Endpoint, pair: &Pair, keys: &[Key], column: usize) -> R
     for (key, row) in rows_of(b, plan, keys)? {
         let mut values = plan.values(&row)?;
         values[column] = Value::Null;
-        puts.push((key, encode(values.iter())));
+        puts.push((key, canon::encode_row(&values)));
     }
     let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
     Ok(unless_refused(b.apply(&batch))?.is_some())
-}
-
-fn encode<'v>(values: impl Iterator<Item = &'v Value>) -> Row {
-    let mut row = Vec::new();
-    values.for_each(|value| canon::put_value(&mut row, value.as_ref()));
-    row
 }

@@ -115,9 +115,7 @@ impl Deferred {
                 values[open.column] = meanwhile;
             }
         }
-        let mut without = Vec::with_capacity(row.len());
-        values.iter().for_each(|value| canon::put_value(&mut without, value.as_ref()));
-        Ok(changed.then_some(without))
+        Ok(changed.then(|| canon::encode_row(&values)))
     }
 
     fn push(&mut self, is_new: bool, key: &[u8], row: &[u8]) -> Result<()> {

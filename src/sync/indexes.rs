@@ -76,8 +76,7 @@ pub(super) fn postpone(
             |it: &PendingIndex| format!("would create the index {} on {}", it.index.name, it.table);
         return Ok(pending.iter().map(announce).collect());
     }
-    let addresses = (ends.0.address(), ends.1.address());
-    let mut store = StateStore::open(addresses, options.state_file.as_deref(), false)?;
+    let mut store = StateStore::for_sync(ends, options)?;
     let entry = |pending: &PendingIndex| {
         let text = serde_json::to_string(pending).expect("names and flags can be serialized");
         (format!("{}{:032x}", store.index_prefix(), xxh3_128(text.as_bytes())), Some(text))

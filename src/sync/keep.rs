@@ -12,7 +12,9 @@ use crate::codes;
 use crate::endpoint::{Batch, Endpoint, Key, Plan};
 use crate::error::{Error, Result};
 
+use super::compare::Ends;
 use super::held::Held;
+use super::options::SyncOptions;
 use super::pair::Pair;
 use super::position::SyncPosition;
 
@@ -42,6 +44,15 @@ pub(super) fn whole_path(address: &str) -> String {
 }
 
 impl StateStore {
+    /// Opens the state of the sync between two endpoints. Sites that share a state file get separate entries.
+    pub(super) fn for_sync((a, b): &Ends<'_>, options: &SyncOptions) -> Result<StateStore> {
+        let target = match b.site() {
+            Some(site) => format!("{} {}", whole_path(b.address()), site.id()),
+            None => b.address().to_owned(),
+        };
+        StateStore::open((a.address(), &target), options.state_file.as_deref(), options.dry_run)
+    }
+
     /// Opens the state of the sync between two addresses, in `file` or else in B.
     pub fn open((a, b): (&str, &str), file: Option<&Path>, read_only: bool) -> Result<StateStore> {
         let ends = format!("{} {}", whole_path(a), whole_path(b));

@@ -39,7 +39,6 @@ use super::questions::ask;
 use super::rate::Rate;
 use super::relink::{complete, unlink};
 use super::retry::{release_equal, retry_held};
-use super::site::address_with_site;
 use super::source_check;
 use super::versions;
 use super::work::Counts;
@@ -189,9 +188,7 @@ fn round(
 ) -> Result<SyncReport> {
     let rate = Rate::apply_to(ends, options.limit_rate);
     let pairs = prepare(ends, options, pauses, events)?;
-    let target = address_with_site(ends.1);
-    let addresses = (ends.0.address(), target.as_str());
-    let mut keep = StateStore::open(addresses, options.state_file.as_deref(), options.dry_run)?;
+    let mut keep = StateStore::for_sync(ends, options)?;
     keep.preload(ends.1)?;
     let mut jobs = Vec::new();
     let ordered: Vec<&Pair> =

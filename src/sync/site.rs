@@ -13,14 +13,6 @@ use super::pair::{Pairs, Selection};
 /// Receives the name of a table in A, and the reason why it cannot be synced.
 type Refuse<'r> = dyn FnMut(&str, Error) -> Result<()> + 'r;
 
-/// B's address with its site, so that sites that share a state file have separate positions.
-pub(super) fn address_with_site(b: &dyn Endpoint) -> String {
-    match b.site() {
-        Some(site) => format!("{} {}", super::keep::whole_path(b.address()), site.id()),
-        None => b.address().to_owned(),
-    }
-}
-
 /// Passes each table that breaks a rule for sites to `refuse`. Returns B's warnings about the other tables.
 pub(super) fn check(
     b: &mut dyn Endpoint,

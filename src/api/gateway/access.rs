@@ -25,7 +25,7 @@ pub(super) fn authorize(who: &Principal, access: Access, site: Option<&Site>) ->
         }
         return Ok(());
     };
-    if site.map(Site::id) != Some(bound.id()) {
+    if !site.is_some_and(|site| site.is_same(bound)) {
         let hint = match (site, access) {
             (Some(_), _) => format!("use --site {bound}"),
             (None, Access::Write) => {

@@ -76,6 +76,13 @@ pub(super) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N]> {
     Ok(take(bytes, N)?.try_into().expect("as many were taken"))
 }
 
+/// Encodes these values as a row.
+pub(crate) fn encode_row<'a>(values: impl IntoIterator<Item = &'a Value>) -> Vec<u8> {
+    let mut row = Vec::new();
+    values.into_iter().for_each(|value| put_value(&mut row, value.as_ref()));
+    row
+}
+
 /// Adds a value to a row.
 pub fn put_value(row: &mut Vec<u8>, value: ValueRef<'_>) {
     match value {

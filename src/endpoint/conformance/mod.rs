@@ -121,8 +121,7 @@ fn plan(endpoint: &mut dyn Endpoint, table: &Table) -> Plan {
 
 /// A row of values as it is put.
 fn canonical(plan: &Plan, values: &[Value]) -> (Key, Row) {
-    let mut row = Row::new();
-    values.iter().for_each(|value| canon::put_value(&mut row, value.as_ref()));
+    let row = canon::encode_row(values);
     (canon::encode_key(values[..plan.key].iter().map(Value::as_ref)), row)
 }
 

@@ -150,7 +150,7 @@ fn parse(name: &str, text: &str) -> Result<SiteRecord> {
 
 /// Refuses a request in a site's session that concerns any other site.
 pub(super) fn require_site(request: &RegistryRequest, site: &Site) -> Result<()> {
-    if request.0.site().map(Site::id) == Some(site.id()) {
+    if request.0.site().is_some_and(|named| named.is_same(site)) {
         return Ok(());
     }
     let message = format!("this session is limited to {site}");

@@ -64,7 +64,7 @@ impl Site {
         self.column.eq_ignore_ascii_case(name)
     }
 
-    /// Whether both have the same [`Self::id`].
+    /// Whether both name the same site. As in [`Self::id`], the case of the column's name does not matter.
     pub(crate) fn is_same(&self, other: &Site) -> bool {
         self.is_column(&other.column) && self.value == other.value
     }
