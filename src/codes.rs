@@ -601,7 +601,7 @@ codes! {
         "two keys of A would be one row in B, whose collation does not tell them apart",
         "give B's key column a binary collation, or leave the table out with --exclude";
     KEYS_DIFFER, retry: No,
-        "a table's keys differ, so an update would become a delete and an insert, and reset columns that are not synced",
+        "a table's keys differ, so an update would become a delete and an insert, and lose the row or reset columns that are not synced",
         "give B the key of A, or use --site if B collects several sources";
     KEY_REFUSED, retry: No,
         "the table's key would not tell its rows apart, or names a column twice",
@@ -966,7 +966,7 @@ codes! {
         "run the same command again";
     SESSION_REPLACED, retry: Yes,
         "a newer sync of the same site has replaced this session",
-        "run only one sync for each site at a time";
+        "run a site's syncs one after another, even for different tables, or combine them into one sync";
     SITE_BUSY, retry: Yes,
         "another copy of the source may still be syncing as this site",
         "give a clone its own --site; after a power loss, wait for two minutes plus --every";

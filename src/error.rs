@@ -76,6 +76,7 @@ struct ErrorDetails {
     extended: Option<&'static str>,
     message: String,
     hint: String,
+    table: Option<String>,
     source: Option<Box<dyn std::error::Error + Send + Sync>>,
 }
 
@@ -91,6 +92,7 @@ impl Error {
             extended: None,
             message: message.into(),
             hint: String::new(),
+            table: None,
             source: None,
         }))
     }
@@ -105,6 +107,17 @@ impl Error {
     pub fn with_extended(mut self, code: &'static str) -> Self {
         self.0.extended = Some(code);
         self
+    }
+
+    /// Records that the error affects only this table. The name is not sent to other processes.
+    pub(crate) fn with_table(mut self, table: &str) -> Self {
+        self.0.table = Some(table.to_owned());
+        self
+    }
+
+    /// The only table that the error affects, if that is known.
+    pub(crate) fn table(&self) -> Option<&str> {
+        self.0.table.as_deref()
     }
 
     /// The error underneath, for the log.

@@ -71,16 +71,24 @@ impl SelectionArgs {
     }
 }
 
-/// What was not compared, a line for each kind of thing.
-pub fn not_compared(skipped: &[NotCompared], computed: &[(&str, &[String])]) -> String {
+/// What was not compared, a line for each kind of thing. `columns` has each table's computed and central columns.
+pub fn not_compared(skipped: &[NotCompared], columns: &[(&str, &[String], &[String])]) -> String {
     let mut out = String::new();
     let views: Vec<&str> =
         skipped.iter().filter(|s| !s.kind.has_own_rows()).map(|s| &*s.name).collect();
     if !views.is_empty() {
         out += &format!("views are not compared: {}\n", printable(&views.join(", ")));
     }
-    for (table, columns) in computed.iter().filter(|(_, columns)| !columns.is_empty()) {
-        out += &format!("{table}: computed columns are not compared: {}\n", columns.join(", "));
+    for (table, computed, central) in columns {
+        for (kind, names) in [("computed columns", computed), ("columns that only B has", central)]
+        {
+            if !names.is_empty() {
+                out += &format!(
+                    "{table}: {kind} are not compared: {}\n",
+                    printable(&names.join(", "))
+                );
+            }
+        }
     }
     for skipped in skipped.iter().filter(|s| s.kind.has_own_rows()) {
         let advice = match skipped.kind {

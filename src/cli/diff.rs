@@ -85,7 +85,7 @@ fn lines(report: &DiffReport, began: std::time::Instant, traffic: Traffic) -> St
             "only_in_a": table.only_in_a, "only_in_b": table.only_in_b, "changed": table.changed,
             "in_flight": table.in_flight, "not_looked_at_again": table.not_looked_at_again,
             "columns_only_in_a": table.columns_only_a, "columns_only_in_b": table.columns_only_b,
-            "columns_not_compared": table.columns_computed,
+            "columns_not_compared": ([&table.columns_computed[..], &table.columns_central].concat()),
             "types": table.agreed.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         }));
         lines.extend(table.rows.iter().map(|row| row_line(&table.table, row)));
@@ -158,9 +158,12 @@ fn text(report: &DiffReport, arguments: &DiffArgs) -> String {
             out += &format!("table {name}: only in {side}\n");
         }
     }
-    let computed: Vec<_> =
-        report.tables.iter().map(|diff| (&*diff.table, &*diff.columns_computed)).collect();
-    out + &not_compared(&report.not_compared, &computed) + &verdict(report, arguments)
+    let columns: Vec<_> = report
+        .tables
+        .iter()
+        .map(|diff| (&*diff.table, &*diff.columns_computed, &*diff.columns_central))
+        .collect();
+    out + &not_compared(&report.not_compared, &columns) + &verdict(report, arguments)
 }
 
 fn verdict(report: &DiffReport, arguments: &DiffArgs) -> String {

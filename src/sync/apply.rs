@@ -54,8 +54,6 @@ pub struct WriteContext<'a> {
     pub keep: StateStore,
     pub(super) sources: Sources,
     pub(super) rate: Rate,
-    /// The table whose rows B's user was not permitted to write.
-    pub(super) forbidden_table: Option<String>,
 }
 
 impl<'a> WriteContext<'a> {
@@ -68,7 +66,7 @@ impl<'a> WriteContext<'a> {
     ) -> WriteContext<'a> {
         let sources = Sources::default();
         let rate = Rate::new(options.limit_rate);
-        WriteContext { options, stop, events, keep, sources, rate, forbidden_table: None }
+        WriteContext { options, stop, events, keep, sources, rate }
     }
 
     /// Keeps a table's position, in a transaction of its own.
@@ -108,6 +106,18 @@ impl<'a> WriteContext<'a> {
 pub fn interrupted() -> Error {
     Error::retry(codes::INTERRUPTED, "stopped; what was written by now is complete and kept")
         .hint("run the same command again to resume")
+}
+
+/// Applies a batch. If B's user may not write its rows, the error carries the table, which can then be paused.
+pub(super) fn apply_batch(b: &mut dyn Endpoint, pair: &Pair, batch: &Batch<'_>) -> Result<Applied> {
+    let has_rows = !batch.puts.is_empty() || !batch.deletes.is_empty();
+    b.apply(batch).map_err(|error| match error.code() {
+        // SQLite's permissions apply to the whole file.
+        codes::ENDPOINT_FORBIDDEN if has_rows && b.engine() != Engine::Sqlite => {
+            error.with_table(pair.name())
+        }
+        _ => error,
+    })
 }
 
 /// Writes the rows of one table.
@@ -325,13 +335,6 @@ impl<'t, 'a> TableWriter<'t, 'a> {
                 Ok(()) => return Ok(()),
                 Err(error) => error,
             };
-            // SQLite's permissions apply to the whole file.
-            if error.code() == codes::ENDPOINT_FORBIDDEN
-                && part.len() > 0
-                && self.b.engine() != Engine::Sqlite
-            {
-                self.writing.forbidden_table = Some(self.pair.name().to_owned());
-            }
             match fault(&error) {
                 Fault::Fatal => return Err(error),
                 Fault::Row if self.is_unique_conflict(part, &error) => return self.gather(part),
@@ -390,8 +393,8 @@ impl<'t, 'a> TableWriter<'t, 'a> {
         let state = self.state_with(part)?;
         let started = Instant::now();
         let in_b = if self.writing.keep.is_file() { &[] } else { &state[..] };
-        let applied =
-            self.b.apply(&Batch { plan, puts: part.puts, deletes: part.deletes, state: in_b })?;
+        let batch = Batch { plan, puts: part.puts, deletes: part.deletes, state: in_b };
+        let applied = apply_batch(self.b, self.pair, &batch)?;
         self.writing.keep.keep(&state)?;
         self.tuner.succeeded(part.len(), started.elapsed());
         self.refused.taken += part.len() as u64;

@@ -21,6 +21,7 @@ use crate::codes;
 use crate::endpoint::{Batch, Endpoint, Key, canon};
 use crate::error::Result;
 
+use super::apply::apply_batch;
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::deferred::takes_null;
 use super::job::TableJob;
@@ -189,5 +190,5 @@ fn set_null(b: &mut dyn Endpoint, pair: &Pair, keys: &[Key], column: usize) -> R
         puts.push((key, canon::encode_row(&values)));
     }
     let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
-    Ok(unless_refused(b.apply(&batch))?.is_some())
+    Ok(unless_refused(apply_batch(b, pair, &batch))?.is_some())
 }

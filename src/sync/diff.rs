@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use crate::change::{Digest, Value};
 use crate::endpoint::chunk::Difference;
-use crate::endpoint::{Engine, Key, Range, Row, Table, canon};
+use crate::endpoint::{Endpoint, Engine, Key, Range, Row, Table, canon};
 use crate::error::Result;
 
 use super::compare::{Ends, Found, LOOKED_UP, Totals, both, compare, rows_of_both};
@@ -79,6 +79,8 @@ pub struct TableDiff {
     pub columns_only_b: Vec<String>,
     /// Columns that a side computes. They are not compared.
     pub columns_computed: Vec<String>,
+    /// Columns that the centre has and the site lacks. They are not compared.
+    pub columns_central: Vec<String>,
     /// What each column was compared as.
     pub agreed: Vec<(String, String)>,
     /// Rows have no key: they were compared as a multiset.
@@ -202,7 +204,7 @@ fn diff_pairs(
         }
     }
     let looks = pairs.pairs.iter().zip(first);
-    let tables = looks.map(|(pair, look)| look.report(pair)).collect();
+    let tables = looks.map(|(pair, look)| look.report(pair, ends.1)).collect();
     let names = |tables: &[Table]| tables.iter().map(|table| table.name.clone()).collect();
     let (only_a, only_b) = (names(&pairs.only_a), names(&pairs.only_b));
     Ok(DiffReport { tables, only_a, only_b, not_compared: pairs.not_compared.clone() })
@@ -289,7 +291,7 @@ impl TableComparison {
         now
     }
 
-    fn report(self, pair: &Pair) -> TableDiff {
+    fn report(self, pair: &Pair, b: &dyn Endpoint) -> TableDiff {
         let count = |difference| self.counts.get(&difference).copied().unwrap_or(0);
         let (only_in_a, only_in_b) = (count(Difference::OnlyInA), count(Difference::OnlyInB));
         let changed = count(Difference::Changed);
@@ -308,6 +310,7 @@ impl TableComparison {
             columns_only_a: agreement.only_a.clone(),
             columns_only_b: agreement.only_b.clone(),
             columns_computed: pair.computed(),
+            columns_central: pair.central_columns(b),
             agreed: agreed.collect(),
             multiset: agreement.a.is_multiset(),
         }

@@ -10,6 +10,7 @@ use super::compare::Ends;
 use super::event::{Event, Events};
 use super::job::TableJob;
 use super::options::SyncOptions;
+use super::outgrown_key::displaced_rows;
 use super::pause::Pauses;
 use super::questions::ask;
 use super::unequal_keys::lossy_update;
@@ -22,6 +23,10 @@ pub(super) fn guard(
     pauses: &mut Pauses,
 ) -> Result<()> {
     for job in jobs.iter_mut().filter(|job| job.work.counts.only_in_b > 0) {
+        if let Some(cause) = displaced_rows(ends, job)? {
+            pauses.refuse(job.pair.name(), cause)?;
+            continue;
+        }
         let cause = match too_many_deletes(ends.1, job, writing.options)? {
             Some(cause) => Some(cause),
             None => lossy_update(ends, job)?,

@@ -52,6 +52,7 @@ pub mod key_collisions;
 mod long_reads;
 mod look;
 pub mod options;
+mod outgrown_key;
 pub mod pair;
 mod parents;
 mod pause;

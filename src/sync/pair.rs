@@ -57,6 +57,16 @@ impl Pair {
         names
     }
 
+    /// B's stored columns that A lacks, if B is a central database. They do not count as a difference there.
+    pub(super) fn central_columns(&self, b: &dyn Endpoint) -> Vec<String> {
+        if b.site().is_none() {
+            return Vec::new();
+        }
+        let stored = self.b.columns.iter().filter(|column| !column.generated);
+        let names = stored.map(|column| &column.name);
+        names.filter(|name| self.a.column(name).is_none()).cloned().collect()
+    }
+
     /// The plan of side 0 (A) or 1 (B).
     pub fn plan(&self, side: usize) -> &Plan {
         if side == 0 { &self.agreement.a } else { &self.agreement.b }

@@ -111,6 +111,10 @@ impl Pauses {
                     self.probe(ends, options, |pair| pair.plan(0).filter.is_some())?;
                 }
                 Err(error) if self.is_enabled && error.code() == codes::ENDPOINT_FORBIDDEN => {
+                    if let Some(table) = error.table().filter(|table| !self.contains(table)) {
+                        self.refuse(table, error.duplicate())?;
+                        continue;
+                    }
                     // A migration may have created a table without granting SELECT on it.
                     let paused = self.causes.len();
                     self.probe(ends, options, |_| true)?;
@@ -130,8 +134,8 @@ impl Pauses {
         }
     }
 
-    /// Pauses the table whose keys collide. The error may come from a request about many tables, so this reads the
-    /// tables that it mentions one by one.
+    /// Pauses the table whose keys collide. A gateway's error names the table only in its message, so this reads
+    /// the tables that the message mentions one by one.
     fn pause_colliding(
         &mut self,
         ends: &mut Ends<'_>,

@@ -3,14 +3,15 @@
 use std::collections::HashSet;
 
 use crate::codes;
-use crate::endpoint::{Applied, Batch, Endpoint, Key, Plan};
+use crate::endpoint::{Applied, Batch, Endpoint, Key};
 use crate::error::{Error, Kind, Result};
 
-use super::apply::WriteContext;
+use super::apply::{WriteContext, apply_batch};
 use super::compare::{LOOKED_UP, rows_of};
 use super::deferred::Deferred;
 use super::held::{Fault, fault};
 use super::job::TableJob;
+use super::pair::Pair;
 use super::parents::{ChildKeys, add_descendants};
 
 /// References kept in memory at a time.
@@ -58,7 +59,7 @@ fn remove_incomplete(
     deferred: &mut Deferred,
     writing: &mut WriteContext<'_>,
 ) -> Result<()> {
-    let plan = job.pair.plan(1);
+    let pair = job.pair;
     let mut lost = HashSet::new();
     deferred.each(&mut |is_new, key, _| {
         if is_new && job.held.contains_key(key) {
@@ -85,9 +86,9 @@ fn remove_incomplete(
     job.finish_writer(writer, None)?;
     let lost: Vec<Key> = lost.into_iter().collect();
     for keys in lost.chunks(LOOKED_UP) {
-        unlink_rows(b, plan, &job.deferred, keys)?;
+        unlink_rows(b, pair, &job.deferred, keys)?;
     }
-    let gone = remove(b, plan, &lost)?;
+    let gone = remove(b, pair, &lost)?;
     job.applied.inserted = job.applied.inserted.saturating_sub(gone);
     Ok(())
 }
@@ -124,27 +125,28 @@ fn add_new_descendants(
 }
 
 /// Deletes the rows that B allows to be deleted, and returns their number.
-fn remove(b: &mut dyn Endpoint, plan: &Plan, keys: &[Key]) -> Result<u64> {
-    let batch = Batch { plan, puts: &[], deletes: keys, state: &[] };
-    match unless_refused(b.apply(&batch))? {
+fn remove(b: &mut dyn Endpoint, pair: &Pair, keys: &[Key]) -> Result<u64> {
+    let batch = Batch { plan: pair.plan(1), puts: &[], deletes: keys, state: &[] };
+    match unless_refused(apply_batch(b, pair, &batch))? {
         Some(applied) => Ok(applied.deleted),
         None if keys.len() < 2 => Ok(0),
         None => {
             let (first, second) = keys.split_at(keys.len() / 2);
-            Ok(remove(b, plan, first)? + remove(b, plan, second)?)
+            Ok(remove(b, pair, first)? + remove(b, pair, second)?)
         }
     }
 }
 
 /// Clears the open references of these rows in B.
-fn unlink_rows(b: &mut dyn Endpoint, plan: &Plan, deferred: &Deferred, keys: &[Key]) -> Result<()> {
+fn unlink_rows(b: &mut dyn Endpoint, pair: &Pair, deferred: &Deferred, keys: &[Key]) -> Result<()> {
+    let plan = pair.plan(1);
     let mut puts = Vec::new();
     for (key, row) in rows_of(b, plan, keys)? {
         puts.extend(deferred.without(plan, &row)?.map(|without| (key, without)));
     }
     let batch = Batch { plan, puts: &puts, deletes: &[], state: &[] };
     // If B refuses this, the deletes report the error.
-    if puts.is_empty() { Ok(()) } else { unless_refused(b.apply(&batch)).map(drop) }
+    if puts.is_empty() { Ok(()) } else { unless_refused(apply_batch(b, pair, &batch)).map(drop) }
 }
 
 /// What was applied; none if B refused it because of its rows.
@@ -164,8 +166,8 @@ pub(super) fn unlink(b: &mut dyn Endpoint, jobs: &mut [TableJob<'_>]) -> Result<
             continue;
         }
         let job = &mut jobs[at];
-        let (plan, deferred) = (job.pair.plan(1), &job.deferred);
-        let mut unlink = |keys: &[Key]| unlink_rows(b, plan, deferred, keys);
+        let (pair, deferred) = (job.pair, &job.deferred);
+        let mut unlink = |keys: &[Key]| unlink_rows(b, pair, deferred, keys);
         let mut keys = Vec::new();
         job.work.each_delete(&mut |key| {
             keys.push(key);

@@ -13,7 +13,6 @@
 
 use std::sync::atomic::AtomicBool;
 
-use crate::codes;
 use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
 use crate::error::Result;
@@ -86,6 +85,8 @@ pub struct TableReport {
     pub columns_only_b: Vec<String>,
     /// Columns that a side computes. They are neither compared nor written.
     pub columns_computed: Vec<String>,
+    /// Columns that the centre has and the site lacks. They are not compared.
+    pub columns_central: Vec<String>,
     /// Rows that were found only in B, and were not deleted because another table is paused.
     pub postponed_deletes: u64,
 }
@@ -204,27 +205,21 @@ fn round(
     let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);
     let ended = both(ends, |end, _| end.end());
     unreported.add(&jobs);
-    match (done, writing.forbidden_table.take()) {
-        (Err(error), Some(table)) if error.code() == codes::ENDPOINT_FORBIDDEN => {
-            pauses.refuse(&table, error)?;
-            pauses.restart_if_paused(&jobs)?;
-        }
-        (done, _) => done?,
-    }
+    done?;
     ended?;
     super::indexes::build(ends.1, &pairs.pairs, &mut writing)?;
     if options.prove && !options.dry_run {
         prove(ends.1, &mut jobs, options)?;
     }
     unreported.move_into(&mut jobs);
-    let tables = jobs.into_iter().map(TableJob::report).collect();
+    let tables = jobs.into_iter().map(|job| job.report(ends.1)).collect();
     let only_b = pairs.only_b.iter().map(|table| table.name.clone()).collect();
     let paused = pauses.report(source_check::vanished(&writing.sources, &pairs.only_b));
     Ok(SyncReport { tables, rounds: 0, only_b, paused, not_synced: pairs.not_compared.clone() })
 }
 
 impl TableJob<'_> {
-    fn report(self) -> TableReport {
+    fn report(self, b: &dyn Endpoint) -> TableReport {
         let mut held: Vec<Held> = self.held.into_values().collect();
         held.sort_by(|a, b| a.key.cmp(&b.key));
         TableReport {
@@ -239,6 +234,7 @@ impl TableJob<'_> {
             is_doubted: self.is_doubted,
             columns_only_b: self.pair.agreement.only_b.clone(),
             columns_computed: self.pair.computed(),
+            columns_central: self.pair.central_columns(b),
             postponed_deletes: self.postponed_deletes,
         }
     }

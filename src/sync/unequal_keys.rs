@@ -3,6 +3,7 @@
 //! Rows are then matched by B's wider key, or by all their values. An update of one of those values looks like a delete
 //! and an insert, which would reset the columns that the sync does not write.
 
+use crate::change::Value;
 use crate::codes;
 use crate::endpoint::{Key, Plan, canon};
 use crate::error::{Error, Result};
@@ -10,12 +11,20 @@ use crate::error::{Error, Result};
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::held::show_key;
 use super::job::TableJob;
+use super::outgrown_key::outgrown_key;
 use super::pair::{Pair, ignores_own_key};
 
 /// A warning for a table without a common key, if that has an effect that the user may not expect.
 pub(super) fn warning(pair: &Pair) -> Option<String> {
     if !pair.plan(0).is_multiset() {
         return None;
+    }
+    if outgrown_key(pair).is_some() {
+        return Some(format!(
+            "{}: A and B have no key in common, so rows cannot be updated in place; give B the key ({}) of A",
+            pair.name(),
+            pair.a.key.join(", ")
+        ));
     }
     let unsynced = unsynced_columns(pair);
     let effect = match (key_of_a(pair).is_empty(), unsynced.is_empty()) {
@@ -71,6 +80,14 @@ fn still_in_a(
         keys.push(canon::encode_key(places.iter().map(|at| values[*at].as_ref())));
         Ok(())
     })?;
+    if outgrown_key(pair).is_some() {
+        // A new key column is still NULL in B, so the lookup would miss a row that A has.
+        for key in &keys {
+            if canon::decode_key(key)?.contains(&Value::Null) {
+                return Ok(Some(key.clone()));
+            }
+        }
+    }
     let columns = places.iter().map(|at| plan.columns[*at].clone()).collect();
     let by_own_key = Plan { columns, key: places.len(), version: None, ..plan.clone() };
     Ok(rows_of(ends.0, &by_own_key, &keys)?.into_keys().min())

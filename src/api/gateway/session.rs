@@ -176,7 +176,7 @@ pub(super) fn expired() -> Error {
 
 fn replaced() -> Error {
     Error::retry(codes::SESSION_REPLACED, "a newer sync of this site has replaced this session")
-        .hint("run only one sync for each site at a time")
+        .hint("run a site's syncs one after another, even for different tables, or combine them into one sync")
 }
 
 fn superseded() -> Error {

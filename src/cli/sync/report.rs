@@ -49,7 +49,8 @@ pub(super) fn table_line(table: &TableReport) -> Json {
         "inserted": table.applied.inserted, "updated": table.applied.updated, "deleted": table.applied.deleted,
         "held": table.held.len(), "equal": table.totals.map(|totals| totals.equal()),
         "refused_together": table.put_aside, "postponed_deletes": table.postponed_deletes,
-        "columns_only_in_b": table.columns_only_b, "columns_not_compared": table.columns_computed,
+        "columns_only_in_b": table.columns_only_b,
+        "columns_not_compared": ([&table.columns_computed[..], &table.columns_central].concat()),
     });
     if let (Some(totals), Some(line)) = (table.totals, line.as_object_mut()) {
         line.insert("rows_a".into(), json!(totals.rows[0]));
@@ -207,6 +208,7 @@ fn leftovers(report: &SyncReport) -> String {
         out += &format!("{}: only B has {columns}, which stays as it is\n", table.table);
     }
     let tables = report.tables.iter();
-    let computed: Vec<_> = tables.map(|t| (&*t.table, &*t.columns_computed)).collect();
-    out + &not_compared(&report.not_synced, &computed)
+    let columns: Vec<_> =
+        tables.map(|t| (&*t.table, &*t.columns_computed, &*t.columns_central)).collect();
+    out + &not_compared(&report.not_synced, &columns)
 }

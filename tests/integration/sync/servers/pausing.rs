@@ -50,6 +50,28 @@ fn a_missing_write_privilege_pauses_its_table() {
     assert_eq!(b.sql("SELECT * FROM denied"), "2|3");
 }
 
+/// The sync clears the references among rows before it deletes them, and that needs UPDATE.
+#[test]
+fn a_forbidden_update_before_a_delete_pauses_its_table() {
+    let schema = "CREATE TABLE staff (id int PRIMARY KEY, boss int REFERENCES staff);
+        CREATE TABLE other (id int PRIMARY KEY); INSERT INTO staff VALUES (1, NULL), (2, 1)";
+    let Some(b) = Database::postgres(&format!(
+        "{schema}; CREATE ROLE no_updates LOGIN; GRANT ALL ON SCHEMA public TO no_updates;
+         GRANT ALL ON staff, other TO no_updates; REVOKE UPDATE ON staff FROM no_updates"
+    )) else {
+        return;
+    };
+    let url = b.url.replace("postgres@", "no_updates@");
+    let directory = tempfile::tempdir().unwrap();
+    let changes = "DELETE FROM staff WHERE id = 2; INSERT INTO other VALUES (1)";
+    let a = sqlite(&directory, &format!("{schema}; {changes}"));
+    assert_eq!(round(&a, &url, &[]), ["staff ENDPOINT_FORBIDDEN"]);
+    assert_eq!(b.sql("SELECT * FROM other"), "1");
+    b.sql("GRANT UPDATE ON staff TO no_updates");
+    assert!(round(&a, &url, &[]).is_empty());
+    assert_eq!(b.sql("SELECT id FROM staff"), "1");
+}
+
 #[test]
 fn keys_that_collide_by_collation_or_type_pause_their_tables() {
     let Some(b) = Database::mariadb(

@@ -1,6 +1,7 @@
 //! `--site` against hand-made central tables. The results are checked in SQL, without Syncline.
 
 mod isolation;
+mod migrations;
 mod refusals;
 mod restores;
 
