@@ -152,13 +152,18 @@ impl ListedSite {
         if let Some(error) = record.open_error().filter(|_| self.problems.contains(&"error")) {
             lines.push(format!("{} ({})", error.message, error.code));
         }
-        if record.syncs.len() > 1 && self.problems.contains(&"overdue") {
+        let may_be_stale = self.problems.contains(&"overdue") || record.tables().next().is_some();
+        if record.syncs.len() > 1 && may_be_stale {
             for sync in &record.syncs {
                 let selection =
-                    if sync.selection.is_empty() { "no --tables" } else { &sync.selection };
+                    if sync.selection.is_empty() { "all tables" } else { &sync.selection };
                 let time = ago(sync.last_round, now);
                 lines.push(format!("the sync with {selection} last finished a round {time}"));
             }
+            lines.push(format!(
+                "if you have changed or removed one of these syncs, run `syncline sites B --site {} --forget`",
+                record.site
+            ));
         }
         for table in record.tables() {
             let state = match table.held {

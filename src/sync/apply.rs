@@ -25,7 +25,7 @@ use super::pair::Pair;
 use super::parents::Parent;
 use super::position::SyncPosition;
 use super::rate::Rate;
-use super::refused::RefusedRows;
+use super::refused::{RefusedRows, locked_in_b};
 use super::sources::Sources;
 use super::tuner::{MOST_BYTES, Tuner};
 
@@ -42,6 +42,9 @@ pub fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
+/// Receives B and the cause while a round waits for another session, so that a site can report the wait.
+pub(super) type OnWait<'a> = &'a dyn Fn(&mut dyn Endpoint, &Error);
+
 /// The state that all table writers of a run share.
 pub struct WriteContext<'a> {
     /// What the user asked for.
@@ -54,6 +57,7 @@ pub struct WriteContext<'a> {
     pub keep: StateStore,
     pub(super) sources: Sources,
     pub(super) rate: Rate,
+    pub(super) on_wait: OnWait<'a>,
 }
 
 impl<'a> WriteContext<'a> {
@@ -66,7 +70,7 @@ impl<'a> WriteContext<'a> {
     ) -> WriteContext<'a> {
         let sources = Sources::default();
         let rate = Rate::new(options.limit_rate);
-        WriteContext { options, stop, events, keep, sources, rate }
+        WriteContext { options, stop, events, keep, sources, rate, on_wait: &|_, _| {} }
     }
 
     /// Keeps a table's position, in a transaction of its own.
@@ -345,6 +349,9 @@ impl<'t, 'a> TableWriter<'t, 'a> {
             let mut pause = pauses_left.next();
             if pause.is_none() && error.code() == codes::ENDPOINT_BUSY {
                 pause = lock_pauses_left.next();
+                if pause.is_some() {
+                    (self.writing.on_wait)(self.b, &locked_in_b(self.pair, &error));
+                }
             }
             match pause {
                 Some(pause) => std::thread::sleep(*pause),

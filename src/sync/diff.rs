@@ -117,7 +117,9 @@ pub fn diff(
     events: &mut Events<'_>,
 ) -> Result<DiffReport> {
     let stop = AtomicBool::new(false);
-    give_way::retry(ends, &stop, events, |ends, events| diff_once(ends, options, events))
+    give_way::retry(ends, &stop, events, &|_, _| {}, |ends, events| {
+        diff_once(ends, options, events)
+    })
 }
 
 fn diff_once(

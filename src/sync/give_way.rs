@@ -11,7 +11,7 @@ use crate::codes;
 use crate::endpoint::{Applied, Engine};
 use crate::error::{Error, Result};
 
-use super::apply::interrupted;
+use super::apply::{OnWait, interrupted};
 use super::compare::{Ends, both};
 use super::event::{Event, Events};
 use super::job::TableJob;
@@ -19,6 +19,8 @@ use super::job::TableJob;
 /// The pauses between attempts, about a minute in all.
 const PAUSE_MILLIS: [u64; 10] = [100, 500, 1000, 2000, 4000, 8000, 10_000, 10_000, 10_000, 10_000];
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Shorter waits are normal during a migration, and are not reported.
+const REPORT_AFTER: Duration = Duration::from_secs(2);
 
 /// Counts the rows written to each table across attempts, because only the last attempt produces a report.
 #[derive(Default)]
@@ -47,10 +49,12 @@ pub(super) fn retry<T>(
     ends: &mut Ends<'_>,
     stop: &AtomicBool,
     events: &mut Events<'_>,
+    on_wait: OnWait<'_>,
     mut attempt: impl FnMut(&mut Ends<'_>, &mut Events<'_>) -> Result<T>,
 ) -> Result<T> {
     // SQLite reports a lock only after it has waited for its full timeout.
     let has_server = ends.0.engine() != Engine::Sqlite || ends.1.engine() != Engine::Sqlite;
+    let first_attempt = Instant::now();
     for pause in PAUSE_MILLIS.map(Duration::from_millis) {
         let error = match attempt(ends, events) {
             Err(error) if has_server && is_contention(&error) => error,
@@ -58,6 +62,9 @@ pub(super) fn retry<T>(
         };
         both(ends, |end, _| end.end())?;
         events(Event::Note(&format!("{}; trying again", error.message())));
+        if first_attempt.elapsed() >= REPORT_AFTER {
+            on_wait(ends.1, &error);
+        }
         let started = Instant::now();
         while started.elapsed() < pause {
             if stop.load(Ordering::Relaxed) {

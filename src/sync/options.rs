@@ -105,6 +105,8 @@ pub struct SyncOptions {
     pub pause_tables: bool,
     /// Accept an excluded table that neither side has. By default, the name is refused as a likely misspelling.
     pub allow_unknown_excludes: bool,
+    /// Do not count B's rows of a table that has not changed in A. The round can then miss rows that B has lost.
+    pub skip_idle_counts: bool,
 }
 
 impl Default for SyncOptions {
@@ -126,6 +128,7 @@ impl Default for SyncOptions {
             compare_all: false,
             pause_tables: false,
             allow_unknown_excludes: false,
+            skip_idle_counts: false,
         }
     }
 }

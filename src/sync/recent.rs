@@ -109,7 +109,7 @@ fn check_known(
         questions[1].push((job.pair, Measure::Since(source.from.clone())));
         // Counting scans B's table, so most idle rounds of a continuous sync leave it out.
         let is_due =
-            !options.pause_tables || source.has_changed || walk::is_due(&job.kept, options);
+            !options.skip_idle_counts || source.has_changed || walk::is_due(&job.kept, options);
         let counts_b = is_due && source.rows.is_some();
         if counts_b {
             questions[1].push((job.pair, Measure::Count));

@@ -20,6 +20,7 @@ use crate::error::{Error, Result};
 use super::apply::{SubBatch, TableWriter, as_text, now};
 use super::event::Event;
 use super::held::{Held, is_transient};
+use super::pair::Pair;
 use super::parents::orphans;
 use super::work::Spool;
 
@@ -133,8 +134,7 @@ impl TableWriter<'_, '_> {
         let Some(key) = part.keys().next().cloned() else { return Err(error) };
         self.refused.consecutive_locked += u32::from(error.code() == codes::ENDPOINT_BUSY);
         if self.refused.consecutive_locked >= MAX_CONSECUTIVE_LOCKED {
-            let what = format!("{} is locked in B: {}", self.pair.name(), error.message());
-            return Err(Error::retry(codes::ENDPOINT_BUSY, what).hint(error.hint_text().to_owned()));
+            return Err(locked_in_b(self.pair, &error));
         }
         self.refused.found += 1;
         let is_new_conflict = error.code() == codes::VALUE_TAKEN && !self.held.contains_key(&key);
@@ -203,4 +203,9 @@ impl TableWriter<'_, '_> {
             false => self.writing.keep.write(self.b, self.pair.plan(1), &unsaved),
         }
     }
+}
+
+pub(super) fn locked_in_b(pair: &Pair, cause: &Error) -> Error {
+    let message = format!("{} is locked in B: {}", pair.name(), cause.message());
+    Error::retry(codes::ENDPOINT_BUSY, message).hint(cause.hint_text().to_owned())
 }

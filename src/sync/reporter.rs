@@ -12,7 +12,8 @@ use super::compare::Ends;
 use super::event::{Event, Events};
 use super::identity::{has_exited, new_process_name, source_identity};
 use super::pair::Selection;
-use super::{SyncOptions, SyncReport, TableReport, sync_once};
+use super::run::sync_reporting_waits;
+use super::{SyncOptions, SyncReport, TableReport};
 use crate::background::{Background, StopGuard};
 use crate::codes;
 use crate::endpoint::Endpoint;
@@ -59,7 +60,7 @@ impl SiteReporter {
         SiteReporter { site, b, process: new_process_name(), selection, every, has_lease: false }
     }
 
-    /// Runs [`sync_once`], unless the site belongs to another source.
+    /// Runs [`super::sync_once`], unless the site belongs to another source.
     pub fn round(
         &mut self,
         ends: &mut Ends<'_>,
@@ -73,7 +74,7 @@ impl SiteReporter {
         let claim = Claim {
             source,
             process,
-            selection_hash: selection_hash(&options.selection),
+            selection_hash: text_hash(&self.selection),
             lease_seconds: LEASE.as_secs(),
             exited: Vec::new(),
         };
@@ -91,7 +92,8 @@ impl SiteReporter {
         let compare_all = compare_all && !crate::planted("clone-not-repaired");
         let options = SyncOptions { compare_all, ..options.clone() };
         let renewal = self.keep_renewing(claim);
-        let result = sync_once(ends, &options, stop, events);
+        let on_wait = |b: &mut dyn Endpoint, error: &Error| self.report_wait(b, error);
+        let result = sync_reporting_waits(ends, &options, stop, events, &on_wait);
         drop(renewal);
 
         let report = result.inspect_err(|error| self.report_error(ends.1, error))?;
@@ -139,6 +141,17 @@ impl SiteReporter {
         Operation::Report(self.site.clone(), report).send::<()>(b)?;
         self.has_lease &= lease_seconds > 0;
         Ok(())
+    }
+
+    /// Reports an error that the round is still retrying. The round continues, so even a single run keeps its lease.
+    fn report_wait(&self, b: &mut dyn Endpoint, error: &Error) {
+        let report = SiteReport {
+            process: self.process.clone(),
+            selection: self.selection.clone(),
+            lease_seconds: LEASE.as_secs(),
+            outcome: failed(error.code(), error.message()),
+        };
+        let _ = Operation::Report(self.site.clone(), report).send::<()>(b);
     }
 
     /// The caller prints the error. If B does not get it, the site becomes overdue instead.
@@ -190,10 +203,13 @@ fn failed(code: &str, message: &str) -> RoundOutcome {
     RoundOutcome::Failed { code: code.to_owned(), message: bounded(message) }
 }
 
-/// Leaves `--exclude` out, so that a sync keeps its record when a table is excluded to end a problem.
 fn selection_name(selection: &Selection) -> String {
     let mut options = Vec::new();
-    for (option, names) in [("--tables", &selection.tables), ("--columns", &selection.columns)] {
+    for (option, names) in [
+        ("--tables", &selection.tables),
+        ("--exclude", &selection.exclude),
+        ("--columns", &selection.columns),
+    ] {
         if !names.is_empty() {
             options.push(format!("{option} {}", names.join(",")));
         }
@@ -205,10 +221,6 @@ fn selection_name(selection: &Selection) -> String {
     }
     // Two long selections may begin alike.
     bounded(&format!("({:08x}) {name}", text_hash(&name)))
-}
-
-fn selection_hash(selection: &Selection) -> u32 {
-    text_hash(&format!("{} --exclude {}", selection_name(selection), selection.exclude.join(",")))
 }
 
 /// The conditions and columns that limit the sync of one table.
@@ -251,10 +263,10 @@ fn outcome(report: &SyncReport, options: &SyncOptions) -> RoundOutcome {
     let compared_at = compared_at.filter(|_| report.paused.is_empty());
     RoundOutcome::Finished(FinishedRound {
         comparison_age: compared_at.and_then(|at| now().checked_sub(at)),
-        compared_selection: compared_all.then(|| selection_hash(selection)),
+        compared_selection: compared_all.then(|| text_hash(&selection_name(selection))),
         tables: bounded_tables(&problems),
         coverage,
-        selects_all: selection_name(selection).is_empty() && selection.exclude.is_empty(),
+        selects_all: selection_name(selection).is_empty(),
     })
 }
 

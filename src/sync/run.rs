@@ -17,7 +17,7 @@ use crate::endpoint::survey::Measure;
 use crate::endpoint::{Applied, Endpoint, Engine, Range, Summary};
 use crate::error::Result;
 
-use super::apply::WriteContext;
+use super::apply::{OnWait, WriteContext};
 use super::compare::{Ends, Totals, both};
 use super::cycle::Cycle;
 use super::deferred::write_order;
@@ -135,11 +135,21 @@ pub fn sync_once(
     stop: &AtomicBool,
     events: &mut Events<'_>,
 ) -> Result<SyncReport> {
+    sync_reporting_waits(ends, options, stop, events, &|_, _| {})
+}
+
+pub(super) fn sync_reporting_waits(
+    ends: &mut Ends<'_>,
+    options: &SyncOptions,
+    stop: &AtomicBool,
+    events: &mut Events<'_>,
+    on_wait: OnWait<'_>,
+) -> Result<SyncReport> {
     let mut pauses = Pauses::new(options);
     let mut unreported = UnreportedWrites::default();
     let mut attempt = |ends: &mut Ends<'_>, pauses: &mut Pauses| {
-        give_way::retry(ends, stop, events, |ends, events| {
-            round(ends, options, pauses, &mut unreported, stop, events)
+        give_way::retry(ends, stop, events, on_wait, |ends, events| {
+            round(ends, options, pauses, &mut unreported, stop, events, on_wait)
         })
     };
     let mut report = pauses.run(ends, options, &mut attempt)?;
@@ -186,6 +196,7 @@ fn round(
     unreported: &mut UnreportedWrites,
     stop: &AtomicBool,
     events: &mut Events<'_>,
+    on_wait: OnWait<'_>,
 ) -> Result<SyncReport> {
     let rate = Rate::apply_to(ends, options.limit_rate);
     let pairs = prepare(ends, options, pauses, events)?;
@@ -200,6 +211,7 @@ fn round(
     }
     let mut writing = WriteContext::new(options, stop, events, keep);
     writing.rate = rate;
+    writing.on_wait = on_wait;
     pauses.apply(&mut jobs);
     writing.sources = source_check::load(ends, &mut jobs, &mut writing)?;
     let done = in_snapshot(ends, &mut jobs, &mut writing, pauses);

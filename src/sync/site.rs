@@ -5,7 +5,8 @@
 use crate::codes;
 use crate::endpoint::agree::{Wishes, agree};
 use crate::endpoint::site::{refuse_without_site, written_by_sites};
-use crate::endpoint::{Endpoint, Table};
+use crate::endpoint::survey::Measure;
+use crate::endpoint::{Endpoint, Probe, Table};
 use crate::error::{Error, Result};
 
 use super::pair::{Pairs, Selection};
@@ -78,18 +79,31 @@ pub(super) fn ignore_central_schema(
         return Ok(());
     }
     let written = written_by_sites(b)?;
-    for table in std::mem::take(&mut pairs.only_b) {
-        if written.contains(&table.name) && may_have_rows(b, &table)? {
-            pairs.only_b.push(table);
-        }
+    pairs.only_b.retain(|table| written.contains(&table.name));
+    if !pairs.only_b.is_empty() {
+        pairs.only_b = tables_with_rows(b, &pairs.only_b)?;
     }
     Ok(())
 }
 
-fn may_have_rows(b: &mut dyn Endpoint, table: &Table) -> Result<bool> {
-    let side = (b.engine(), table);
-    match b.count(&agree(side, side, &Wishes::default())?.b) {
-        Err(error) if is_site_refusal(&error) => Ok(true),
-        count => Ok(count? != Some(0)),
+/// Counts the site's rows of all tables at once. Bisects to find the tables that B refuses, which may have rows too.
+fn tables_with_rows(b: &mut dyn Endpoint, tables: &[Table]) -> Result<Vec<Table>> {
+    let mut plans = Vec::new();
+    for table in tables {
+        let side = (b.engine(), table);
+        plans.push(agree(side, side, &Wishes::default())?.b);
+    }
+    let probes: Vec<_> = plans.iter().map(|plan| Probe { plan, measure: Measure::Count }).collect();
+    match b.survey(&probes) {
+        Ok(counts) => {
+            let with_rows = tables.iter().zip(counts).filter(|(_, count)| count.rows > 0);
+            Ok(with_rows.map(|(table, _)| table.clone()).collect())
+        }
+        Err(error) if !is_site_refusal(&error) => Err(error),
+        Err(_) if tables.len() == 1 => Ok(tables.to_vec()),
+        Err(_) => {
+            let (first, second) = tables.split_at(tables.len() / 2);
+            Ok([tables_with_rows(b, first)?, tables_with_rows(b, second)?].concat())
+        }
     }
 }

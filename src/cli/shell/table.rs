@@ -98,7 +98,8 @@ pub fn align(head: &[&str], rows: &[Vec<String>]) -> String {
         .map(|(i, name)| {
             let cells = || rows.iter().filter_map(|row| row.get(i));
             let widest = cells().map(|cell| width(cell)).max().unwrap_or(0);
-            let right = !rows.is_empty() && cells().all(|cell| is_number(cell) || unit(cell));
+            let right = !rows.is_empty()
+                && cells().all(|cell| is_number(cell) || is_grouped_number(cell) || unit(cell));
             (widest.max(width(name)), right)
         })
         .collect();
@@ -115,6 +116,12 @@ pub fn align(head: &[&str], rows: &[Vec<String>]) -> String {
         out.push('\n');
     }
     out
+}
+
+/// Whether the text is a count with thousands separators, such as `3,000`.
+fn is_grouped_number(text: &str) -> bool {
+    text.split(',').all(|group| group.parse::<u16>().is_ok())
+        && text.split(',').skip(1).all(|group| group.len() == 3)
 }
 
 /// `12 ms` is a number with a unit.

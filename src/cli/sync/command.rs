@@ -24,6 +24,10 @@ use crate::sync::compare::Ends;
 use crate::sync::reporter::SiteReporter;
 use crate::sync::{Event, SyncOptions, SyncReport, sync_once};
 
+/// How often `--follow` counts B's rows of the tables that have not changed in A.
+const ROUNDS_PER_COUNT: u32 = 10;
+const MAX_COUNT_INTERVAL: Duration = Duration::from_secs(600);
+
 /// One sync from `a` to `b`.
 pub struct SyncCommand {
     pub a: Reloading<String>,
@@ -154,11 +158,17 @@ impl SyncCommand {
         let mut kept = KeptEndpoints::default();
         let mut has_synced = false;
         let mut last_error = String::new();
+        let count_interval = every.saturating_mul(ROUNDS_PER_COUNT).min(MAX_COUNT_INTERVAL);
+        let mut next_count = Instant::now();
         while !stop.load(Ordering::Relaxed) {
             let began = Instant::now();
+            self.options.skip_idle_counts = began < next_count;
             let was_open = !kept.is_empty();
             match self.follow_once(&mut kept, reporter, &mut log, stop) {
                 Ok(()) => {
+                    if !self.options.skip_idle_counts {
+                        next_count = began + count_interval;
+                    }
                     last_error.clear();
                     has_synced = true;
                     // The names are spelled correctly. From now on, an excluded table may be dropped.
@@ -185,9 +195,7 @@ impl SyncCommand {
                 }
                 Err(error) => return Err(refused(error, self.json)),
             }
-            while began.elapsed() < every && !stop.load(Ordering::Relaxed) {
-                std::thread::sleep(Duration::from_millis(50).min(every));
-            }
+            crate::net::stop::sleep(every.saturating_sub(began.elapsed()));
         }
         Ok(Exit::Yes)
     }

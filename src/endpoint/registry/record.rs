@@ -44,7 +44,7 @@ pub(crate) struct RecordedError {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SiteReport {
     pub process: String,
-    /// The sync's `--tables`, `--where` and `--columns`, which tell the syncs of one site apart.
+    /// The sync's `--tables`, `--exclude`, `--where` and `--columns`, which tell the syncs of one site apart.
     #[serde(default)]
     pub selection: String,
     pub lease_seconds: u64,

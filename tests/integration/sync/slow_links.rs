@@ -38,7 +38,13 @@ fn source(rows: u64) -> Place {
 fn following(tables: &[&str]) -> SyncOptions {
     let versions = tables.iter().map(|table| (table.to_string(), "version".into())).collect();
     let selection = Selection { versions, ..Selection::default() };
-    SyncOptions { selection, create: true, pause_tables: true, ..SyncOptions::default() }
+    SyncOptions {
+        selection,
+        create: true,
+        pause_tables: true,
+        skip_idle_counts: true,
+        ..SyncOptions::default()
+    }
 }
 
 struct Link {
@@ -108,7 +114,8 @@ fn an_idle_round_over_many_tables_takes_few_round_trips() {
         place.sql(file, "PRAGMA journal_mode = WAL");
         let gateway = Gateway::start(&place.file(file), &[]);
         let mut link = Link::new(&place, &gateway.url, site);
-        for options in [following(&names), following(&[])] {
+        let counting = SyncOptions { skip_idle_counts: false, ..following(&names) };
+        for options in [counting, following(&[])] {
             link.round(&options);
             link.round(&options);
             for seconds in [0, 1_000] {
@@ -277,8 +284,13 @@ fn a_wrong_source_overwrites_nothing() {
         link.round(&following(&["t"]));
         place.sql("a.db", change);
         for pause_tables in [false, true] {
-            let error =
-                link.try_round(&SyncOptions { pause_tables, ..following(&["t"]) }).unwrap_err();
+            let error = link
+                .try_round(&SyncOptions {
+                    pause_tables,
+                    skip_idle_counts: pause_tables,
+                    ..following(&["t"])
+                })
+                .unwrap_err();
             assert_eq!(error.code(), "TOO_MANY_DELETES");
             assert!(place.rows("b.db", "SELECT id FROM t WHERE content = 'wrong'").is_empty());
         }
@@ -349,8 +361,13 @@ fn the_walk_adapts_to_a_connection_that_breaks() {
     let sql = |sql: &str| server.sql(b.rsplit('/').next().unwrap(), sql).trim().to_owned();
     let port = breaking_after(1_500_000, server.address());
     let url = b.replace(&format!(":{}/", server.address().port()), &format!(":{port}/"));
-    let options =
-        SyncOptions { pause_tables: false, prove: false, walk_least: 11_000, ..following(&["t"]) };
+    let options = SyncOptions {
+        pause_tables: false,
+        skip_idle_counts: false,
+        prove: false,
+        walk_least: 11_000,
+        ..following(&["t"])
+    };
     let run = || Link::new(&place, &url, None).try_round(&options);
     // Without a proof, the first run ends by comparing the table again, which may fail.
     drop(run());

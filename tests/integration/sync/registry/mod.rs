@@ -3,6 +3,7 @@
 mod clones;
 mod listing;
 mod restores;
+mod rounds;
 mod several_syncs;
 mod tokens;
 

@@ -61,3 +61,33 @@ fn each_sync_compares_all_rows_once_after_a_release() {
     assert_eq!(company.note("north").unwrap(), "north");
     company.expect(0, &versioned, "in part");
 }
+
+#[test]
+fn syncs_that_differ_only_by_exclude_keep_their_own_problems() {
+    let company = with_two_tables();
+    for covering in ["--exclude u", ""] {
+        company.sql("north.db", "UPDATE t SET note = 'bad'");
+        company.expect(1, &format!("{NORTH} {covering}"), "held");
+        company.expect(0, &format!("{NORTH} --exclude t"), "");
+        company.expect(1, "sites B", "t has 1 held row");
+        company.sql("north.db", "UPDATE t SET note = 'good'");
+        company.expect(0, &format!("{NORTH} {covering}"), "");
+        company.expect(0, "sites B", "ok");
+    }
+}
+
+#[test]
+fn a_newly_excluded_table_is_overdue_until_the_record_is_reset() {
+    let company = with_two_tables();
+    company.sql(
+        "central.db",
+        "UPDATE _syncline_sync SET value = json_replace(value, '$.syncs[0].last_round', 1) \
+         WHERE name LIKE 'registry/%'",
+    );
+    company.expect(0, &format!("{NORTH} --exclude t"), "");
+    let reset = "sites B --site site=north --forget";
+    company.expect(1, "sites B", reset);
+    company.expect(0, reset, "");
+    company.expect(0, &format!("{NORTH} --exclude t"), "");
+    company.expect(0, "sites B", "ok");
+}

@@ -53,6 +53,7 @@ fn a_single_run_reports_a_table_that_the_site_has_lost() {
     centre.run(0, "sync", &a, SITE);
     let (code, text) = exit_and_text(&["sites", &centre.address]);
     assert!(code == 1 && text.contains("orders"), "{text}");
+    assert_eq!(exit_and_text(&["sites", &centre.address, "--site", "site=a", "--forget"]).0, 0);
     centre.run(0, "sync", &a, &["--site", "site=a", "--exclude", "orders"]);
     let (code, text) = exit_and_text(&["sites", &centre.address]);
     assert_eq!(code, 0, "{text}");
