@@ -1,6 +1,6 @@
 //! Lets a signal end the retries and pauses of blocking connections, which cannot see their command's stop flag.
 
-use std::sync::OnceLock;
+use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// How often a wait checks for a stop.
@@ -8,26 +8,29 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// After a signal, a healthy connection has this long to finish its batch and close its session.
 const GRACE: Duration = Duration::from_secs(3);
 
-static REQUESTED_AT: OnceLock<Instant> = OnceLock::new();
+static REQUESTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+static SLEEPERS: Condvar = Condvar::new();
+
+fn requested_at() -> MutexGuard<'static, Option<Instant>> {
+    REQUESTED_AT.lock().expect("no panic while held")
+}
 
 /// Only the command line calls this, since it affects the whole process.
 pub(crate) fn request() {
-    REQUESTED_AT.get_or_init(Instant::now);
+    requested_at().get_or_insert_with(Instant::now);
+    SLEEPERS.notify_all();
 }
 
 pub(crate) fn is_requested() -> bool {
-    REQUESTED_AT.get().is_some()
+    requested_at().is_some()
 }
 
 /// Whether even a transfer that makes progress must end.
 pub(crate) fn is_overdue() -> bool {
-    REQUESTED_AT.get().is_some_and(|at| at.elapsed() >= GRACE)
+    requested_at().is_some_and(|at| at.elapsed() >= GRACE)
 }
 
 /// Sleeps, but wakes early if a stop is requested.
 pub(crate) fn sleep(duration: Duration) {
-    let began = Instant::now();
-    while began.elapsed() < duration && !is_requested() {
-        std::thread::sleep(duration.saturating_sub(began.elapsed()).min(CHECK_INTERVAL));
-    }
+    drop(SLEEPERS.wait_timeout_while(requested_at(), duration, |at| at.is_none()));
 }
