@@ -327,6 +327,8 @@ fn many_sites(centre: &Centre<'_>, sites: u32) -> Result<Row> {
             centre.execute(site, &schema)?;
             let mut sync = centre.sync(site, centre.address.port());
             sync.args(["--follow", "--every", "1m"]).stdout(Stdio::null());
+            // With huge pages, a thousand processes on one machine would take 10 GB more.
+            sync.env("MIMALLOC_ALLOW_THP", "0");
             processes.push(Process(sync.spawn()?));
         } else {
             centre.execute(site, "INSERT INTO orders (name) VALUES ('new')")?;

@@ -134,8 +134,10 @@ impl Site {
         line.is_thin.store(true, Ordering::SeqCst);
         *line.recording.lock().unwrap() = Some(Vec::new());
 
+        // All sites share one machine, so a larger fleet syncs less often.
+        let every = crate::support::scenario_size("4s", "4s", "20s");
         let mut sync =
-            command(&["sync", "--create", "--follow", "--every", "4s", "--max-delete", "10000"]);
+            command(&["sync", "--create", "--follow", "--every", every, "--max-delete", "10000"]);
         sync.args(["--version-column", "orders=version", "--walk", "8s"]);
         sync.arg(file).arg(format!("http://127.0.0.1:{}", line.port));
         sync.arg(format!("--site=site={name}")).env("SYNCLINE_TOKEN", &token);
