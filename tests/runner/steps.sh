@@ -106,8 +106,19 @@ step_format() {
     run "format of the hiqlite baseline" cargo fmt --check --manifest-path bench/hiqlite/Cargo.toml
 }
 
+lint_storm() {
+    local ruff=$PWD/target/clients/driver/bin/ruff
+    if [ -x "$ruff" ]; then
+        run "format of tests/storm" "$ruff" format --check --no-cache tests/storm
+        run "lint of tests/storm" "$ruff" check --no-cache tests/storm
+    else
+        skip "lint of tests/storm: ruff is not installed: ./test --install"
+    fi
+}
+
 step_lint() {
     will_run format || step_format
+    lint_storm
     if cargo clippy --version >/dev/null 2>&1; then
         run "clippy" cargo clippy --locked --quiet --workspace --all-targets -- -D warnings
         run "clippy without the planted bugs" cargo clippy --locked --quiet -- -D warnings
@@ -145,6 +156,30 @@ step_mirror() {
     fi
     [ -e "$results/faults" ] || build_tests "${OPTIMIZED[@]}" --test=faults || return
     TMPDIR=$disk run_lines mirror tests/mirror/run target/debug/syncline "$@"
+}
+
+# Arguments go to tests/storm/run, and replace the setups of the tier.
+step_storm() {
+    local previous
+    if [ "$(uname)" != Linux ] || ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' 2>/dev/null; then
+        skip "the whole-product tester: it needs Linux and Python 3.10"
+        return
+    fi
+    build_program || return
+    run_lines storm tests/storm/run $PROGRAM "$@"
+    [ $# = 0 ] || return 0
+    run "the tests of storm itself" python3 -B -m unittest discover --quiet -s tests/storm
+    case $tier in
+    all) run_lines "storm with fresh seeds" tests/storm/run $PROGRAM --count 12 --shrink ;;
+    long)
+        run_lines "storm with fresh seeds" tests/storm/run $PROGRAM --minutes 40 --shrink
+        if previous=$(tests/releases/build); then
+            run_lines "storm with the last release" tests/storm/run $PROGRAM --minutes 20 --shrink --previous "$previous"
+        else
+            count 0 1 1 "building the last release"
+        fi
+        ;;
+    esac
 }
 
 step_manual() {

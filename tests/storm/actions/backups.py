@@ -1,0 +1,146 @@
+"""Restores, drills and disasters, and accidents with the backup location."""
+
+import shutil
+from contextlib import suppress
+from functools import partial
+
+import checkpoint
+import configuration
+from client import HttpSession
+from ledger import Failed, Outcome, Violation
+from oracle import expect_equal
+from waiting import DETECTION_TIME, eventually, retry
+from workload import traffic, write
+from world import DATABASE
+
+from .registry import action
+from .tenants import idle
+
+
+def backup_has(world, location, requests):
+    return checkpoint.containing(requests, checkpoint.restore(world, location)[0])
+
+
+@action("backup !mirror", commits="Restore")
+def undo_delete(world):
+    node = world.members[0]
+    name = world.unique("setting")
+    location = world.backup_of(DATABASE)
+    good = write(world, node, "setting", f"INSERT INTO settings VALUES ('{name}', 1)")
+    mistake = write(world, node, "mistake", "DELETE FROM settings")
+    retry(lambda: backup_has(world, location, {mistake.id}), DETECTION_TIME)
+    target = world.any_member()
+    retry(lambda: checkpoint.containing({mistake.id}, target.state(DATABASE)), DETECTION_TIME)
+    request = world.ledger.begin(DATABASE, "restore", marker=None)
+    request.restores = good.receipt.version
+    options = ["--position", request.restores, "--tables", "settings", "--yes"]
+    world.operate("restore", location, *options, "--into", f"{target.admin.url}/{DATABASE}", request=request)
+    eventually("the restored row is back", lambda: (name, 1) in node.state(DATABASE)["settings"])
+
+
+@action("backup !writers", alone=True)
+def restore_past(world):
+    location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
+    with traffic(world):
+        world.insist("backup verify", location)
+        period = [line for line in world.insist("backup list", location, "--json").lines if line["type"] == "range"][-1]
+        oracle = world.oracles[DATABASE]
+        versions = [version for version in oracle.applied.values() if version >= period["first_version"]]
+        for version in world.random.sample(versions, min(3, len(versions))):
+            attempt = partial(checkpoint.restore, world, location, "--position", version)
+            state, position = eventually(f"version {version} restores", attempt)
+            if position.version != version:
+                raise Violation("copy", f"a restore of version {version} gave {position}")
+            oracle.check_copy("a restore", state, position)
+
+
+@action()
+def back_up_once(world):
+    location = world.folder / world.unique("backup")
+    world.operate("backup", world.leader.url(DATABASE), "--to", location)
+    restored = checkpoint.restore(world, location)
+    world.afterwards.append(lambda: checkpoint.checkpoint(world))
+    world.afterwards.append(lambda: checkpoint.check_file(world, DATABASE, "a single backup", *restored))
+
+
+@action("backup !writers", alone=True)
+def shut_down(world):
+    """If every node exits with 0, the backup has every write that was acknowledged before the shutdown."""
+    location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
+    with traffic(world):
+        eventually("a write succeeds", lambda: write(world, world.leader, "before the shutdown"))
+    done = {one.id for one in world.ledger.of(DATABASE) if one.outcome == Outcome.DONE and not one.restores}
+    codes = [node.stop() for node in [world.leader, *world.others(world.leader)]]
+    if not any(codes):
+        try:
+            backup_has(world, location, done)
+        except Failed as error:
+            raise Violation("lost", f"the backup is incomplete after a clean stop: {error}") from None
+    for node in world.members:
+        node.start()
+
+
+@action("backup leader|quorum !queue", alone=True)
+def lose_everything(world):
+    """All disks are lost after the backup has caught up, and empty nodes start from the backup."""
+    for node in world.members:
+        node.lose_disk()
+    for node in world.members:
+        node.overrides = {"backup.restore": "if-empty"}
+        node.start()
+        node.overrides = {}
+    node = world.members[0]
+    for database, oracle in world.oracles.items():
+        state = checkpoint.expect_working(world, "the database is back", partial(node.state, database))
+        expect_equal("lost", "the restored database", oracle.state, state)
+        oracle.advance(checkpoint.snapshot_position(node, database))
+
+
+@action("backup readers|leader|quorum|relay !placed", alone=True)
+def drill(world):
+    """A staging node starts with the backup section of production, and takes a write."""
+    staging = world.add_node(world.unique("staging"))
+    staging.overrides = {key: None for key in configuration.node_settings(staging) if key.startswith("databases.")}
+    staging.overrides |= configuration.section("backup", to=str(world.backups), restore="if-empty")
+    staging.overrides[f"databases.{DATABASE}.preset"] = "readers"
+    staging.start()
+    with suppress(Failed):
+        statement = "REPLACE INTO settings VALUES ('staging', 1)"
+        retry(lambda: HttpSession(staging.client, DATABASE).batch([statement]), DETECTION_TIME)
+    staging.stop()
+
+
+@action("backup", alone=True)
+def empty_backup(world):
+    world.backups.rename(world.folder / world.unique("deleted"))
+
+
+@action("backup", alone=True)
+def break_backup(world):
+    """The backup location is unusable for a while."""
+    location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
+    saved = location.rename(world.folder / world.unique("unmounted"))
+    while not location.is_file():
+        # The node may create the folder again at any time.
+        shutil.rmtree(location, ignore_errors=True)
+        location.touch()
+    with traffic(world):
+        checkpoint.expect_alarm_or(world, "the backup restores", lambda: checkpoint.restore(world, location))
+    link = world.folder / world.unique("link")
+    link.symlink_to(saved)
+    link.replace(location)
+
+
+@action("backup", alone=True)
+def relocate_backup(world):
+    """The operator configures a new backup location during a quiet period."""
+    if "placed" in world.setup:
+        idle(world)
+    world.backups = world.folder / world.unique("backups")
+    for node in world.members:
+        node.stop()
+        node.start()
+        node.wait_until_open()
+    checkpoint.expect_working(
+        world, "the new backup restores", lambda: checkpoint.restore(world, world.backup_of(DATABASE))
+    )

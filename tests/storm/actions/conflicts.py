@@ -1,0 +1,92 @@
+"""Writes that are undone and held, and what operators do with them."""
+
+from contextlib import suppress
+
+import runbook
+from checkpoint import containing
+from client import HttpSession
+from ledger import Failed, Outcome
+from waiting import eventually
+from workload import write
+from world import DATABASE, at
+
+from .registry import action
+
+
+def wait_until_held(world, node, request):
+    def entries():
+        return [entry for entry, requests in runbook.held_entries(world, node).items() if request in requests]
+
+    entry = eventually(f"{request} is held", entries)[0]
+    request.outcome = Outcome.REFUSED
+    return entry
+
+
+def wait_until_everywhere(world, request):
+    eventually(f"{request} arrives", lambda: all(containing({request.id}, n.state(DATABASE)) for n in world.members))
+
+
+@action("leader|relay !queue", commits="Replay", alone=True)
+def replay_undone(world):
+    """A failover loses a write that only the leader had. That node holds the write, and the operator replays it."""
+    old = world.leader
+    new = world.random.choice(world.others(old))
+    request = world.ledger.begin(DATABASE, "replay", marker="edits")
+    with world.isolated(old):
+        request.outcome = Outcome.UNKNOWN
+        HttpSession(old.client, DATABASE, {"Syncline-Acknowledge": "disk"}).batch(request.statements)
+        world.insist("promote", *at(new), "--accept-loss")
+        later = eventually("the new leader writes", lambda: write(world, new, "after the failover"))
+    entry = wait_until_held(world, old, request)
+    wait_until_everywhere(world, later)
+    world.operate("held replay", *at(old), entry, request=request)
+
+
+def sign_up_twice(world, winner, loser):
+    """Two writers insert one key during a cut, and the loser updates its row. Returns the loser's requests."""
+    name = world.unique("user")
+    with world.isolated(loser):
+        first = write(world, winner, "sign-up", f"INSERT INTO settings VALUES ('{name}', 'first')")
+        # The oracle replays in the order of the ids, in which the key is still taken.
+        insert = write(world, loser, "sign-up", f"INSERT INTO settings VALUES ('{name}', 'second')")
+        insert.statements.insert(1, f"DELETE FROM settings WHERE name = '{name}'")
+        update = write(world, loser, "update", f"UPDATE settings SET value = 'changed' WHERE name = '{name}'")
+        update.requires = insert.id
+        (third,) = set(world.members) - {winner, loser}
+        eventually("the first insert is merged", lambda: containing({first.id}, third.state(DATABASE)))
+    return name, [insert, update]
+
+
+@action("writers", commits="Merge MergeDecision", alone=True)
+def replay_conflict(world):
+    """The operator removes the obstacle, and replays the held transactions."""
+    winner, loser = world.random.sample(world.members, 2)
+    name, requests = sign_up_twice(world, winner, loser)
+    entries = [wait_until_held(world, winner, request) for request in requests]
+    write(world, winner, "make room", f"DELETE FROM settings WHERE name = '{name}'")
+    for entry, request in zip(entries, requests, strict=True):
+        world.operate("held replay", *at(winner), entry, request=request)
+    eventually("the replayed row arrives", lambda: (name, "changed") in loser.state(DATABASE)["settings"])
+
+
+@action("writers", alone=True)
+def replay_blindly(world):
+    """The operator replays every held transaction without reading it, and ignores errors."""
+    winner, loser = world.random.sample(world.members, 2)
+    for request in sign_up_twice(world, winner, loser)[1]:
+        with suppress(Failed):
+            world.operate("held replay", *at(winner), wait_until_held(world, winner, request), request=request)
+
+
+@action("writers", alone=True)
+def choose_version(world):
+    name = world.unique("price")
+    chosen, other = world.random.sample(world.members, 2)
+    wait_until_everywhere(world, write(world, chosen, "setting", f"INSERT INTO settings VALUES ('{name}', 0)"))
+    with world.isolated(other):
+        for node in (chosen, other):
+            write(world, node, "version", f"UPDATE settings SET value = '{node.name}' WHERE name = '{name}'")
+    place = at(world.any_member())
+    conflict = eventually("the conflict is listed", lambda: world.command("conflicts list", *place, "--json").lines)[0]
+    world.operate("conflicts resolve", *place, conflict["id"], "--take", chosen.name)
+    eventually("the chosen value arrives", lambda: (name, chosen.name) in other.state(DATABASE)["settings"])

@@ -1,0 +1,84 @@
+"""Changes of roles, members, secrets and configuration."""
+
+import time
+from functools import partial
+
+from checkpoint import checkpoint
+from client import Address
+from waiting import eventually
+from workload import traffic
+from world import DATABASE, at
+
+from .registry import action
+
+
+@action("readers|leader|quorum|relay")
+def promote(world):
+    candidates = world.others(world.leader)
+    if "placed" in world.setup:
+        members = world.placement(DATABASE)["members"]
+        candidates = [node for node in candidates if node.name in members]
+    if "readers" in world.setup:
+        # A writer with a copy in memory cannot adopt or repair an edit of the backing file.
+        candidates = [node for node in candidates if node.name != "c"]
+    world.operate("promote", *at(world.random.choice(candidates)))
+
+
+@action("quorum")
+def set_level(world):
+    arguments = [*at(world.any_member()), "--acknowledge"]
+    world.afterwards.append(lambda: world.insist("cluster set", *arguments, "configured"))
+    world.operate("cluster set", *arguments, "all")
+
+
+@action("quorum !placed", alone=True)
+def remove_and_add(world):
+    node = world.any_member()
+    url = world.others(node)[0].admin.url
+    with traffic(world):
+        world.insist("cluster remove", url, node.name)
+        time.sleep(1)
+        world.insist("cluster add", url, f"{node.name}={node.proxy.url}")
+
+
+@action("secure")
+def rotate_secrets(world):
+    """Renews the certificate, and replaces the nodes' token in the three steps of the manual."""
+    world.operate("init", "--renew", "--out", world.secrets)
+    name, token = world.create_node_token()
+    for node in world.servers:
+        address = Address(node.client.port, world.tls, token)
+        eventually("the new token is accepted", partial(address.lines, f"/v1/databases/{DATABASE}/position"))
+    file = world.secrets / "new.token"
+    file.write_text(token)
+    file.replace(world.secrets / "a/node.token")
+    time.sleep(2)
+    world.operate("token revoke", world.node_token_name, "--dir", world.secrets)
+    world.node_token_name = name
+
+
+def reconfigure(world, nodes, overrides):
+    for node in nodes:
+        node.stop()
+        node.overrides = overrides
+        node.start()
+        node.wait_until_open()
+
+
+@action("!placed !writers", commits="FormatSwitch", alone=True)
+def switch_format(world):
+    """Changes a setting with a rolling restart. Then one node comes back with its old configuration."""
+    with traffic(world):
+        reconfigure(world, world.members, {f"databases.{DATABASE}.format_upgrade": "now"})
+    checkpoint(world)
+    with traffic(world):
+        reconfigure(world, [world.leader], {})
+
+
+@action("previous", alone=True)
+def upgrade(world):
+    with traffic(world):
+        for node in world.members:
+            if node.program != world.program:
+                node.program = world.program
+                reconfigure(world, [node], node.overrides)

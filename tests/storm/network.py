@@ -1,0 +1,96 @@
+"""A loopback proxy in front of each node, which can cut the links between nodes. It needs Linux.
+
+All nodes reach a node at the same address, so the proxy identifies a caller by finding the caller's socket among the
+open files of the nodes.
+"""
+
+import asyncio
+import os
+import socket
+import struct
+import sys
+import threading
+from contextlib import contextmanager, suppress
+
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY = 4, 20
+
+
+def socket_inode(port, proxy_port):
+    """Asks the kernel for the socket between two loopback ports, as `ss` does. Reading /proc/net/tcp is too slow."""
+    loopback = socket.inet_aton("127.0.0.1")
+    request = struct.pack("=BBxxi", socket.AF_INET, socket.IPPROTO_TCP, -1)
+    request += struct.pack("!HH16s16sIq", port, proxy_port, loopback, loopback, 0, -1)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(struct.pack("=IHHII", 16 + len(request), SOCK_DIAG_BY_FAMILY, 1, 0, 0) + request)
+        answer = kernel.recv(4096)
+    return int.from_bytes(answer[84:88], sys.byteorder) if answer[4] == SOCK_DIAG_BY_FAMILY else 0
+
+
+def has_socket(process, inode):
+    with suppress(OSError), os.scandir(f"/proc/{process.pid}/fd") as files:
+        for file in files:
+            with suppress(OSError):
+                if os.readlink(file) == f"socket:[{inode}]":
+                    return True
+    return False
+
+
+class Network:
+    def __init__(self):
+        self._delayed = set()
+        self._broken = set()
+        self._servers = {}
+        self._tasks = set()
+        self._loop = asyncio.new_event_loop()
+        threading.Thread(target=self._loop.run_forever, daemon=True).start()
+
+    @contextmanager
+    def cut(self, links, delay=False):
+        """Data from the first node of a link to the second breaks its connection or, with `delay`, arrives late."""
+        cuts = self._delayed if delay else self._broken
+        cuts.update(links)
+        try:
+            yield
+        finally:
+            cuts.difference_update(links)
+
+    def open(self, node):
+        async def listen():
+            self._servers[node] = await asyncio.start_server(
+                lambda reader, writer: self._serve(node, reader, writer), "127.0.0.1", node.proxy.port
+            )
+
+        asyncio.run_coroutine_threadsafe(listen(), self._loop).result()
+
+    def close(self, node):
+        async def stop():
+            self._servers.pop(node).close()
+
+        asyncio.run_coroutine_threadsafe(stop(), self._loop).result()
+
+    async def _serve(self, target, reader, writer):
+        # The event loop keeps only weak references to tasks.
+        self._tasks.add(asyncio.current_task())
+        with suppress(OSError):
+            inode = socket_inode(writer.get_extra_info("socket").getpeername()[1], target.proxy.port)
+            source = next((node for node in self._servers if has_socket(node.process, inode)), None)
+            # An unidentified caller is a command, or a node that has already closed its socket.
+            if source or not (self._broken or self._delayed):
+                from_target, to_target = await asyncio.open_connection("127.0.0.1", target.client.port)
+                await asyncio.gather(
+                    self._copy(reader, to_target, (source, target)), self._copy(from_target, writer, (target, source))
+                )
+        writer.close()
+        self._tasks.discard(asyncio.current_task())
+
+    async def _copy(self, reader, writer, link):
+        with suppress(OSError):
+            while True:
+                data = await reader.read(65536)
+                while link in self._delayed:
+                    await asyncio.sleep(0.05)
+                if not data or link in self._broken:
+                    break
+                writer.write(data)
+                await writer.drain()
+        writer.close()

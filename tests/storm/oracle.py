@@ -1,0 +1,182 @@
+"""Judges the ledger by replaying the clients' SQL on plain SQLite. This module never talks to a node."""
+
+import sqlite3
+
+from ledger import Outcome, Position, Violation
+from tables import difference, markers, new_database, state_of
+
+
+def expect_equal(kind, source, expected, found):
+    if detail := difference(expected, found):
+        raise Violation(kind, f"{source}: {detail}")
+
+
+def check_allowed(ledger, database, counts):
+    """No request may take effect twice, after a refusal, or without having been sent."""
+    for number, count in counts.items():
+        request = ledger.requests.get(number)
+        if request is None or request.database != database:
+            raise Violation("phantom", f"nobody sent request {number} to {database}")
+        if count > 1:
+            raise Violation("twice", request)
+        if request.outcome == Outcome.REFUSED:
+            raise Violation("refused-but-applied", request)
+
+
+def check_complete(ledger, applied):
+    """`applied` has the ids of the requests that have taken effect, in all databases."""
+    for request in ledger.requests.values():
+        if request.outcome == Outcome.DONE and request.id not in applied:
+            raise Violation("lost", request)
+        if request.id in applied and request.requires and request.requires not in applied:
+            raise Violation("torn", f"{request} took effect without {ledger.requests[request.requires]}")
+
+
+def apply_change(connection, change):
+    """Applies one change of the feed, as a subscriber would."""
+    if "was" in change:
+        # A table has got another column. The feed has the new definition, and no row changes.
+        connection.execute("PRAGMA writable_schema = ON")
+        connection.execute("UPDATE sqlite_master SET sql = :sql WHERE sql = :was", change)
+        connection.execute("PRAGMA writable_schema = RESET")
+        return
+    if change["op"] == "schema":
+        connection.execute(change["sql"])
+        return
+    table = change["table"]
+    if before := change.get("before"):
+        condition = " AND ".join(f"{column} IS :{column}" for column in before)
+        if connection.execute(f"DELETE FROM {table} WHERE {condition}", before).rowcount != 1:
+            raise Violation("feed", f"no such row: {change}")
+    if after := change.get("after"):
+        connection.execute(f"INSERT INTO {table} ({', '.join(after)}) VALUES (:{', :'.join(after)})", after)
+
+
+class Oracle:
+    """The oracle of a database with one order of commits. The feed proposes that order."""
+
+    def __init__(self, ledger, database, position, mirror=False):
+        self.ledger = ledger
+        self.database = database
+        self.mirror = mirror
+        self.applied = {}  # the version of each request that has taken effect
+        self._replay = new_database()
+        self._subscriber = new_database()
+        self._states = {}
+        self._chains = {}
+        self._latest_start = 0
+        self._highest_fence = 0
+        self.advance(position)
+
+    def advance(self, position):
+        """Records that the current state of the replay belongs to `position`."""
+        self.cursor = position
+        self.version, chain = Position.parse(position)
+        self.state = state_of(self._replay)
+        self._states[self.version] = self.state
+        self._chains[self.version] = chain
+
+    def apply(self, commit):
+        position = Position.parse(commit["position"])
+        if position.version != self.version + 1:
+            raise Violation("feed", f"version {position.version} follows {self.version}")
+        for change in commit["changes"]:
+            try:
+                apply_change(self._subscriber, change)
+            except sqlite3.Error as error:
+                raise Violation("feed", f"{error}: {change}") from None
+        proposed = state_of(self._subscriber)
+        for request in self._requests_in(proposed):
+            self._check_order(request, position)
+            self._execute(request)
+            self.applied[request.id] = position.version
+        self.advance(commit["position"])
+        expect_equal("feed", f"version {self.version} of {self.database}", self.state, proposed)
+
+    def _requests_in(self, proposed):
+        counts = markers(proposed)
+        # A mirror's application runs its requests in the order of their ids.
+        new = sorted(counts - markers(self.state))
+        if not new and proposed["settings"] != self.state["settings"]:
+            # A restore leaves no marker, but only one runs at a time.
+            new = [request.id for request in self.ledger.of(self.database) if request.restores][-1:]
+        check_allowed(self.ledger, self.database, {n: 2 if n in self.applied else counts[n] for n in new})
+        if len(new) > 1 and not self.mirror:
+            raise Violation("feed", f"one commit has the requests {new}")
+        return [self.ledger.requests[number] for number in new]
+
+    def _check_order(self, request, position):
+        if request.receipt not in (None, position):
+            raise Violation("receipt", f"{request} has the receipt {request.receipt}, but is at {position}")
+        if request.acknowledged < self._latest_start:
+            raise Violation("real-time", f"{request} follows a request that began after its acknowledgement")
+        self._latest_start = max(self._latest_start, request.began)
+        if request.fence is not None:
+            if request.fence < self._highest_fence:
+                raise Violation("fence", f"{request} wrote after a later holder of the lock")
+            self._highest_fence = request.fence
+
+    def _execute(self, request):
+        if request.restores:
+            self._replay.execute("DELETE FROM settings")
+            self._replay.executemany("INSERT INTO settings VALUES (?, ?)", self._states[request.restores]["settings"])
+        answers = execute(self._replay, request)
+        if request.answers not in (None, answers):
+            raise Violation("answer", f"{request} got {request.answers}, but SQLite answers {answers}")
+
+    def knows(self, position):
+        return self._chains.get(position.version) == position.chain
+
+    def check_copy(self, source, state, position=None):
+        """Without a position, the copy must equal the replay at the version of its newest request."""
+        if position and not self.knows(position):
+            raise Violation("copy", f"{source} is at {position}, which is not in the history")
+        version = position.version if position else max(self.applied.get(n, self.version) for n in markers(state))
+        expect_equal("copy", f"{source} at version {version}", self._states[version], state)
+
+    def check_read(self, read):
+        if self.knows(read.position):
+            expected = self._states[read.position.version]["counters"]
+            if read.counters != expected:
+                raise Violation("answer", f"{read}, but SQLite answers {expected}")
+        elif read.linearizable:
+            # Other reads may show a commit that a failover undoes.
+            raise Violation("dirty-read", read)
+        if read.linearizable:
+            for number, version in self.applied.items():
+                if version > read.position.version and self.ledger.requests[number].acknowledged < read.began:
+                    raise Violation("stale-read", f"{read} misses {self.ledger.requests[number]}")
+
+
+class MergeOracle:
+    """The oracle of many writers, who have no common order. Their clients' statements give one result in any order."""
+
+    def __init__(self, ledger, database):
+        self.ledger = ledger
+        self.database = database
+        self.applied = {}
+
+    def check_copy(self, source, state, position=None):
+        """A copy must equal the replay of the requests that it contains."""
+        counts = markers(state)
+        check_allowed(self.ledger, self.database, counts)
+        replay = new_database()
+        for number in sorted(counts):
+            execute(replay, self.ledger.requests[number])
+        # Operators cause conflicts in `settings` on purpose, and check the result themselves.
+        expect_equal("copy", source, state_of(replay) | {"settings": state["settings"]}, state)
+
+    def check_merged(self, states):
+        """`states` has the contents of each writer, after all have merged everything."""
+        first = next(iter(states.values()))
+        for name, state in states.items():
+            expect_equal("diverged", name, first, state)
+        self.check_copy("the writers", first)
+        self.applied = {*markers(first), *(request.id for request in self.ledger.of(self.database) if request.restores)}
+
+
+def execute(connection, request):
+    try:
+        return [connection.execute(statement).fetchall() for statement in request.statements]
+    except sqlite3.Error as error:
+        raise Violation("answer", f"{request} took effect, but SQLite refuses it: {error}") from None

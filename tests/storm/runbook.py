@@ -1,0 +1,80 @@
+"""What the manual asks of an operator after a failure. Nothing here accepts the loss of a write."""
+
+import re
+from contextlib import suppress
+
+from ledger import Failed, Outcome
+from world import DATABASE, at
+
+
+def verdict(world):
+    """Raises `Failed` unless the product says that all is well."""
+    if "quorum" in world.setup:
+        world.command("cluster status", world.members[0].admin.url)
+    else:
+        for node in world.members:
+            world.command("status", node.admin.url)
+
+
+def verdict_is_good(world):
+    try:
+        verdict(world)
+    except Failed:
+        return False
+    return True
+
+
+def leaders(statuses):
+    return [node for node, status in statuses.items() if status["role"] == "writer" and status["state"] != "fenced"]
+
+
+def held_entries(world, node, database=DATABASE):
+    """Maps the id of each held entry to the requests in it."""
+    entries = {}
+    for entry in world.command("held list", *at(node, database), "--json").lines:
+        if "id" in entry:
+            text = world.command("held show", *at(node, database), entry["id"]).text
+            entries[entry["id"]] = [
+                world.ledger.requests[int(n)] for n in re.findall(r"(?:request = |edits: \()(\d+)", text)
+            ]
+    return entries
+
+
+def discard_held(world, node, database):
+    for entry, requests in held_entries(world, node, database).items():
+        # Only many writers may undo an acknowledged write. It must then be absent everywhere.
+        if "writers" in world.setup:
+            for request in requests:
+                request.outcome = Outcome.REFUSED
+        world.command("held discard", *at(node, database), entry)
+
+
+def promote_any(world, candidates, database):
+    for node in candidates:
+        with suppress(Failed):
+            world.command("promote", *at(node, database))
+            return
+
+
+def remove_replaced_followers(world, statuses, database):
+    present = {status["replication"]["member"] for status in statuses.values()}
+    for leader in leaders(statuses):
+        for follower in statuses[leader]["replication"]["followers"]:
+            if follower["member"] not in present:
+                world.command("cluster remove", *at(leader, database), follower["member"])
+
+
+def follow(world):
+    for database in world.databases:
+        statuses = world.statuses(database)
+        for node in world.servers:
+            with suppress(Failed):
+                if ("placed" in world.setup and node not in statuses) or node.status(database)["held"]:
+                    discard_held(world, node, database)
+        if world.setup.has("quorum|writers") or len(statuses) < len(world.members):
+            continue
+        if not leaders(statuses):
+            promote_any(world, [world.application.node] if world.application else world.members, database)
+        if "readers" not in world.setup:
+            with suppress(Failed):
+                remove_replaced_followers(world, statuses, database)
