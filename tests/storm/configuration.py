@@ -76,6 +76,10 @@ def preset_settings(node, database):
         "quorum": {},
         "relay": role,
         "writers": {'merge.columns."counters.value"': "sum", 'merge.columns."settings.value"': "versions"},
-        "mirror": role | {"mirror.source": str(node.folder / "application.db")},
+        "mirror": role
+        | {
+            "mirror.source": str(node.folder / "application.db"),
+            "mirror.every": ("10ms", "300ms")[world.setup.seed % 2],
+        },
     }
     return {"preset": preset, **settings[preset]}

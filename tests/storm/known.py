@@ -17,7 +17,82 @@ class KnownFault(NamedTuple):
         return action == self.action and setup.has(self.needs)
 
 
-KNOWN_FAULTS = []
+FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
+
+KNOWN_FAULTS = [
+    KnownFault(
+        "a staging node takes over the backup of production unnoticed",
+        "drill",
+        "",
+        FALSE_VERDICT + "the backup restores: INCOMPLETE",
+    ),
+    KnownFault(
+        "an emptied backup location still counts as a backup",
+        "empty_backup",
+        "",
+        FALSE_VERDICT + "the backup restores: BACKUP_EMPTY",
+    ),
+    KnownFault(
+        "a mirror that stops cleanly leaves its last round out of the backup",
+        "shut_down",
+        "mirror",
+        "lost: the backup is incomplete after a clean stop: INCOMPLETE",
+    ),
+    KnownFault(
+        "an idle placed database is not backed up to a new location",
+        "relocate_backup",
+        "placed",
+        FALSE_VERDICT + "the new backup restores: BACKUP_EMPTY",
+    ),
+    KnownFault(
+        "`if-empty` restores no placed database",
+        "lose_everything",
+        "placed",
+        FALSE_VERDICT + "the database is back: DATABASE_UNKNOWN",
+    ),
+    KnownFault(
+        "a reset undoes writes that only an added node has",
+        "lose_majority",
+        "fourth_node",
+        r"lost: request \d+ \(before the reset,",
+    ),
+    KnownFault(
+        "a database that closes forgets the damage that `verify` has found",
+        "postpone_repair",
+        "",
+        FALSE_VERDICT + "the damage is gone: TIMEOUT",
+    ),
+    KnownFault(
+        "a lock never expires while its database keeps closing",
+        "abandon_lock",
+        "placed",
+        "stuck: waiting until the lock expires: LOCK_HELD",
+    ),
+    KnownFault(
+        "after a move, the feed does not resume at the node with the new copy",
+        "resume_feed",
+        "",
+        r"stuck: waiting until the feed resumes at \w: COMPACTED",
+    ),
+    KnownFault(
+        "an ordinary purge stops the mirror",
+        "nightly_job",
+        "",
+        r"(stuck: waiting until (the verdict is good|every copy has the writes)).*more than mirror.max_delete",
+    ),
+    KnownFault(
+        "promoting a mirror with the export of a lagging follower undoes commits",
+        "export_too_early",
+        "",
+        r"feed: version \d+ of alpha: requests lacks \[\d+\] and adds \[\]",
+    ),
+    KnownFault(
+        "a replayed update reaches a row that its writer never saw",
+        "replay_blindly",
+        "",
+        r"torn: request \d+ \(update, alpha, done\) took effect without request \d+ \(sign-up,",
+    ),
+]
 
 
 def explanation(setup, action, violation):

@@ -88,9 +88,8 @@ class Read:
     database: str
     node: str
     began: float
-    linearizable: bool
-    position: Position
     counters: list
+    position: Position | None = None  # a read without a position is linearizable
 
 
 class Ledger:

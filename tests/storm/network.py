@@ -26,13 +26,11 @@ def socket_inode(port, proxy_port):
     return int.from_bytes(answer[84:88], sys.byteorder) if answer[4] == SOCK_DIAG_BY_FAMILY else 0
 
 
-def has_socket(process, inode):
+def open_files(process):
     with suppress(OSError), os.scandir(f"/proc/{process.pid}/fd") as files:
         for file in files:
             with suppress(OSError):
-                if os.readlink(file) == f"socket:[{inode}]":
-                    return True
-    return False
+                yield os.readlink(file)
 
 
 class Network:
@@ -40,6 +38,7 @@ class Network:
         self._delayed = set()
         self._broken = set()
         self._servers = {}
+        self._owners = {}
         self._tasks = set()
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, daemon=True).start()
@@ -68,28 +67,34 @@ class Network:
 
         asyncio.run_coroutine_threadsafe(stop(), self._loop).result()
 
+    def _owner(self, file):
+        if file not in self._owners:
+            self._owners[file] = None
+            self._owners |= {other: node for node in self._servers for other in open_files(node.process)}
+        return self._owners[file]
+
     async def _serve(self, target, reader, writer):
         # The event loop keeps only weak references to tasks.
         self._tasks.add(asyncio.current_task())
         with suppress(OSError):
             inode = socket_inode(writer.get_extra_info("socket").getpeername()[1], target.proxy.port)
-            source = next((node for node in self._servers if has_socket(node.process, inode)), None)
-            # An unidentified caller is a command, or a node that has already closed its socket.
-            if source or not (self._broken or self._delayed):
-                from_target, to_target = await asyncio.open_connection("127.0.0.1", target.client.port)
-                await asyncio.gather(
-                    self._copy(reader, to_target, (source, target)), self._copy(from_target, writer, (target, source))
-                )
+            caller = f"socket:[{inode}]"
+            from_target, to_target = await asyncio.open_connection("127.0.0.1", target.client.port)
+            await asyncio.gather(
+                self._copy(reader, to_target, lambda: (self._owner(caller), target)),
+                self._copy(from_target, writer, lambda: (target, self._owner(caller))),
+            )
         writer.close()
         self._tasks.discard(asyncio.current_task())
 
     async def _copy(self, reader, writer, link):
+        """Calling `link` is slow, so that happens only during a cut. Data of an unidentified caller is cut too."""
         with suppress(OSError):
             while True:
                 data = await reader.read(65536)
-                while link in self._delayed:
+                while self._delayed and (link() in self._delayed or None in link()):
                     await asyncio.sleep(0.05)
-                if not data or link in self._broken:
+                if not data or (self._broken and (link() in self._broken or None in link())):
                     break
                 writer.write(data)
                 await writer.drain()

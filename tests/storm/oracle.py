@@ -106,7 +106,9 @@ class Oracle:
         return [self.ledger.requests[number] for number in new]
 
     def _check_order(self, request, position):
-        if request.receipt not in (None, position):
+        # A database may have finished its part of a spanning transaction by itself. The receipt is then a later one.
+        is_covered = request.origin == "spanning" and request.receipt and request.receipt.version > position.version
+        if request.receipt not in (None, position) and not is_covered:
             raise Violation("receipt", f"{request} has the receipt {request.receipt}, but is at {position}")
         if request.acknowledged < self._latest_start:
             raise Violation("real-time", f"{request} follows a request that began after its acknowledgement")
@@ -135,17 +137,18 @@ class Oracle:
         expect_equal("copy", f"{source} at version {version}", self._states[version], state)
 
     def check_read(self, read):
-        if self.knows(read.position):
-            expected = self._states[read.position.version]["counters"]
-            if read.counters != expected:
-                raise Violation("answer", f"{read}, but SQLite answers {expected}")
-        elif read.linearizable:
-            # Other reads may show a commit that a failover undoes.
+        if read.position:
+            # Such a read may show a commit that a failover has undone.
+            if self.knows(read.position) and read.counters != self._states[read.position.version]["counters"]:
+                raise Violation("answer", f"{read} differs from the replay")
+            return
+        versions = [version for version, state in self._states.items() if state["counters"] == read.counters]
+        if not versions:
             raise Violation("dirty-read", read)
-        if read.linearizable:
-            for number, version in self.applied.items():
-                if version > read.position.version and self.ledger.requests[number].acknowledged < read.began:
-                    raise Violation("stale-read", f"{read} misses {self.ledger.requests[number]}")
+        newest = max(versions)
+        for number, version in self.applied.items():
+            if version > newest and self.ledger.requests[number].acknowledged < read.began:
+                raise Violation("stale-read", f"{read} misses {self.ledger.requests[number]}")
 
 
 class MergeOracle:

@@ -12,7 +12,8 @@ def verdict(world):
     if "quorum" in world.setup:
         world.command("cluster status", world.members[0].admin.url)
     else:
-        for node in world.members:
+        # The leader knows most about a problem, so it is asked first.
+        for node in sorted(world.members, key=lambda node: node is not world.leader):
             world.command("status", node.admin.url)
 
 

@@ -56,9 +56,9 @@ class Case(unittest.TestCase):
         """The keys are 100, 101 and so on, unlike those of plain SQLite."""
         self.feed(insert("requests", id=100 + self.oracle.version, request=request.id), *changes)
 
-    def read(self, version, value, chain="x", linearizable=True):
+    def read(self, value, position=None):
         counters = [(0, value), (1, 0), (2, 0), (3, 0)]
-        self.oracle.check_read(Read("db", "a", time.monotonic(), linearizable, Position(version, chain), counters))
+        self.oracle.check_read(Read("db", "a", time.monotonic(), counters, position))
 
     @contextmanager
     def violates(self, kind):
@@ -74,7 +74,7 @@ class OneOrder(Case):
         self.commit(self.failed("OUTCOME_UNKNOWN"))
         self.failed("OUTCOME_UNKNOWN")
         self.failed("SQLITE_BUSY")
-        self.read(1, 1)
+        self.read(1)
         self.oracle.check_copy("a", state_after(first))
         check_complete(self.ledger, self.oracle.applied)
 
@@ -129,7 +129,7 @@ class OneOrder(Case):
         with self.violates("answer"):
             self.commit(self.done("SELECT value FROM counters WHERE id = 0", answers=[[], [(5,)]]))
         with self.violates("answer"):
-            self.read(0, 5, linearizable=False)
+            self.read(5, Position(0, "x"))
 
     def test_rows_that_the_sql_does_not_produce(self):
         with self.violates("feed"):
@@ -177,15 +177,15 @@ class OneOrder(Case):
                 self.oracle.check_copy("a", state_after(request), position)
 
     def test_a_stale_read(self):
-        self.commit(self.done())
-        self.read(0, 0, linearizable=False)
+        self.commit(self.done(INCREMENT), counter(0, 1))
+        self.read(0, Position(0, "x"))
         with self.violates("stale-read"):
-            self.read(0, 0)
+            self.read(0)
 
     def test_a_read_of_an_undone_commit(self):
-        self.read(0, 9, chain="y", linearizable=False)
+        self.read(9, Position(0, "y"))
         with self.violates("dirty-read"):
-            self.read(0, 9, chain="y")
+            self.read(9)
 
 
 class ManyWriters(Case):

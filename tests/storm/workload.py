@@ -120,9 +120,12 @@ class Client:
         mode = self.random.choice(["any", "linearizable"])
         began = time.monotonic()
         with closing(self.session(node.client, database, {"Syncline-Read": mode})) as session:
-            rows = session.execute("SELECT syncline_position(), id, value FROM counters ORDER BY id", last=True)
-        position = Position.parse(rows[0][0])
-        read = Read(database, node.name, began, mode == "linearizable", position, [row[1:] for row in rows])
+            if mode == "linearizable":
+                read = Read(database, node.name, began, session.execute("SELECT * FROM counters", last=True))
+            else:
+                # The position is exact only if an earlier request has taken the snapshot.
+                rows, [(position,)] = session.interactive(["SELECT * FROM counters", "SELECT syncline_position()"])
+                read = Read(database, node.name, began, rows, Position.parse(position))
         self.world.ledger.unchecked_reads.append(read)
 
     def fenced(self, _database):

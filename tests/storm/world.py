@@ -134,7 +134,7 @@ class World:
         except subprocess.TimeoutExpired:
             self.note(f"$ {' '.join(line)}: timeout")
             raise Failed("NO_ANSWER", f"`{name}` did not end") from None
-        output = (result.stdout + result.stderr).strip()[-1000:]
+        output = (result.stdout + result.stderr).strip()[-3000:]
         self.note(f"$ {' '.join(line)}: exit {result.returncode}\n{output}")
         if result.returncode != 0:
             codes = re.findall(r"\(([A-Z_]{4,})\)", output) or [f"EXIT_{result.returncode}"]

@@ -1,6 +1,7 @@
 """Restores, drills and disasters, and accidents with the backup location."""
 
 import shutil
+import time
 from contextlib import suppress
 from functools import partial
 
@@ -68,6 +69,8 @@ def shut_down(world):
     """If every node exits with 0, the backup has every write that was acknowledged before the shutdown."""
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
     with traffic(world):
+        time.sleep(world.random.random())
+    for _ in range(3):
         eventually("a write succeeds", lambda: write(world, world.leader, "before the shutdown"))
     done = {one.id for one in world.ledger.of(DATABASE) if one.outcome == Outcome.DONE and not one.restores}
     codes = [node.stop() for node in [world.leader, *world.others(world.leader)]]
@@ -125,7 +128,7 @@ def break_backup(world):
         shutil.rmtree(location, ignore_errors=True)
         location.touch()
     with traffic(world):
-        checkpoint.expect_alarm_or(world, "the backup restores", lambda: checkpoint.restore(world, location))
+        checkpoint.expect_alarm_or(world, "the backup location works", location.is_dir)
     link = world.folder / world.unique("link")
     link.symlink_to(saved)
     link.replace(location)

@@ -76,4 +76,5 @@ def lose_majority(world):
     for node in world.members[2:]:
         world.insist("cluster reset", "-c", node.file)
     for node in world.members:
+        time.sleep(world.random.uniform(0, LEASE))
         node.start()

@@ -55,13 +55,15 @@ def move_application(world):
 
 @action("mirror", alone=True)
 def export_too_early(world):
-    """The operator exports the file for a failover before stopping the application."""
+    """The operator exports the file for a failover from a follower that lacks the last write."""
     new = world.random.choice(world.others(world.application.node))
     with traffic(world):
         time.sleep(1)
     checkpoint(world)
-    export_for_application(world, new)
-    last = world.application.write("after the export", [])
+    with world.isolated(new):
+        last = world.application.write("not exported", [])
+        eventually("the mirror has the write", lambda: containing({last.id}, world.leader.state(DATABASE)))
+        export_for_application(world, new)
     eventually("the follower has the write", lambda: containing({last.id}, new.state(DATABASE)))
     world.application.close()
     try:

@@ -12,16 +12,28 @@ from world import DATABASE, at
 from .registry import action
 
 
-@action("readers|leader|quorum|relay")
+@action("leader|quorum|relay")
 def promote(world):
     candidates = world.others(world.leader)
     if "placed" in world.setup:
         members = world.placement(DATABASE)["members"]
         candidates = [node for node in candidates if node.name in members]
-    if "readers" in world.setup:
-        # A writer with a copy in memory cannot adopt or repair an edit of the backing file.
-        candidates = [node for node in candidates if node.name != "c"]
     world.operate("promote", *at(world.random.choice(candidates)))
+
+
+@action("readers", alone=True)
+def replace_writer(world):
+    old, new = world.members[:2]
+    with traffic(world):
+        world.random.choice([old.stop, old.kill])()
+        for database in world.databases:
+            world.insist("promote", *at(new, database))
+        # The first member is configured as the writer.
+        world.members[:2] = new, old
+        old.start()
+    checkpoint(world)
+    # Until it restarts, the promoted reader works on a separate copy, and cannot repair the backing file.
+    reconfigure(world, [new], new.overrides)
 
 
 @action("quorum")
