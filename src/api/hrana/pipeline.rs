@@ -135,14 +135,14 @@ fn one_write_for_each_key(pipeline: &Pipeline<'_>, options: &RequestOptions) -> 
 #[expect(clippy::large_enum_variant, reason = "one-shot streams, nearly all, stay off the heap")]
 pub(super) enum PipelineStream {
     New(SqlStream),
-    StreamGuard(StreamGuard),
+    Resumed(StreamGuard),
 }
 
 impl StreamHolder for PipelineStream {
     fn stream(&mut self) -> &mut SqlStream {
         match self {
             PipelineStream::New(stream) => stream,
-            PipelineStream::StreamGuard(taken) => taken.stream(),
+            PipelineStream::Resumed(taken) => taken.stream(),
         }
     }
 }
@@ -158,7 +158,7 @@ impl PipelineStream {
     ) -> Result<PipelineStream> {
         if let Some(baton) = baton {
             let taken = node.streams.take(&baton.0, &database.options().key(), principal)?;
-            return Ok(PipelineStream::StreamGuard(taken));
+            return Ok(PipelineStream::Resumed(taken));
         }
         if !closes {
             node.streams.make_room()?;
@@ -187,7 +187,7 @@ impl PipelineStream {
         }
         Some(match self {
             PipelineStream::New(stream) => node.streams.keep(Box::new(stream)),
-            PipelineStream::StreamGuard(taken) => taken.keep(),
+            PipelineStream::Resumed(taken) => taken.keep(),
         })
     }
 
@@ -195,7 +195,7 @@ impl PipelineStream {
     /// `lost`.
     pub fn release(self, lost: bool) {
         match self {
-            PipelineStream::StreamGuard(taken) if !lost => taken.restore(),
+            PipelineStream::Resumed(taken) if !lost => taken.restore(),
             _ => {}
         }
     }
@@ -204,7 +204,7 @@ impl PipelineStream {
     pub fn into_stream(self) -> Box<SqlStream> {
         match self {
             PipelineStream::New(stream) => Box::new(stream),
-            PipelineStream::StreamGuard(taken) => taken.into_stream(),
+            PipelineStream::Resumed(taken) => taken.into_stream(),
         }
     }
 }

@@ -62,8 +62,16 @@ pub struct EpochPolicy {
 pub enum ElectionAction {
     /// Another node leads a later epoch.
     StepDown,
-    /// Ask for an epoch if the situation lasts this long.
-    FetchResponse(Mandate, Duration),
+    /// Stand for election, by asking the manager for an epoch, if the situation lasts this long.
+    Stand(Mandate, Duration),
+}
+
+impl ElectionAction {
+    #[deprecated(note = "use `ElectionAction::Stand`")]
+    #[expect(non_snake_case, reason = "this was the variant's name in 0.3.0")]
+    pub const fn FetchResponse(mandate: Mandate, after: Duration) -> ElectionAction {
+        ElectionAction::Stand(mandate, after)
+    }
 }
 
 /// How long a reason to stand must last, apart from this node's place in line.
@@ -453,7 +461,7 @@ impl<'a> ElectionInput<'a> {
         if self.priority(self.this_node()).is_none() || self.place_in_line() > 0 {
             return None;
         }
-        Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt()))
+        Some(ElectionAction::Stand(Mandate::Planned, delays.prompt()))
     }
 
     /// A node without which the first epoch cannot begin, if there is one.
@@ -484,13 +492,13 @@ impl<'a> ElectionInput<'a> {
         let mut copies = last.followers().filter_map(|member| self.copy_of(member));
         let has_sealed_follower = copies.any(|copy| copy.promised > own.term);
         if self.record.trying.is_some() || has_sealed_follower {
-            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.after_reports()));
+            return Some(ElectionAction::Stand(Mandate::Planned, delays.after_reports()));
         }
 
         // The members and w are fixed within an epoch, so each change takes a new one.
         let wanted = Grant { promotion: last.promotion, ..self.wanted(policy) };
         if wanted != *last {
-            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt()));
+            return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt()));
         }
         None
     }
@@ -505,7 +513,7 @@ impl<'a> ElectionInput<'a> {
 
         // The register names this node, which has restarted or stopped leading. An epoch is never resumed.
         if last.leader.id == own.id {
-            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt()));
+            return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt()));
         }
         // Only a member of the last epoch may lead the next.
         if !last.lists(own.id) {
@@ -517,18 +525,18 @@ impl<'a> ElectionInput<'a> {
         if !self.is_confirmed() {
             // A leader counts as silent only after a lease. One that answers has yet to get that time.
             let delay = if leader.is_some() { delays.after_reports() } else { delays.prompt() };
-            return Some(ElectionAction::FetchResponse(Mandate::Failover, delay + turn));
+            return Some(ElectionAction::Stand(Mandate::Failover, delay + turn));
         }
 
         // The leader works, but should hand over.
         let leader = leader.expect("a confirmed leader answers");
         let has_more_space = !is_short_of_space(own) && self.is_better_off_without_leader(last);
         if leader.is_leaving || !leader.belongs() || has_more_space {
-            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.prompt() + turn));
+            return Some(ElectionAction::Stand(Mandate::Planned, delays.prompt() + turn));
         }
         // The wait keeps a node that comes and goes from taking the lead each time.
         if self.better_leader().is_some_and(|node| node.contact == self.this_node().contact) {
-            return Some(ElectionAction::FetchResponse(Mandate::Planned, delays.after_reports()));
+            return Some(ElectionAction::Stand(Mandate::Planned, delays.after_reports()));
         }
         None
     }

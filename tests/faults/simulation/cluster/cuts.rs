@@ -64,7 +64,7 @@ impl Links {
                 view: NodeView { contact: contact(node), ..NodeView::default() },
                 misses_leader: !situation(node).is_confirmed(),
             });
-            let ElectionAction::FetchResponse(mandate, _) = me.duty(policy)? else { return None };
+            let ElectionAction::Stand(mandate, _) = me.duty(policy)? else { return None };
             let ballots: Vec<_> = std::iter::once(node)
                 .chain(me.connected().map(|other| other.contact.id.0))
                 .map(ballot)

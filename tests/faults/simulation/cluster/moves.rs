@@ -146,7 +146,7 @@ impl Moves {
         self.learn(node);
         let nodes = self.neighbours(node);
         let input = ElectionInput { database: KEY, record: &self.world.record, nodes: &nodes };
-        let ElectionAction::FetchResponse(..) = input.duty(POLICY)? else { return None };
+        let ElectionAction::Stand(..) = input.duty(POLICY)? else { return None };
         let mut wanted = input.wanted(POLICY);
         if self.flaw == Some(Flaw::LeaveFirst) {
             let placement = self.world.record.placement.as_ref().unwrap();
