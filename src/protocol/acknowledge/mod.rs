@@ -18,7 +18,8 @@
 
 #[doc(hidden)]
 pub mod confirmations;
-pub(crate) mod decision;
+#[doc(hidden)]
+pub mod decision;
 pub(crate) mod receipt;
 #[doc(hidden)]
 pub mod roster;

@@ -9,7 +9,7 @@ use syncline::heal::Rung;
 use syncline::order::succession::{Succession, judge};
 
 use super::context::{Context, Event, Twin};
-use super::network::{Address, Body, Call, FetchResponse, address_of};
+use super::network::{Address, Body, Call, PeerState, address_of};
 use super::node::SimulatedNode;
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub struct Following {
     /// A source to follow whatever this copy has, if it stands at least there. Cleared when the copy has caught up.
     pub forced: Option<(Address, MemberId, Position)>,
     /// The answer that is being applied. A seal does not stop that.
-    applying: Option<Rc<FetchResponse>>,
+    applying: Option<Rc<PeerState>>,
     /// A candidate has taken the copy.
     pub has_ended: bool,
 }
@@ -37,12 +37,12 @@ impl Following {
 
 impl SimulatedNode {
     pub fn step_as_follower(&mut self, cx: &mut Context) {
-        if let Some(stand) = self.process.following.applying.take() {
-            return self.heal(stand, cx);
+        if let Some(peer) = self.process.following.applying.take() {
+            return self.heal(peer, cx);
         }
         let Some(mut answers) = self.process.following.call.finish(cx.now) else { return };
-        match answers.pop().filter(|stand| self.accepts(stand)) {
-            Some(stand) => self.connect(stand, cx),
+        match answers.pop().filter(|peer| self.accepts(peer)) {
+            Some(peer) => self.connect(peer, cx),
             None => self.fetch(cx),
         }
     }
@@ -62,39 +62,39 @@ impl SimulatedNode {
         self.process.following.call = cx.call(self.address, source.as_slice(), &request);
     }
 
-    fn accepts(&self, stand: &FetchResponse) -> bool {
+    fn accepts(&self, peer: &PeerState) -> bool {
         if let Some((_, id, at_least)) = self.process.following.forced {
-            return stand.view.contact.id == id && rank(stand.view.position) >= rank(at_least);
+            return peer.view.contact.id == id && rank(peer.view.position) >= rank(at_least);
         }
-        judge(&self.view(), &stand.view) == Succession::Follow
+        judge(&self.view(), &peer.view) == Succession::Follow
     }
 
-    fn connect(&mut self, stand: Rc<FetchResponse>, cx: &mut Context) {
-        let (me, source) = (self.view(), address_of(&stand.view.contact));
-        if self.has_copy() && me.lineage.0.first() != stand.view.lineage.0.first() {
+    fn connect(&mut self, peer: Rc<PeerState>, cx: &mut Context) {
+        let (me, source) = (self.view(), address_of(&peer.view.contact));
+        if self.has_copy() && me.lineage.0.first() != peer.view.lineage.0.first() {
             self.file.record = Default::default();
             self.become_new_member(cx);
         }
-        let fork = me.fork_with(&stand.view);
+        let fork = me.fork_with(&peer.view);
         if fork < me.record.vouched {
             self.file.record.vouched = fork;
             self.save();
         }
-        if stand.view.record.leads || stand.view.position != me.position {
+        if peer.view.record.leads || peer.view.position != me.position {
             self.process.following.source = Some(source);
         }
         if cx.is(Twin::ConfirmBeforeSync) {
-            let early = NodeView { position: stand.view.position, ..me };
+            let early = NodeView { position: peer.view.position, ..me };
             cx.call(self.address, &[source], &Body::Confirm(Rc::new(early)));
         }
-        self.process.following.applying = Some(stand);
+        self.process.following.applying = Some(peer);
     }
 
-    fn heal(&mut self, stand: Rc<FetchResponse>, cx: &mut Context) {
-        match self.replica.history.next_step(&stand.history) {
-            Rung::InStep => return self.caught_up(&stand.view, cx),
+    fn heal(&mut self, peer: Rc<PeerState>, cx: &mut Context) {
+        match self.replica.history.next_step(&peer.history) {
+            Rung::InStep => return self.caught_up(&peer.view, cx),
             Rung::Incremental => {
-                self.replica.apply(&stand.history, cx.random.pick(&[1, 4, usize::MAX, usize::MAX]));
+                self.replica.apply(&peer.history, cx.random.pick(&[1, 4, usize::MAX, usize::MAX]));
                 self.note(Event::Applied, cx);
             }
             Rung::Rewind(to) => {
@@ -104,11 +104,11 @@ impl SimulatedNode {
             Rung::Full(why) => panic!("no log is trimmed, but {why}"),
         }
         if cx.random.percent(30) {
-            self.confirm(&stand.view, cx);
+            self.confirm(&peer.view, cx);
         }
         // Each further step may need a request, which can fail.
         self.process.following.applying =
-            Some(stand).filter(|_| !cx.random.percent(cx.network.unreliability));
+            Some(peer).filter(|_| !cx.random.percent(cx.network.unreliability));
     }
 
     fn caught_up(&mut self, source: &NodeView, cx: &mut Context) {

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use syncline::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
+use syncline::acknowledge::decision::{Decision, Evidence, Tally, by_own_followers};
 use syncline::acknowledge::{Level, roster};
 use syncline::change::member::{EPOCHS_PER_TERM, MemberId, NodeView, Roster};
 use syncline::change::{Epoch, Tag, Timestamp};
@@ -88,8 +89,13 @@ impl SimulatedNode {
             return;
         };
         let is_confirmed = |(write, level): &mut (Rc<History>, Level)| {
-            let wanted = Confirmed { version: write.position.version, beat: 0 };
-            confirmations.satisfy(*level, &self.file.record.roster, wanted)
+            let evidence = Evidence {
+                epoch: write.position.epoch,
+                wanted: Confirmed { version: write.position.version, beat: 0 },
+                current: Some(Tally { confirmations, roster: &self.file.record.roster }),
+                retired: None,
+            };
+            by_own_followers(&evidence, *level, false) == Decision::Acknowledged
         };
         if let Some((write, _)) = waiting.extract_if(.., is_confirmed).last() {
             let at = write.position;

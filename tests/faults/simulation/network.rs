@@ -15,7 +15,7 @@ pub fn address_of(contact: &Contact) -> Address {
 }
 
 /// A node's answer to any request.
-pub struct FetchResponse {
+pub struct PeerState {
     pub view: NodeView,
     pub history: Rc<History>,
 }
@@ -26,7 +26,7 @@ pub enum Body {
     Seal(Promise),
     Fetch(Rc<NodeView>),
     Confirm(Rc<NodeView>),
-    Answer(Rc<FetchResponse>),
+    Answer(Rc<PeerState>),
 }
 
 #[derive(Clone)]
@@ -43,19 +43,19 @@ pub struct Call {
     pub id: u64,
     pub deadline: usize,
     pub awaited: Vec<Address>,
-    pub answers: Vec<Rc<FetchResponse>>,
+    pub answers: Vec<Rc<PeerState>>,
 }
 
 impl Call {
-    pub fn offer(&mut self, message: &Message, stand: &Rc<FetchResponse>) {
+    pub fn offer(&mut self, message: &Message, peer: &Rc<PeerState>) {
         if message.call == self.id && self.awaited.contains(&message.from) {
             self.awaited.retain(|node| *node != message.from);
-            self.answers.push(stand.clone());
+            self.answers.push(peer.clone());
         }
     }
 
     /// Takes the answers, once all have come or the call has timed out.
-    pub fn finish(&mut self, now: usize) -> Option<Vec<Rc<FetchResponse>>> {
+    pub fn finish(&mut self, now: usize) -> Option<Vec<Rc<PeerState>>> {
         (self.awaited.is_empty() || now >= self.deadline).then(|| std::mem::take(self).answers)
     }
 }

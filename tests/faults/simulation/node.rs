@@ -11,7 +11,7 @@ use super::candidate::Candidacy;
 use super::context::{Context, Event, Twin};
 use super::follower::Following;
 use super::leader::Leading;
-use super::network::{Address, Body, Call, FetchResponse, Message, address_of};
+use super::network::{Address, Body, Call, Message, PeerState, address_of};
 use super::replica::{History, Replica};
 
 #[derive(Clone, Default)]
@@ -46,7 +46,7 @@ pub struct SimulatedNode {
 }
 
 impl SimulatedNode {
-    /// A node with an empty directory. SimulatedNode 0 is configured to lead.
+    /// A node with an empty directory. Node 0 is configured to lead.
     pub fn new(address: Address, follow: Vec<Address>, cx: &mut Context) -> SimulatedNode {
         let (file, saved_vouched, process) = Default::default();
         let replica = Replica::new(cx.setup.has_stores);
@@ -169,9 +169,9 @@ impl SimulatedNode {
     pub fn receive(&mut self, message: &Message, cx: &mut Context) {
         let is_opening = self.file.record.leads && self.process.leading.is_none();
         match &message.body {
-            Body::Answer(stand) => {
-                self.process.call.offer(message, stand);
-                return self.process.following.call.offer(message, stand);
+            Body::Answer(peer) => {
+                self.process.call.offer(message, peer);
+                return self.process.following.call.offer(message, peer);
             }
             _ if is_opening => return,
             Body::Hello => {}
@@ -183,10 +183,8 @@ impl SimulatedNode {
                 }
             }
         }
-        let body = Body::Answer(Rc::new(FetchResponse {
-            view: self.view(),
-            history: self.history().clone(),
-        }));
+        let body =
+            Body::Answer(Rc::new(PeerState { view: self.view(), history: self.history().clone() }));
         cx.send(Message { from: self.address, to: message.from, call: message.call, body });
     }
 

@@ -1,4 +1,4 @@
-//! Promotions that few seeds reach, written out. SimulatedNode 0 led term 0, and node 1 is the candidate.
+//! Promotions that few seeds reach, written out. Node 0 led term 0, and node 1 is the candidate.
 
 use syncline::change::member::{
     Contact, EPOCHS_PER_TERM, ListedFollower, MemberId, NodeView, Promise, Promotion, Roster,

@@ -3,14 +3,15 @@
 use std::rc::Rc;
 
 use syncline::acknowledge::confirmations::{Confirmations, Confirmed, is_confirmation};
+use syncline::acknowledge::decision::{CompleteEpoch, Decision, Evidence, Tally, in_cluster};
 use syncline::acknowledge::roster;
-use syncline::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise};
+use syncline::change::member::{Contact, MemberId, NodeRecord, NodeView, Promise, Roster, term_of};
 use syncline::heal::Rung;
 use syncline::order::grant::{self, Grant};
 use syncline::order::promotion;
 use syncline::order::succession::{Succession, judge};
 
-use crate::simulation::network::FetchResponse;
+use crate::simulation::network::PeerState;
 use crate::simulation::replica::{History, Replica};
 
 pub struct Member {
@@ -28,11 +29,13 @@ pub struct Process {
     /// The index of its running attempt.
     pub attempt: Option<usize>,
     /// An answer that it has judged, and is applying.
-    pub fetched: Option<FetchResponse>,
+    pub fetched: Option<PeerState>,
     pub confirmations: Option<Confirmations>,
+    /// What followers had confirmed when this node last stepped down.
+    retired: Option<(Confirmations, Roster)>,
     /// A leader's history with a commit that it has shipped and not synced.
     pub shipped: Option<Rc<History>>,
-    /// Each ends with a synced write whose client waits.
+    /// Each ends with a synced write whose client waits, even after this node has stepped down.
     pub waiting: Vec<Rc<History>>,
 }
 
@@ -52,11 +55,11 @@ impl Member {
         }
     }
 
-    pub fn stand(&self) -> FetchResponse {
+    pub fn state(&self) -> PeerState {
         let history = self.process.shipped.as_ref().unwrap_or(&self.replica.history).clone();
         let (contact, record, lineage) =
             (self.contact.clone(), self.record.clone(), history.lineage.clone());
-        FetchResponse {
+        PeerState {
             view: NodeView {
                 contact,
                 position: history.position,
@@ -69,7 +72,7 @@ impl Member {
     }
 
     pub fn view(&self) -> NodeView {
-        self.stand().view
+        self.state().view
     }
 
     pub fn source(&self) -> Option<&Contact> {
@@ -81,9 +84,9 @@ impl Member {
         self.record.leads && self.process.attempt.is_none()
     }
 
-    pub fn receive(&mut self, stand: FetchResponse) {
-        let follows = !self.record.leads && judge(&self.view(), &stand.view) == Succession::Follow;
-        self.process.fetched = follows.then_some(stand);
+    pub fn receive(&mut self, peer: PeerState) {
+        let follows = !self.record.leads && judge(&self.view(), &peer.view) == Succession::Follow;
+        self.process.fetched = follows.then_some(peer);
     }
 
     /// Takes one step towards `source`. False if it is there.
@@ -99,17 +102,17 @@ impl Member {
 
     /// False when it is done with what it has fetched.
     pub fn apply(&mut self) -> bool {
-        let Some(stand) = self.process.fetched.take() else { return false };
-        if self.approach(&stand.history) {
-            self.process.fetched = Some(stand);
-        } else if roster::is_due(&self.view(), &stand.view.record.roster) {
-            self.record.roster = stand.view.record.roster;
+        let Some(peer) = self.process.fetched.take() else { return false };
+        if self.approach(&peer.history) {
+            self.process.fetched = Some(peer);
+        } else if roster::is_due(&self.view(), &peer.view.record.roster) {
+            self.record.roster = peer.view.record.roster;
         }
         self.process.fetched.is_some()
     }
 
     pub fn hear(&mut self, follower: &NodeView) {
-        let FetchResponse { view, history } = self.stand();
+        let PeerState { view, history } = self.state();
         if is_confirmation(&view, follower, history.chain_at(follower.position.version)) {
             self.process.confirmations.as_mut().expect("it leads").record(
                 &self.record.roster,
@@ -119,13 +122,34 @@ impl Member {
         }
     }
 
-    pub fn is_confirmed(&self, write: &History) -> bool {
-        let (roster, wanted) =
-            (&self.record.roster, Confirmed { version: write.position.version, beat: 0 });
+    /// Whether enough followers have the commit with which this candidate opened its epoch.
+    pub fn is_opening_confirmed(&self) -> bool {
+        let roster = &self.record.roster;
+        let wanted = Confirmed { version: self.replica.history.position.version, beat: 0 };
         self.process
             .confirmations
             .as_ref()
             .is_some_and(|all| Some(all.names(roster, wanted).count()) >= roster.granted)
+    }
+
+    /// Asks the library whether `write` is on enough nodes, as `engine::cluster::election` does.
+    pub fn decide(&self, write: &History) -> Decision {
+        let Process { confirmations, retired, complete, .. } = &self.process;
+        let roster = &self.record.roster;
+        let evidence = Evidence {
+            epoch: write.position.epoch,
+            wanted: Confirmed { version: write.position.version, beat: 0 },
+            current: confirmations.as_ref().map(|confirmations| Tally { confirmations, roster }),
+            retired: retired
+                .as_ref()
+                .map(|(confirmations, roster)| Tally { confirmations, roster }),
+        };
+        let complete = complete.as_ref().map(|grant| CompleteEpoch {
+            term: grant.promotion.term,
+            followers: grant.followers().count(),
+            needed: grant.needed,
+        });
+        in_cluster(&evidence, None, complete, term_of(self.replica.history.position.epoch))
     }
 
     pub fn sync(&mut self) {
@@ -137,8 +161,10 @@ impl Member {
 
     pub fn step_down(&mut self) {
         self.sync();
-        (self.record.leads, self.process.confirmations) = (false, None);
-        self.process.waiting.clear();
+        self.record.leads = false;
+        if let Some(confirmations) = self.process.confirmations.take() {
+            self.process.retired = Some((confirmations, self.record.roster.clone()));
+        }
     }
 
     pub fn seal(&mut self, promise: &Promise) -> Option<NodeView> {

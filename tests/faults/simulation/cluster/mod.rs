@@ -1,4 +1,5 @@
 //! The simulation with a manager: epochs are granted by the library's `order::grant`, while members and w change.
+//! The library's `acknowledge::decision` decides which writes are acknowledged.
 //!
 //! The register is atomic, and it is away while no step reaches it. Nothing that was said is forgotten: a seal, a
 //! confirmation or a "complete" may arrive at any later time, again, or never. That covers lost, repeated and late

@@ -55,16 +55,14 @@ pub fn step(world: &mut World, node: usize, kinds: Range<usize>) {
         20..30 => drop(world.complete(attempt)),
         30..45 => world.deliver(confirmation),
         _ if world.nodes[node].process.attempt.is_some() => drop(world.advance(node)),
-        _ if world.nodes[node].process.shipped.is_some() => {
-            world.nodes[node].sync();
-            world.acknowledge(node);
-        }
+        _ if world.nodes[node].process.shipped.is_some() => world.nodes[node].sync(),
         45..65 if world.nodes[node].serves() => world.ship(node),
         _ if world.nodes[node].serves() => {}
         45..60 => world.follow(node),
         _ if world.nodes[node].apply() => {}
         _ => world.fetch(node),
     }
+    world.acknowledge(node);
 }
 
 fn run(seed: u64, twin: Option<Twin>, has_stores: bool) -> World {

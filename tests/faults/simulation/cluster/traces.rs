@@ -67,7 +67,7 @@ fn a_new_leader_that_crashes_has_synced_what_it_caught_up() {
 #[test]
 fn a_follower_that_restarts_behind_a_lagging_source_keeps_its_commits() {
     let world = &mut three();
-    let (acknowledged, lagging) = (write(world, A, &[C]), world.nodes[B].stand());
+    let (acknowledged, lagging) = (write(world, A, &[C]), world.nodes[B].state());
     world.crash(C);
     world.nodes[C].receive(lagging);
     while world.nodes[C].apply() {}
@@ -78,7 +78,7 @@ fn a_follower_that_restarts_behind_a_lagging_source_keeps_its_commits() {
 #[test]
 fn a_copy_that_is_older_than_an_acknowledged_write_replaces_nothing() {
     let world = &mut three();
-    let (old, acknowledged) = (world.nodes[A].stand(), write(world, A, &[C]));
+    let (old, acknowledged) = (world.nodes[A].state(), write(world, A, &[C]));
     world.nodes[C].receive(old);
     while world.nodes[C].apply() {}
     world.take_epoch(B, &[C], 1).unwrap();
@@ -132,7 +132,7 @@ fn an_undone_commit_that_returns_is_no_longer_held() {
     world.seal(attempt, B);
     while world.advance(C) {}
     // B was applying this answer when it was sealed.
-    let (undone, answer) = (write(world, A, &[]), world.nodes[A].stand());
+    let (undone, answer) = (write(world, A, &[]), world.nodes[A].state());
     while world.nodes[B].approach(&answer.history) {}
     world.follow(B);
     assert!(!world.nodes[B].replica.history.has(undone));
@@ -164,4 +164,33 @@ fn a_directory_becomes_a_member_only_if_it_has_stated_its_term() {
     world.replace_disk(C);
     assert!(world.take_epoch(A, &[B], 1).is_err());
     world.take_epoch(A, &[B, C], 1).unwrap();
+}
+
+#[test]
+fn a_deposed_leader_acknowledges_only_the_writes_that_its_successor_kept() {
+    let world = &mut three();
+    let kept = write(world, A, &[]);
+    world.fetch(B);
+    while world.nodes[B].apply() {}
+    write(world, A, &[]);
+    world.take_epoch(B, &[C], 1).unwrap();
+    world.learn(A);
+    world.acknowledge(A);
+    assert_eq!(world.acknowledged, []);
+    world.follow(A);
+    world.acknowledge(A);
+    assert_eq!(world.acknowledged, [kept]);
+    assert_has(world, B, kept);
+}
+
+/// A tries to go on alone, but B and C replace it before that epoch is complete.
+#[test]
+fn an_abandoned_epoch_acknowledges_no_earlier_write() {
+    let world = &mut three();
+    write(world, A, &[]);
+    world.open_epoch(A, &[], 0).unwrap();
+    world.acknowledge(A);
+    world.take_epoch(B, &[C], 1).unwrap();
+    assert_eq!(world.checker.violation, None);
+    assert_eq!(world.acknowledged, []);
 }

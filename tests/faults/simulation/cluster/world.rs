@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use syncline::acknowledge::confirmations::Confirmations;
+use syncline::acknowledge::decision::Decision;
 use syncline::acknowledge::roster;
 use syncline::change::member::{EPOCHS_PER_TERM, MemberId, NodeRecord, NodeView, rank};
 use syncline::change::{Epoch, Position, Tag, Timestamp};
@@ -57,7 +58,7 @@ pub struct World {
 }
 
 impl World {
-    /// SimulatedNode 0 leads the first epoch.
+    /// Node 0 leads the first epoch.
     pub fn new(count: usize, needed: usize, random: Random, has_stores: bool) -> World {
         let nodes = (0..count).map(|address| Member::new(address, has_stores)).collect();
         let (revision, record, attempts, confirmations, acknowledged, completed, checker, twin) =
@@ -169,7 +170,7 @@ impl World {
             return attempt.furthest.is_some();
         };
         let (source, me) =
-            (self.nodes[address_of(&furthest.contact)].stand(), &mut self.nodes[node]);
+            (self.nodes[address_of(&furthest.contact)].state(), &mut self.nodes[node]);
         let (epoch, tag) = (
             Epoch(attempt.granted.promotion.term * EPOCHS_PER_TERM),
             attempt.granted.promotion.tag,
@@ -180,8 +181,7 @@ impl World {
         let last = me.replica.history.lineage.last().copied();
         me.process.fetched = None;
         if me.record.leads {
-            attempt.opened =
-                me.is_confirmed(&me.replica.history).then(|| me.replica.history.clone());
+            attempt.opened = me.is_opening_confirmed().then(|| me.replica.history.clone());
             return false;
         } else if last.is_some_and(|last| last.tag == tag) {
             me.replica.apply(&me.replica.history.extended(Timestamp(0)), 1);
@@ -220,10 +220,12 @@ impl World {
             // Linearizable reads may show all of it from now on.
             self.checker.acknowledged(opened.clone());
         }
-        if self.nodes[candidate].process.attempt.take_if(|attempt| *attempt == index).is_some()
-            && !wins
-        {
-            self.nodes[candidate].step_down();
+        if self.nodes[candidate].process.attempt.take_if(|attempt| *attempt == index).is_some() {
+            if wins {
+                self.learn(candidate);
+            } else {
+                self.nodes[candidate].step_down();
+            }
         }
         wins
     }
@@ -255,14 +257,14 @@ impl World {
             return;
         };
         let (source, mut view) = (address_of(assigned), me.view());
-        let stand = self.nodes[source].stand();
-        if source == node || stand.view.contact.id != assigned.id {
+        let peer = self.nodes[source].state();
+        if source == node || peer.view.contact.id != assigned.id {
             return;
         }
-        if self.twin == Some(Twin::ConfirmBeforeSync) && view.lineage == stand.view.lineage {
-            view.position = stand.view.position;
+        if self.twin == Some(Twin::ConfirmBeforeSync) && view.lineage == peer.view.lineage {
+            view.position = peer.view.position;
         }
-        self.nodes[node].receive(stand);
+        self.nodes[node].receive(peer);
         self.confirmations.push(view);
     }
 
@@ -283,12 +285,18 @@ impl World {
         }
     }
 
+    /// Answers the clients whose writes are decided. As in the engine, a write that the copy has undone fails.
     pub fn acknowledge(&mut self, node: usize) {
         let me = &mut self.nodes[node];
-        let confirmed = me.process.waiting.partition_point(|write| me.is_confirmed(write));
-        for write in me.process.waiting.drain(..confirmed) {
-            self.acknowledged.push(write.position);
-            self.checker.acknowledged(write);
+        for write in std::mem::take(&mut me.process.waiting) {
+            match me.decide(&write) {
+                Decision::Acknowledged if me.replica.history.has(write.position) => {
+                    self.acknowledged.push(write.position);
+                    self.checker.acknowledged(write);
+                }
+                Decision::Acknowledged | Decision::Never => {}
+                Decision::Wait => me.process.waiting.push(write),
+            }
         }
     }
 
