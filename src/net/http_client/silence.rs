@@ -2,15 +2,17 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
+use crate::net::guarded::{Guard, Guarded};
+
 /// A stream whose reads fail once nothing has arrived for `silence`.
-pub(super) struct ReadTimeout<S> {
-    stream: S,
+pub(super) type ReadTimeout<S> = Guarded<S, ReadTimer>;
+
+pub(super) struct ReadTimer {
     silence: Duration,
     heard: Instant,
     timer: Pin<Box<Sleep>>,
@@ -18,47 +20,40 @@ pub(super) struct ReadTimeout<S> {
 
 impl<S> ReadTimeout<S> {
     pub fn new(stream: S, silence: Duration) -> Self {
-        ReadTimeout { stream, silence, heard: Instant::now(), timer: Box::pin(sleep(silence)) }
+        let guard = ReadTimer { silence, heard: Instant::now(), timer: Box::pin(sleep(silence)) };
+        Guarded { stream, guard }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for ReadTimeout<S> {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        if let Poll::Ready(read) = Pin::new(&mut this.stream).poll_read(context, buffer) {
-            this.heard = Instant::now();
-            return Poll::Ready(read);
+impl Guard for ReadTimer {
+    fn after_read(&mut self, context: &mut Context<'_>, read: Poll<usize>) -> io::Result<()> {
+        if read.is_ready() {
+            self.heard = Instant::now();
+            return Ok(());
         }
         // The timer is moved only when it fires, which is cheaper than moving it at each read.
-        loop {
-            ready!(this.timer.as_mut().poll(context));
-            let deadline = this.heard + this.silence;
+        while self.timer.as_mut().poll(context).is_ready() {
+            let deadline = self.heard + self.silence;
             if deadline <= Instant::now() {
-                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+                return Err(io::ErrorKind::TimedOut.into());
             }
-            this.timer.as_mut().reset(deadline);
+            self.timer.as_mut().reset(deadline);
         }
+        Ok(())
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for ReadTimeout<S> {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write(context, bytes)
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(context)
+    #[tokio::test]
+    async fn a_read_fails_once_the_peer_is_silent() {
+        let (ours, mut theirs) = tokio::io::duplex(8);
+        let mut stream = ReadTimeout::new(ours, Duration::from_millis(20));
+        theirs.write_u8(7).await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), 7);
+        assert_eq!(stream.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 }

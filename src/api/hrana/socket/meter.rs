@@ -7,16 +7,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
 use crate::buffers::{Buffers, Share};
 use crate::codes;
 use crate::error::Error;
+use crate::net::guarded::{Guard, Guarded};
 
 /// A socket whose unfinished message is counted and timed.
-pub(super) struct MessageMeter<S> {
-    stream: S,
+pub(super) type MessageMeter<S> = Guarded<S, MessageLimits>;
+
+pub(super) struct MessageLimits {
     timeout: Duration,
     /// Bytes that a message may have.
     most: usize,
@@ -31,35 +32,39 @@ impl<S> MessageMeter<S> {
     /// Large messages count against `buffers`, and each may take `timeout`.
     pub fn new(stream: S, buffers: &Buffers, timeout: Duration) -> Self {
         let (most, share) = (usize::MAX, buffers.share());
-        MessageMeter { stream, timeout, most, unfinished: 0, share, deadline: None }
+        let guard = MessageLimits { timeout, most, unfinished: 0, share, deadline: None };
+        Guarded { stream, guard }
     }
 
     /// A message may have so many bytes, until more are [allowed](Self::allow).
-    pub fn at_most(self, most: usize) -> Self {
-        MessageMeter { most, ..self }
+    pub fn at_most(mut self, most: usize) -> Self {
+        self.guard.most = most;
+        self
     }
 
     /// From now on a message may have so many bytes.
     pub fn allow(&mut self, most: usize) {
         // What was read ahead of it is counted, too.
-        self.most = most.saturating_mul(2);
+        self.guard.most = most.saturating_mul(2);
     }
 
     /// A message is complete: its share of the buffers, to be kept as long as it is.
     pub fn finished(&mut self) -> Share {
-        self.unfinished = 0;
-        self.deadline = None;
-        self.share.take()
+        self.guard.unfinished = 0;
+        self.guard.deadline = None;
+        self.guard.share.take()
     }
 
     /// So many of the bytes were a ping's or a pong's, which may come in the middle of a message.
     pub fn discount_control(&mut self, bytes: usize) {
-        self.unfinished = self.unfinished.saturating_sub(bytes);
-        if self.unfinished == 0 {
-            self.deadline = None;
+        self.guard.unfinished = self.guard.unfinished.saturating_sub(bytes);
+        if self.guard.unfinished == 0 {
+            self.guard.deadline = None;
         }
     }
+}
 
+impl MessageLimits {
     fn count(&mut self, bytes: usize) -> Result<(), Error> {
         self.unfinished += bytes;
         if self.unfinished > self.most {
@@ -85,43 +90,17 @@ fn late() -> Error {
     Error::retry(codes::BODY_TIMEOUT, "the message did not arrive in time")
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for MessageMeter<S> {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let this = self.get_mut();
-        let before = buffer.filled().len();
-        let read = Pin::new(&mut this.stream).poll_read(context, buffer);
-        let bytes = buffer.filled().len() - before;
-        if bytes > 0 {
-            this.count(bytes).map_err(io::Error::other)?;
-            let until = Instant::now() + this.timeout;
-            this.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
+impl Guard for MessageLimits {
+    fn after_read(&mut self, context: &mut Context<'_>, read: Poll<usize>) -> io::Result<()> {
+        if let Poll::Ready(bytes @ 1..) = read {
+            self.count(bytes).map_err(io::Error::other)?;
+            let until = Instant::now() + self.timeout;
+            self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(until)));
         }
-        if this.is_late(context) {
-            return Poll::Ready(Err(io::Error::other(late())));
+        if self.is_late(context) {
+            return Err(io::Error::other(late()));
         }
-        read
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for MessageMeter<S> {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(context)
+        Ok(())
     }
 }
 
