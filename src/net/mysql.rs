@@ -15,10 +15,12 @@
 //! that it can, and cannot).
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use mysql_async::{Conn, Opts, OptsBuilder, SslOpts, UrlError};
+use futures_util::FutureExt;
+use mysql_async::{Conn, Opts, OptsBuilder, ServerError, SslOpts, UrlError};
 
 use super::url;
 use crate::codes;
@@ -110,14 +112,27 @@ impl MysqlPlace {
     /// lock an account that allows three failures.
     pub(crate) async fn connect(&self) -> mysql_async::Result<Conn> {
         let has_password = self.options.pass().is_some_and(|password| !password.is_empty());
-        match Conn::new(self.options.clone()).await {
+        match self.log_in().await {
             Err(mysql_async::Error::Server(error))
                 if error.code == ACCESS_DENIED && has_password =>
             {
-                Conn::new(self.options.clone()).await
+                self.log_in().await
             }
             result => result,
         }
+    }
+
+    /// With MariaDB's `parsec`, the driver panics if it has stripped a zero byte, or if there is no password. A panic
+    /// counts as a rejected login, so that the first case is retried and the second is reported.
+    async fn log_in(&self) -> mysql_async::Result<Conn> {
+        let login = AssertUnwindSafe(Conn::new(self.options.clone())).catch_unwind();
+        login.await.unwrap_or_else(|_| {
+            Err(mysql_async::Error::Server(ServerError {
+                code: ACCESS_DENIED,
+                message: "the client could not answer the server's password challenge".into(),
+                state: "28000".into(),
+            }))
+        })
     }
 }
 
@@ -139,6 +154,45 @@ fn encryption(mode: Option<&str>, here: bool, roots: Option<PathBuf>) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    /// Sends a packet, and returns the client's reply.
+    async fn exchange(client: &mut TcpStream, sequence: u8, parts: &[&[u8]]) -> Option<Vec<u8>> {
+        let body = parts.concat();
+        client.write_all(&[body.len() as u8, 0, 0, sequence]).await.ok()?;
+        client.write_all(&body).await.ok()?;
+        let length = client.read_u32_le().await.ok()? & 0xff_ffff;
+        let mut reply = vec![0; length as usize];
+        client.read_exact(&mut reply).await.ok()?;
+        Some(reply)
+    }
+
+    /// Acts as a server that asks one client for a `parsec` login. Returns whether the client signed the nonce.
+    async fn challenge(listener: &TcpListener, nonce: [u8; 32]) -> bool {
+        let client = &mut listener.accept().await.unwrap().0;
+        let greeting: [&[u8]; 4] = [
+            b"\x0a11.8.0-MariaDB\0\x01\0\0\0abcdefgh\0", // version, connection id, start of a nonce
+            b"\x08\x82\x2d\x02\0\x08\0\x15", // capabilities, collation, status, length of that nonce
+            &[0; 10],
+            b"ijklmnopqrst\0mysql_native_password\0",
+        ];
+        exchange(client, 0, &greeting).await.unwrap();
+        exchange(client, 2, &[b"\xfeparsec\0", &nonce]).await.unwrap();
+        let salt = [7; 18];
+        exchange(client, 4, &[b"\x01P\0", &salt]).await.is_some_and(|reply| reply.len() == 96)
+    }
+
+    #[tokio::test]
+    async fn a_parsec_nonce_that_ends_with_zero_is_retried() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("mysql://me:secret@{}/x", listener.local_addr().unwrap());
+        let place = MysqlPlace::read(&url).unwrap();
+        let server =
+            async { [challenge(&listener, [0; 32]).await, challenge(&listener, [1; 32]).await] };
+        let (_, signed) = tokio::join!(place.connect(), tokio::time::timeout(9 * LIMIT, server));
+        assert_eq!(signed.unwrap(), [false, true]);
+    }
 
     #[test]
     fn a_server_elsewhere_must_prove_who_it_is() {
