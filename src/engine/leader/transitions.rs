@@ -40,7 +40,7 @@ use crate::engine::write::recounter::Recounter;
 use crate::error::{Error, Result};
 use crate::net::run_blocking;
 use crate::protocol::order::promotion;
-use crate::protocol::order::succession::{Deposed, deposed_by};
+use crate::protocol::order::succession::{Deposed, deposed_by, looks_wiped};
 use crate::store::sqlite::Sync;
 use crate::transport::message::PeerRequest;
 
@@ -171,17 +171,8 @@ pub(super) fn check_before_leading(database: &Database) -> Result<()> {
 
 /// Why `witness` shows that this leader must stop leading. `me` must be read after that view has arrived.
 pub(super) fn why_deposed(shared: &Shared, me: &NodeView, witness: &NodeView) -> Option<Deposed> {
-    if me.lineage.0.first() == witness.lineage.0.first() {
-        return deposed_by(me, witness);
-    }
-    // On a new disk, clients may have written before any former follower got through. If none of those writes was
-    // acknowledged, the copy counts as empty.
-    let roster = &me.record.roster;
-    let never_had_followers = roster.followers.is_empty() && roster.serial <= 1;
-    let has_acknowledged_nothing =
-        never_had_followers && shared.membership.wrote_nothing_alone.load(Ordering::Relaxed);
-    let was_replicated = witness.term() > 0 || !witness.record.roster.followers.is_empty();
-    if has_acknowledged_nothing && was_replicated && !witness.is_empty() {
+    let wrote_nothing_alone = shared.membership.wrote_nothing_alone.load(Ordering::Relaxed);
+    if wrote_nothing_alone && looks_wiped(me, witness) {
         return Some(Deposed::LostCommits);
     }
     deposed_by(me, witness)

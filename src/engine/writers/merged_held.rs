@@ -4,7 +4,6 @@
 use crate::change::{BodyReader, Change, Decoder, ValueRef, Version};
 use crate::codes;
 use crate::engine::database::Database;
-use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::error::Result;
 use crate::protocol::merge::outbox::{CURSOR_KEY, OwnCursor};
 use crate::protocol::merge::state::{self, ORIGINS, WRITERS};
@@ -16,11 +15,7 @@ impl Database {
         if self.shared().merge_state().is_none() {
             return Ok(());
         }
-        let in_copy = self.with_reader(|reader| reader.held())?;
-        let mut all: Vec<_> = in_copy.into_iter().map(|held| (held.id, held)).collect();
-        if let Some(store) = held_store::existing(self.options())? {
-            all.extend(store.held()?.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)));
-        }
+        let all = self.held_headers()?;
         // Other reasons belong to rows that were found by comparing, and were never one commit.
         for (id, held) in all.iter().filter(|(_, held)| held.reason == "undone") {
             match self.discard_if_merged(*id, held) {

@@ -11,12 +11,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::journal::Undo;
 use super::judge::Judge;
 use super::judge::Principle::SchemaConflicts;
-use super::marks::{Mark, MarkKind};
+use super::marks::MarkKind;
 use super::message::{Evidence, Operation, TransactionId};
 use super::parking::ParkedRows;
 use super::stamps::identity_key;
 use super::tables::{Tables, each_row, is_refusal, refusal};
-use super::transaction::OpenTransaction;
+use super::transaction::{OpenTransaction, missing_table};
 use crate::change::identity::is_same_value;
 use crate::change::layout::{Layout, ROWID, is_system_table};
 use crate::change::{Object, ObjectKind, SchemaStep};
@@ -266,7 +266,7 @@ impl Migration {
                 let mut mark = open.new_mark(MarkKind::Rekeyed);
                 if self.changed_meanwhile.contains(origin) {
                     // Not even its own writer has seen this table as it is now.
-                    mark = Mark { by: TransactionId { tag: 0, version: u64::MAX }, ..mark };
+                    mark.by = TransactionId::UNSEEN;
                 }
                 open.add_to_name(&is.name, None, mark);
             }
@@ -350,9 +350,7 @@ fn key_names(layout: &Layout) -> Vec<String> {
 }
 
 fn layout_of(tables: &mut dyn Tables, table: &Object) -> Result<std::sync::Arc<Layout>> {
-    tables
-        .layout(&table.name)?
-        .ok_or_else(|| refusal(format_args!("the table {} is gone", table.name)))
+    tables.layout(&table.name)?.ok_or_else(|| missing_table(&table.name))
 }
 
 fn namesake(tables: &dyn Tables, object: &Object) -> Option<Object> {

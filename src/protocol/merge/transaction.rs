@@ -15,7 +15,7 @@ use super::state::{CellConflict, CellVersion, Overlay, StateKey};
 use super::tables::{Tables, refusal};
 use crate::change::Value;
 use crate::change::layout::{Layout, is_system_table};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Where in the stream a transaction is applied.
 #[derive(Clone, Copy, Default)]
@@ -114,7 +114,7 @@ impl OpenTransaction<'_> {
         let layout = self.tables.layout(&header.name)?;
         layout
             .filter(|layout| has_key(layout) && !is_system_table(&layout.name))
-            .ok_or_else(|| refusal(format_args!("the table {} is gone", header.name)))
+            .ok_or_else(|| missing_table(&header.name))
     }
 
     pub fn defaults(&mut self, header: &TableHeader, layout: &Layout) -> Result<Vec<Value>> {
@@ -450,4 +450,8 @@ impl OpenTransaction<'_> {
             self.overlay.set(key, &conflict)
         }
     }
+}
+
+pub(super) fn missing_table(name: &str) -> Error {
+    refusal(format_args!("the table {name} is gone"))
 }

@@ -7,6 +7,7 @@
 //! The exception is a record that was rebuilt from copies. Until its first epoch, no node may leave its placement.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,11 @@ impl fmt::Display for PlacedId {
 /// `NAME@ID`: what the register, the nodes' messages and the data directory call a database.
 pub fn key_of(name: &str, id: PlacedId) -> String {
     format!("{name}{KEY_SEPARATOR}{id}")
+}
+
+/// The range that contains the key of every database with this name, including dropped ones.
+pub(crate) fn keys_of(name: &str) -> RangeInclusive<String> {
+    key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX))
 }
 
 pub fn is_key(text: &str) -> bool {

@@ -134,8 +134,7 @@ fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<L
     let answered = |id: MemberId| answers.iter().any(|node| node.contact.id == id);
     let followers = roster.followers.iter().map(|follower| &follower.contact);
     let term = term_of(roster.epoch);
-    let rivals =
-        promises(answers).filter(|open| open.promotion.term > term).map(|open| &open.candidate);
+    let rivals = candidates_after(answers, term);
     let mut missing: Vec<Contact> = Vec::new();
     for contact in followers.chain(rivals.clone()) {
         if !answered(contact.id) && missing.iter().all(|known| known.id != contact.id) {
@@ -160,8 +159,13 @@ fn doubt(answers: &[NodeView], furthest: &NodeView, roster: &Roster) -> Option<L
 /// The candidates of the promotions that some node has promised, and that none of them has seen complete.
 pub fn rivals(answers: &[NodeView]) -> Vec<MemberId> {
     let complete = answers.iter().map(NodeView::term).max().unwrap_or(0);
-    let open = promises(answers).filter(|promise| promise.promotion.term > complete);
-    open.map(|promise| promise.candidate.id).collect()
+    candidates_after(answers, complete).map(|candidate| candidate.id).collect()
+}
+
+/// The candidates to whom some node has promised a term later than `term`.
+fn candidates_after(answers: &[NodeView], term: u64) -> impl Iterator<Item = &Contact> + Clone {
+    let later = promises(answers).filter(move |promise| promise.promotion.term > term);
+    later.map(|promise| &promise.candidate)
 }
 
 fn promises(answers: &[NodeView]) -> impl Iterator<Item = &Promise> + Clone {

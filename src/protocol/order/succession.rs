@@ -3,6 +3,7 @@
 //! A follower never undoes a commit because its source lacks it: a shorter log is behind, not different. It undoes
 //! only what conflicts with a later epoch.
 
+use crate::change::LineageEntry;
 use crate::change::member::{NodeView, rank, recoveries};
 
 /// What a node makes of another node's history.
@@ -89,4 +90,30 @@ pub fn deposed_by(leader: &NodeView, other: &NodeView) -> Option<Deposed> {
     let is_superseded =
         (follows && other.term() > leader.term()) || was_recovered_since(leader, other);
     is_superseded.then_some(Deposed::Superseded)
+}
+
+/// Whether `leader` has begun a database that never had followers, while `other` has a different, replicated one.
+///
+/// On a new disk, clients may write before any former follower reaches the leader. If none of those writes was
+/// acknowledged, which the caller must check, the leader's copy counts as empty.
+pub(crate) fn looks_wiped(leader: &NodeView, other: &NodeView) -> bool {
+    let is_unrelated = leader.lineage.0.first() != other.lineage.0.first();
+    let roster = &leader.record.roster;
+    let never_had_followers = roster.followers.is_empty() && roster.serial <= 1;
+    let was_replicated = other.term() > 0 || !other.record.roster.followers.is_empty();
+    is_unrelated && never_had_followers && was_replicated && !other.is_empty()
+}
+
+/// Like [`judge`], but a wiped leader returns to the database that it once led, whatever it has written since.
+/// `rejoins` is the first epoch of that database.
+pub(crate) fn judge_rejoining(
+    me: &NodeView,
+    source: &NodeView,
+    rejoins: Option<LineageEntry>,
+) -> Succession {
+    let is_rejoining = rejoins.is_some_and(|origin| source.lineage.0.first() == Some(&origin));
+    match judge(me, source) {
+        Succession::Unrelated if is_rejoining => Succession::Follow,
+        verdict => verdict,
+    }
 }

@@ -24,7 +24,7 @@ use crate::engine::database::Database;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
-use crate::protocol::order::placement::{Existence, PlacedId, Placement, key_of, name_in};
+use crate::protocol::order::placement::{Existence, Placement, keys_of, name_in};
 
 /// A copy serves for a lease after it has seen its leader confirmed, by reports that may be a lease old.
 const EVIDENCE_LEASES: u32 = 3;
@@ -72,7 +72,7 @@ impl Placed {
     pub(super) async fn finish_drops_before(&self, next: &Placement) -> Result<()> {
         let name = &next.name;
         let mut pending = Vec::new();
-        let keys = key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX));
+        let keys = keys_of(name);
         for (key, earlier) in self.manager.directory().placed.range(keys) {
             if earlier.placement().is_drop_pending && earlier.placement().id != next.id {
                 pending.push((key.clone(), earlier.record.clone()));
@@ -119,7 +119,7 @@ impl Placed {
             if last.members.iter().all(has_closed) {
                 return Ok(());
             }
-            let cluster = [self.manager.voters(), self.manager.learners()].concat();
+            let cluster = self.manager.nodes();
             let is_out = |member: &Contact| {
                 has_closed(member) || cluster.iter().all(|node| node.name != member.name)
             };

@@ -70,12 +70,16 @@ fn collations(db: Db, shape: &TableShape, columns: &[String]) -> Result<Vec<Coll
     Ok(vec![Collation::Binary; columns.len()])
 }
 
-/// The identity of a table's rows by the unique `columns`, in whatever order they are given.
-fn identity(db: Db, shape: &TableShape, mut columns: Vec<usize>) -> Result<Identity> {
-    let key = key_places(db, shape)?;
+/// The identity of a table's rows by the unique `columns`, in whatever order they are given. `key` is its merge key.
+fn identity(
+    db: Db,
+    shape: &TableShape,
+    key: &[usize],
+    mut columns: Vec<usize>,
+) -> Result<Identity> {
     let is_key = columns.len() == key.len() && key.iter().all(|it| columns.contains(it));
     if is_key {
-        columns = key;
+        columns = key.to_vec();
     } else {
         columns.sort_unstable();
     }
@@ -99,7 +103,7 @@ fn reference(db: Db, key: &ForeignKey<'_>) -> Result<Option<Identity>> {
     let (Some(from), Some(to)) = (places(key.child, &key.from), places(parent, &key.to)) else {
         return Ok(None);
     };
-    let mut identity = identity(db, parent, to.clone())?;
+    let mut identity = identity(db, parent, &key_places(db, parent)?, to.clone())?;
     for column in &mut identity.columns {
         let pair = to.iter().position(|it| *it == column.place).expect("it has these columns");
         column.place = from[pair];
@@ -122,7 +126,7 @@ pub(crate) fn layout(db: Db, shape: &TableShape, keys: &[ForeignKey<'_>]) -> Res
         has_rowid,
         has_computed_unique: all_unique != Some(unique.len() as i64),
         unique: unique.iter().filter_map(|it| places(shape, &column_names(shape, it))).collect(),
-        identities: vec![identity(db, shape, key.clone())?],
+        identities: vec![identity(db, shape, &key, key.clone())?],
         key,
         ..Layout::default()
     };
@@ -144,7 +148,7 @@ pub(crate) fn layout(db: Db, shape: &TableShape, keys: &[ForeignKey<'_>]) -> Res
             && let Some(columns) = places(shape, &foreign.to)
         {
             layout.is_parent = true;
-            let identity = identity(db, shape, columns)?;
+            let identity = identity(db, shape, &layout.key, columns)?;
             if layout.identities.iter().all(|known| known.name != identity.name) {
                 layout.identities.push(identity);
             }
