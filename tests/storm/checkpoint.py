@@ -2,13 +2,14 @@
 
 import sqlite3
 import time
+from contextlib import suppress
 from functools import partial
 
 import runbook
 from ledger import Failed, Position, Violation
 from oracle import check_complete
 from tables import markers, state_of_file
-from waiting import DETECTION_TIME, eventually, retry
+from waiting import DETECTION_TIME, PATIENCE, eventually, retry
 from workload import write
 from world import DATABASE
 
@@ -98,8 +99,11 @@ def check_nodes(world, database, probes):
     states = expect_working(world, "every copy has the writes", current_states)
     oracle = world.oracles[database]
     if "writers" in world.setup:
+        # After the stream has lost messages, the writers need some more time to repair their differences.
+        with suppress(Failed):
+            retry(lambda: len(set(map(repr, current_states().values()))) == 1, PATIENCE)
         runbook.follow(world)
-        oracle.check_merged(states)
+        oracle.check_merged(eventually("every writer answers", current_states))
         return
     read_feed(world, database, max(probes))
     for source, state in states.items():

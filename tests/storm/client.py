@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import time
 from contextlib import closing, suppress
 
 from ledger import Failed
@@ -83,11 +84,12 @@ class Session:
                 raise failure(error)
         return [rows_of(step) for step in result["step_results"][1:-2]]
 
-    def interactive(self, statements):
+    def interactive(self, statements, pause=0):
         try:
             answers = [self.execute(sql) for sql in ["BEGIN", *statements]]
         except Failed as error:
             raise Failed("NEVER_COMMITTED", error) from None
+        time.sleep(pause)
         self.execute("COMMIT", last=True)
         return answers[1:]
 

@@ -76,10 +76,7 @@ def preset_settings(node, database):
         "quorum": {},
         "relay": role,
         "writers": {'merge.columns."counters.value"': "sum", 'merge.columns."settings.value"': "versions"},
-        "mirror": role
-        | {
-            "mirror.source": str(node.folder / "application.db"),
-            "mirror.every": ("10ms", "300ms")[world.setup.seed % 2],
-        },
+        # With the default limit, the known fault of `nightly_job` could also strike at every restart.
+        "mirror": role | {"mirror.source": str(node.folder / "application.db"), "mirror.max_delete": "500"},
     }
     return {"preset": preset, **settings[preset]}

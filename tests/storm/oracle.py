@@ -101,9 +101,14 @@ class Oracle:
             # A restore leaves no marker, but only one runs at a time.
             new = [request.id for request in self.ledger.of(self.database) if request.restores][-1:]
         check_allowed(self.ledger, self.database, {n: 2 if n in self.applied else counts[n] for n in new})
-        if len(new) > 1 and not self.mirror:
-            raise Violation("feed", f"one commit has the requests {new}")
-        return [self.ledger.requests[number] for number in new]
+        requests = [self.ledger.requests[number] for number in new]
+        if len(requests) > 1 and not self.mirror:
+            if any(request.origin != "spanning" for request in requests):
+                raise Violation("feed", f"one commit has the requests {new}")
+            # Spanning transactions can share a commit. Their keys then propose the order.
+            keys = dict(self._subscriber.execute("SELECT request, id FROM requests"))
+            requests.sort(key=lambda request: keys[request.id])
+        return requests
 
     def _check_order(self, request, position):
         # A database may have finished its part of a spanning transaction by itself. The receipt is then a later one.

@@ -161,7 +161,7 @@ class OneOrder(Case):
         with self.violates("feed"):
             self.feed(insert("settings", name="never there", value=1))
 
-    def test_only_a_mirror_combines_transactions(self):
+    def test_only_a_mirror_combines_ordinary_transactions(self):
         changes = [insert("requests", id=key, request=self.done().id) for key in (1, 2)]
         with self.violates("feed"):
             self.feed(*changes)

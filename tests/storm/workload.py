@@ -15,10 +15,11 @@ from world import DATABASE
 CLIENTS = 4
 
 
-def submit(request, session, interactive=False):
+def submit(request, session, pause=None):
+    """With a pause before its COMMIT, the transaction is interactive."""
     with closing(session):
         try:
-            answers = session.interactive(request.statements) if interactive else session.batch(request.statements)
+            answers = session.interactive(request.statements, pause) if pause else session.batch(request.statements)
         except Failed as error:
             request.fail(error)
             raise
@@ -106,7 +107,11 @@ class Client:
         submit(self.begin(database, "batch"), self.session(self.address(), database))
 
     def interactive(self, database):
-        submit(self.begin(database, "interactive"), self.session(self.address(), database), interactive=True)
+        submit(
+            self.begin(database, "interactive"),
+            self.session(self.address(), database),
+            pause=self.random.uniform(0.001, 0.15),
+        )
 
     def retried(self, database):
         request = self.begin(database, "retried")

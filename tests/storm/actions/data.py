@@ -15,7 +15,7 @@ from .registry import action
 @action(commits="Client Spanning")
 def watch(world):
     """Leaves the database to its clients."""
-    time.sleep(1)
+    time.sleep(3)
     world.operate("health", world.any_member().client.url)
 
 
