@@ -65,6 +65,7 @@ class Client:
             self.application: "mirror",
             self.batch: "!mirror",
             self.interactive: "!mirror",
+            self.without_generated_keys: "concurrent !writers",
             self.retried: "!mirror !writers",
             self.read: "!writers",
             self.fenced: "locks",
@@ -112,6 +113,16 @@ class Client:
             self.session(self.address(), database),
             pause=self.random.uniform(0.001, 0.15),
         )
+
+    def without_generated_keys(self, database):
+        """Generated keys line concurrent transactions up. Without them, only a changed answer causes a conflict."""
+        request = self.begin(database, "without generated keys")
+        request.statements = [
+            "SELECT sum(value) FROM counters",
+            f"UPDATE counters SET value = value + {request.id} WHERE id = {self.random.randrange(COUNTERS)}",
+            f"INSERT INTO requests VALUES (-{request.id}, {request.id})",
+        ]
+        submit(request, self.session(self.address(), database), pause=self.random.uniform(0.001, 0.15))
 
     def retried(self, database):
         request = self.begin(database, "retried")
