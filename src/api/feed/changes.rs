@@ -34,24 +34,30 @@ pub(in crate::api) async fn changes(
 ) -> ApiResult {
     let head = &call.head;
     let moved = database.watch();
-    let after = match query(&head.uri, "after") {
-        Some(after) => after.parse()?,
-        None => match head.headers.get("last-event-id").and_then(|id| id.to_str().ok()) {
-            Some(after) => after.parse()?,
-            None => database.position(),
-        },
-    };
+    let last_event = head.headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let resumes_after: Option<Position> =
+        query(&head.uri, "after").as_deref().or(last_event).map(str::parse).transpose()?;
+    let after = resumes_after.unwrap_or_else(|| database.position());
     database.wait_for_position(after).await?;
     let until = if flag(&head.uri, "follow")? { None } else { Some(database.position().version) };
     let accept = head.headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     let events = accept.is_some_and(|accept| accept.contains("text/event-stream"));
     let form = if events { FeedFormat::Events } else { FeedFormat::Lines };
-    let schema = FeedSchema::at(&node.feeds, database, after).await?;
+    let (schema, known_tables) = FeedSchema::at(&node.feeds, database, after).await?;
+    let tables = TableFilter::of(&head.uri);
+    let unknown_tables = match resumes_after {
+        Some(_) => tables.check_resumed(&known_tables),
+        None => tables.ensure_known(&known_tables).map(|()| None),
+    };
+    if unknown_tables.is_err() {
+        // A mirror that is still loading does not know its tables yet.
+        database.shared().ensure_source_is_loaded()?;
+    }
     let feed = Subscription {
         node: node.clone(),
         database: database.clone(),
         form,
-        changes: ChangeEncoder::new(schema, TableFilter::of(&head.uri)),
+        changes: ChangeEncoder::new(schema, tables),
         at: after,
         progress: None,
         until,
@@ -62,7 +68,12 @@ pub(in crate::api) async fn changes(
     let (feed, first) = feed.read_next().await?;
     let first = stream::iter(first?.filter(|chunk| !chunk.is_empty()));
     let rest = stream::unfold(Some(feed), async |feed| feed?.next().await);
-    Ok(reply::stream(form.kind(), body(first.chain(rest), node.stage.clone())))
+    let mut response = reply::stream(form.kind(), body(first.chain(rest), node.stage.clone()));
+    // This comes last, because a position from another history explains a missing table, and is the better error.
+    if let Some(names) = unknown_tables? {
+        response.headers_mut().insert("syncline-unknown-tables", names);
+    }
+    Ok(response)
 }
 
 /// Lines of JSON, or events for a browser.

@@ -129,7 +129,7 @@ impl ChangeEncoder {
 
     /// Whether all tables are asked for.
     pub fn are_all(&self) -> bool {
-        self.tables.0.is_none()
+        self.tables.wants_all()
     }
 
     pub fn next_commit(&mut self) {

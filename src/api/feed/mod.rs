@@ -43,23 +43,21 @@
 
 mod changes;
 mod encode;
+mod filter;
 mod schema;
 mod snapshot;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
-use hyper::Uri;
 use tokio::sync::{Semaphore, watch};
 
 use super::http::connection::ServerStage;
 use super::http::handler::blocking;
-use super::http::params::query;
-use crate::change::layout::is_system_table;
 use crate::error::Result;
+use filter::TableFilter;
 
 pub(super) use changes::changes;
 pub(super) use encode::value as put_value;
@@ -89,23 +87,6 @@ impl FeedPermits {
             work()
         })
         .await
-    }
-}
-
-struct TableFilter(Option<HashSet<String>>);
-
-impl TableFilter {
-    fn of(uri: &Uri) -> TableFilter {
-        let list = query(uri, "tables").filter(|list| !list.is_empty());
-        TableFilter(
-            list.map(|list| list.split(',').map(|t| t.trim().to_ascii_lowercase()).collect()),
-        )
-    }
-
-    fn wants(&self, table: &str) -> bool {
-        self.0
-            .as_ref()
-            .map_or(!is_system_table(table), |tables| tables.contains(&table.to_ascii_lowercase()))
     }
 }
 

@@ -47,12 +47,12 @@ impl FeedSchema {
         schema
     }
 
-    /// The tables of `database` as they were at `after`.
+    /// The tables of `database` as they were at `after`, and the names of all tables and views that have existed since.
     pub async fn at(
         permits: &FeedPermits,
         database: &Database,
         after: Position,
-    ) -> Result<FeedSchema> {
+    ) -> Result<(FeedSchema, Vec<String>)> {
         let of = database.clone();
         let (now, objects) = permits.take(move || of.schema()).await?;
         let (mut at, mut steps) = (after, Vec::new());
@@ -64,8 +64,18 @@ impl FeedSchema {
             at = last;
         }
         let mut schema = FeedSchema::new(&objects);
-        steps.iter().rev().for_each(|step| schema.undo(step));
-        Ok(schema)
+        let mut names: Vec<String> = objects.into_iter().map(|object| object.table).collect();
+        for step in steps.iter().rev() {
+            schema.undo(step);
+            match step {
+                SchemaStep::Create(_) => {}
+                SchemaStep::Drop(object) => names.push(object.table.clone()),
+                SchemaStep::Alter { objects, .. } => {
+                    names.extend(objects.iter().map(|(before, _)| before.table.clone()))
+                }
+            }
+        }
+        Ok((schema, names))
     }
 
     pub fn follow(&mut self, step: &SchemaStep) {

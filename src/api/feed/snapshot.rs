@@ -63,6 +63,9 @@ fn send(
     reauthorizer: &mut Reauthorizer,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
+    let (_, objects) = database.schema()?;
+    let known_tables: Vec<String> = objects.into_iter().map(|object| object.table).collect();
+    tables.ensure_known(&known_tables)?;
     let mut schema = FeedSchema::new(&[]);
     let mut buffer = Vec::new();
     let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());
@@ -120,7 +123,7 @@ mod tests {
             table: "t".into(),
             sql: "CREATE TABLE t(a, b)".into(),
         };
-        let (mut schema, all) = (FeedSchema::new(&[]), TableFilter(None));
+        let (mut schema, all) = (FeedSchema::new(&[]), TableFilter::of(&hyper::Uri::default()));
         let mut out = Vec::new();
         write(SnapshotItem::Object(&object), &mut schema, &all, &mut out);
         let values = [ValueRef::Integer(1), ValueRef::Null];

@@ -211,3 +211,36 @@ async fn a_stream_ends_with_the_server() {
     let last = tokio::time::timeout(SOON, chunk(&mut stream)).await.expect("the end");
     assert!(last.is_empty(), "a whole chunked body, ended");
 }
+
+/// A misspelled table must not look like a table without changes.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_table_is_reported() {
+    let node = ServedWriter::start().await;
+    let begin = node.commit("CREATE TABLE Orders(a)").await;
+    node.commit("CREATE TABLE old(a)").await;
+    node.commit("ALTER TABLE old RENAME TO gone").await;
+    let dropped = node.commit("DROP TABLE gone").await;
+    node.commit("INSERT INTO orders VALUES (1)").await;
+
+    let resumed = format!("changes?after={begin}&tables=odrers");
+    for path in ["changes?tables=orders,odrers", "snapshot?tables=orders,odrers", &resumed] {
+        let answer = node.get(path, "").await;
+        assert_eq!((answer.status, answer.code().as_str()), (400, "TABLE_NOT_FOUND"), "{path}");
+        assert_eq!(answer.json()["error"]["message"], "there is no table odrers");
+    }
+    let in_history = format!("changes?after={begin}&tables=old,gone");
+    for path in ["changes?tables=ORDERS,", "snapshot?tables=orders", &in_history] {
+        let answer = node.get(path, "").await;
+        assert_eq!(
+            (answer.status, answer.header("syncline-unknown-tables")),
+            (200, None),
+            "{path}"
+        );
+    }
+
+    // A consumer that reconnects after one of its tables was dropped still gets the others.
+    let answer =
+        node.get("changes?tables=orders,gone,x%0Ay", &format!("last-event-id: {dropped}")).await;
+    assert_eq!(answer.header("syncline-unknown-tables"), Some("gone,x%0Ay"));
+    assert_eq!(lines(&answer).len(), 1);
+}
