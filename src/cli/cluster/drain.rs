@@ -10,6 +10,7 @@ use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line};
 use crate::cli::wait::{self, Poll};
 use crate::client::Client;
+use crate::codes;
 use crate::engine::ClusterStatus;
 
 #[derive(Debug, Args)]
@@ -33,6 +34,11 @@ pub struct DrainArgs {
 pub async fn run(arguments: &DrainArgs) -> Outcome {
     let DrainArgs { target, name, undo, no_wait, json } = arguments;
     let client = target.client(TIMEOUT)?;
+    if client.endpoint().database.is_some() && !undo {
+        let message = "a drain moves all placed databases off a node";
+        let hint = "to drain the node, leave the database out of the URL; to move one database, use `syncline database move`";
+        return Err(Failure::new(Exit::Usage, codes::CLUSTER_MANAGED, message, hint));
+    }
     client.change_cluster(json!({"action": "drain", "node": name, "undo": undo})).await?;
 
     let state = match (undo, no_wait) {

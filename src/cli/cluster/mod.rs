@@ -18,11 +18,10 @@ use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
 use crate::client::{self, Client};
 use crate::codes;
-use crate::engine::Cluster;
-use crate::engine::ClusterStatus;
+use crate::engine::{Cluster, ClusterReport, ClusterStatus};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// For its status, a node waits at most a lease for the others.
+/// For its status, a node waits at most 10 seconds for the others.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
@@ -93,18 +92,15 @@ pub fn run(arguments: &ClusterArgs) -> Outcome {
 
 /// The cluster, with the database that the command names.
 async fn fetch(client: &Client, target: &DatabaseArgs) -> client::Result<ClusterStatus> {
-    match named(client, target) {
-        Some(name) => client.cluster_with(name).await,
-        None => client.cluster().await,
-    }
+    client.cluster_with(named(client, target)).await
 }
 
 /// None for a node that is in no cluster.
 async fn cluster_at(
     client: &Client,
     target: &DatabaseArgs,
-) -> Result<Option<ClusterStatus>, Failure> {
-    match fetch(client, target).await {
+) -> Result<Option<ClusterReport>, Failure> {
+    match client.cluster_with(named(client, target)).await {
         Ok(cluster) => Ok(Some(cluster)),
         Err(silence @ client::Failure::Unreachable { .. }) => Err(silence.into()),
         // An older node lacks the route, and a token for one database may not use it.
@@ -127,9 +123,13 @@ fn database_in(
 
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let client = target.client(STATUS_TIMEOUT)?;
-    let Some(mut cluster) = cluster_at(&client, target).await? else {
+    let Some(ClusterReport { status: mut cluster, unchecked }) =
+        cluster_at(&client, target).await?
+    else {
         return by_hand::show(target, as_json).await;
     };
+    let unchecked =
+        unchecked.unwrap_or_else(|| cluster.nodes.iter().map(|node| node.name.clone()).collect());
     let is_named = named(&client, target).is_some();
     if is_named {
         let name = database_in(&cluster, &client, target)?;
@@ -141,11 +141,12 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     if as_json {
         let mut line = json!(cluster);
         line["type"] = "cluster".into();
+        line["unchecked"] = json!(unchecked);
         print_line(line)?;
     } else if is_named {
-        print(&view::render_one(&cluster))?;
+        print(&view::render_one(&cluster, &unchecked))?;
     } else {
-        print(&view::render(&cluster))?;
+        print(&view::render(&cluster, &unchecked))?;
     }
     Ok(if cluster.problems.is_empty() { Exit::Yes } else { Exit::No })
 }
@@ -170,9 +171,9 @@ async fn remove(target: &DatabaseArgs, name: &str, accept_loss: bool) -> Outcome
     if is_behind_queue || cluster_at(&client, target).await?.is_none() {
         return by_hand::remove(target, name, accept_loss).await;
     }
-    if target.database.is_some() {
-        let hint =
-            "leave --database out; to drop one database from a node, restart the node without it";
+    if named(&client, target).is_some() {
+        let hint = "to remove the whole node, name no database in the URL or with --database; to take one database off \
+                    the node, use `syncline database move`, or remove it from the node's configuration";
         return Err(Failure::new(
             Exit::Usage,
             codes::CLUSTER_MANAGED,
