@@ -11,6 +11,7 @@ use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
 use super::auth::reauthorize::Reauthorizer;
+use super::forward::WriterRequest;
 use super::http::body::read;
 use super::http::connection::ServerStage;
 use super::http::handler::{ApiRequest, client_gone, on_database};
@@ -92,6 +93,7 @@ enum Routed<T> {
 async fn at_leader<T: DeserializeOwned>(
     node: &Node,
     database: &Database,
+    path: &str,
     call: ApiRequest,
 ) -> Result<Routed<T>> {
     let body = read(&node.limits, &call.head.headers, call.body, LARGEST_REQUEST).await?;
@@ -99,14 +101,21 @@ async fn at_leader<T: DeserializeOwned>(
     if database.role() == Role::Writer {
         return Ok(Routed::Here(request));
     }
-    let caller = (&call.principal, &call.head);
-    let wait = node.limits.forward_wait;
-    node.forwarder.relay(database, caller, body.bytes.clone(), wait).await.map(Routed::Forwarded)
+    let request = WriterRequest {
+        database,
+        method: call.head.method,
+        path: format!("/{}{path}", database.options().name),
+        principal: &call.principal,
+        headers: &call.head.headers,
+        body: body.bytes.clone(),
+        timeout: None,
+    };
+    node.forwarder.relay(&request, node.limits.forward_wait).await.map(Routed::Forwarded)
 }
 
 /// `POST /v1/backup`.
 pub(super) async fn read_log(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let request = match at_leader(node, database, call).await? {
+    let request = match at_leader(node, database, "/v1/backup", call).await? {
         Routed::Here(request) => request,
         Routed::Forwarded(response) => return Ok(response),
     };
@@ -121,7 +130,7 @@ pub(super) async fn read_log(node: &Node, database: &Database, call: ApiRequest)
 
 /// `POST /v1/restore/upload`.
 pub(super) async fn upload(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let piece: UploadPiece = match at_leader(node, database, call).await? {
+    let piece: UploadPiece = match at_leader(node, database, "/v1/restore/upload", call).await? {
         Routed::Here(piece) => piece,
         Routed::Forwarded(response) => return Ok(response),
     };
@@ -132,12 +141,17 @@ pub(super) async fn upload(node: &Node, database: &Database, call: ApiRequest) -
 
 /// `POST /v1/restore`.
 pub(super) async fn restore(node: &Node, database: &Database, call: ApiRequest) -> ApiResult {
-    let RevertRequest { upload, length, plan } = match at_leader(node, database, call).await? {
-        Routed::Here(request) => request,
-        Routed::Forwarded(response) => return Ok(response),
+    let RevertRequest { upload, length, plan } =
+        match at_leader(node, database, "/v1/restore", call).await? {
+            Routed::Here(request) => request,
+            Routed::Forwarded(response) => return Ok(response),
+        };
+    let position = if length == 0 {
+        database.confirm_reverted(plan).await?
+    } else {
+        let uploads = node.uploads.clone();
+        let difference = on_database(database, move |it| uploads.take(it, upload, length)).await?;
+        database.revert(plan, difference).await?
     };
-    let uploads = node.uploads.clone();
-    let difference = on_database(database, move |it| uploads.take(it, upload, length)).await?;
-    let position = database.revert(plan, difference).await?;
     Ok(reply::json(StatusCode::OK, &json!({"position": position.to_string()})))
 }

@@ -57,7 +57,11 @@ pub(super) async fn list(node: &Node, call: &ApiRequest) -> ApiResult {
         !is_dropped && name.starts_with(&*prefix) && name.as_str() > &*after && may_see(name)
     };
     page.extend(
-        node.databases.keys().filter(is_listed).map(|name| (name.clone(), configured(node, name))),
+        node.databases
+            .configured()
+            .keys()
+            .filter(is_listed)
+            .map(|name| (name.clone(), configured(node, name))),
     );
     page.sort_by(|(a, _), (b, _)| a.cmp(b));
     let next = (page.len() > limit).then(|| page[limit - 1].0.clone());
@@ -85,7 +89,7 @@ fn respond(status: StatusCode, entry: &DatabaseEntry) -> ApiResult {
 
 /// Where `name` would be, if it is a placed database.
 fn placed<'a>(node: &'a Node, name: &str, principal: &Principal) -> Result<&'a Arc<Placed>> {
-    if node.databases.contains_key(name) {
+    if node.databases.configured().contains_key(name) {
         return Err(Error::invalid(
             codes::PLACEMENT_INVALID,
             format!("{name} is a database of the configuration"),
@@ -96,7 +100,7 @@ fn placed<'a>(node: &'a Node, name: &str, principal: &Principal) -> Result<&'a A
 }
 
 pub(super) async fn show(node: &Node, name: &str, principal: &Principal) -> ApiResult {
-    if node.databases.contains_key(name) {
+    if node.databases.configured().contains_key(name) {
         return respond(StatusCode::OK, &configured(node, name));
     }
     respond(StatusCode::OK, &placed(node, name, principal)?.entry_named(name).await?)
@@ -118,7 +122,7 @@ pub(super) async fn create(node: &Node, name: &str, call: ApiRequest) -> ApiResu
     if RESERVED.contains(&name) {
         super::check_name(name)?;
     }
-    if node.databases.contains_key(name) {
+    if node.databases.configured().contains_key(name) {
         return Err(Error::diverged(
             codes::DATABASE_EXISTS,
             format!("the configuration has a database {name:?}"),

@@ -206,44 +206,39 @@ async fn run_audited(
 
 /// The futures of the rare handlers are several times larger than a pipeline's, so they are boxed.
 async fn dispatch(node: &Arc<Node>, matched: MatchedRoute<'_>, call: ApiRequest) -> ApiResult {
-    let mut placed = None;
-    if let Some(name) = matched.database.filter(|name| !node.databases.contains_key(*name))
-        && matched.route.served_by() != ServedBy::Handler
-    {
-        match Box::pin(relay::locate(node, name, matched.route, &call.head.headers)).await? {
+    let mut found = None;
+    if matched.route.served_by() != ServedBy::Handler {
+        match node.locate(matched.database, matched.route, &call.head.headers).await? {
             Some(Location::Elsewhere(copies)) => {
+                let name = matched.database.expect("the default database is always here");
                 return Box::pin(relay::relay(node, name, matched.route, copies, call)).await;
             }
-            Some(Location::Here(database)) => placed = Some(database),
+            Some(Location::Here(database)) => found = Some(database),
             None => {}
         }
     }
     match matched.route {
         Route::Pipeline => {
-            let database = placed
-                .as_ref()
-                .map_or_else(|| node.database(matched.database, &call.principal), Ok)?;
+            let database =
+                found.as_ref().ok_or_else(|| node.not_found(matched.database, &call.principal))?;
             database.wait_until_serving().await;
             replicate::ensure_leads(&call.head.headers, database).await?;
             hrana::answer(node, database, call).await
         }
-        _ => Box::pin(dispatch_cold(node, matched, placed.as_ref(), call)).await,
+        _ => Box::pin(dispatch_cold(node, matched, found.as_ref(), call)).await,
     }
 }
 
-/// `placed` is this node's copy, if the path names a placed database.
+/// `found` is this node's copy of the database, if the route needs one and the database exists.
 async fn dispatch_cold(
     node: &Arc<Node>,
     matched: MatchedRoute<'_>,
-    placed: Option<&Database>,
+    found: Option<&Database>,
     call: ApiRequest,
 ) -> ApiResult {
     let (item, name) = (matched.item, matched.database.unwrap_or_default());
-    let gateway = || match placed {
-        Some(database) => Ok(node.placed_endpoint(database)),
-        None => node.endpoint(matched.database, &call.principal),
-    };
-    let database = || placed.map_or_else(|| node.database(matched.database, &call.principal), Ok);
+    let database = || found.ok_or_else(|| node.not_found(matched.database, &call.principal));
+    let gateway = || node.endpoint(matched.database, database());
     if matches!(matched.route, Route::Cursor | Route::Stateless | Route::Statements)
         && let Ok(database) = database()
     {
@@ -378,7 +373,7 @@ fn allow_origin(response: &mut Response, origin: HeaderValue) {
     let allowed = "content-type, authorization, idempotency-key, syncline-read, \
                    syncline-acknowledge, syncline-timeout, syncline-lock, traceparent, tracestate";
     let exposed = "syncline-receipt, syncline-position, syncline-node, syncline-stale-ms, \
-                   syncline-acknowledged, traceresponse";
+                   syncline-acknowledged, syncline-unknown-tables, traceresponse";
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers
         .insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("GET, POST, PUT, DELETE"));

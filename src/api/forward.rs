@@ -1,32 +1,28 @@
 //! Forwarding requests to the writer.
 //!
-//! If no connection could be made, nothing was sent: `WRITER_UNAVAILABLE`, and the client may retry. If it broke
-//! later, the writer may have run the request: `OUTCOME_UNKNOWN`, and the client retries with its idempotency key. A
-//! header names each node that has forwarded a request, so requests cannot loop.
+//! This module finds the writer and waits for one. [`crate::net::forward`] sends each request, and decides what a failure
+//! means. A header names each node that has forwarded a request, so requests cannot loop.
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use hyper::Method;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
-use hyper::http::request::Parts;
-use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::auth::principal::Principal;
-use super::http::headers::{
-    ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, RECEIPT, TIMEOUT, VALUES,
-};
-use super::http::reply::{self, ApiResult};
+use super::http::headers::{ACKNOWLEDGE, FORWARDED, IDEMPOTENCY_KEY, LOCK, READ, TIMEOUT, VALUES};
+use super::http::reply::{self, ApiResult, Response};
 use super::metrics;
 use super::trace::{TRACEPARENT, TRACESTATE};
-use crate::buffers::{Buffers, Share};
+use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{Database, Role};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::net::Peers;
-use crate::net::http_client::{self, HttpClient, HttpResponse, Lost, Timeout};
+use crate::net::forward::{BodyMode, ForwardedRequest, NodeResponse, forward, was_not_started};
+use crate::net::http_client::{self, HttpClient, Timeout};
 
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Applies unless the client set a timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(660);
 /// How often a writer is looked for while none is known.
@@ -37,7 +33,6 @@ const CLUSTER_RETRY_EVERY: Duration = Duration::from_millis(10);
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 const WRITER_SILENCE: Duration = Duration::from_secs(10);
 const MOST_HOPS: usize = 4;
-const PROXY_FAILURES: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::GATEWAY_TIMEOUT];
 
 /// The headers that go with a request.
 const PASSED_ON: [HeaderName; 10] = [
@@ -59,11 +54,17 @@ pub(super) struct Forwarder {
     buffers: Buffers,
 }
 
-pub(super) struct WriterResponse {
-    pub status: StatusCode,
-    pub headers: HeaderMap,
+/// A request that this node sends to the writer of `database` on behalf of a client.
+pub(super) struct WriterRequest<'a> {
+    pub database: &'a Database,
+    pub method: Method,
+    /// The path and the query. The path must name the database, because the writer may have another default.
+    pub path: String,
+    pub principal: &'a Principal,
+    /// The client's headers.
+    pub headers: &'a HeaderMap,
     pub body: Bytes,
-    _share: Share,
+    pub timeout: Option<Duration>,
 }
 
 impl Forwarder {
@@ -72,85 +73,54 @@ impl Forwarder {
         Forwarder { client: HttpClient::new(peers), node, buffers }
     }
 
-    /// Sends a request on behalf of a client, with its token and those of its headers that are passed on.
-    pub async fn send(
-        &self,
-        method: Method,
-        url: &str,
-        (principal, headers): (&Principal, &HeaderMap),
-        body: Bytes,
-        timeout: Option<Duration>,
-    ) -> Result<WriterResponse> {
-        let mut request = http_client::request(method, url, None, body).map_err(|error| {
-            Error::unavailable(
-                codes::WRITER_UNAVAILABLE,
-                format!("{url:?} is not the address of a writer"),
-            )
-            .hint("check `writer` in the configuration, or the writer's `advertise`")
-            .source(error)
-        })?;
-        let to = request.headers_mut();
-        for name in PASSED_ON {
-            if let Some(value) = headers.get(&name) {
-                to.insert(name, value.clone());
-            }
-        }
-        if let Some(authorization) = principal.authorization() {
-            to.insert(AUTHORIZATION, authorization.clone());
-        }
-        for node in headers.get_all(FORWARDED).iter().chain([&self.node]) {
-            to.append(FORWARDED, node.clone());
-        }
-        let timeout = Timeout::Total(timeout.unwrap_or(DEFAULT_TIMEOUT));
-        let response = match self.client.send(request, timeout).await {
-            // Only a proxy sends these statuses. It may have passed the request on before it lost the writer.
-            Ok(response) if PROXY_FAILURES.contains(&response.status) => {
-                Err(outcome_unknown(url, format!("a proxy answers {}", response.status)))
-            }
-            Ok(response) => self.buffer(url, response).await,
-            Err(lost @ Lost::Broken(_)) => Err(outcome_unknown(url, lost)),
-            Err(lost) => Err(unreachable(url, lost)),
+    /// Sends the request once, to the node at `writer`.
+    pub async fn send(&self, writer: &str, request: &WriterRequest<'_>) -> Result<NodeResponse> {
+        let outgoing = ForwardedRequest {
+            method: request.method.clone(),
+            node: writer,
+            path: &request.path,
+            token: None,
+            headers: self.headers_for_writer(request),
+            body: request.body.clone(),
+            timeout: Timeout::Total(request.timeout.unwrap_or(DEFAULT_TIMEOUT)),
+            body_mode: BodyMode::Counted(self.buffers.share()),
         };
+        let response =
+            forward(&self.client, outgoing, self.writer_lost(request.database, writer)).await;
         metrics::forwarded(&response);
         response
     }
 
-    /// Sends a request to the same path at the writer, and returns its response. Waits up to `wait` for a writer.
-    pub async fn relay(
-        &self,
-        database: &Database,
-        (principal, head): (&Principal, &Parts),
-        body: Bytes,
-        wait: Duration,
-    ) -> ApiResult {
-        ensure_not_forwarded(&head.headers, database)?;
-        let (path, until) =
-            (head.uri.path_and_query().map_or("", |path| path.as_str()), Instant::now() + wait);
-        loop {
-            let writer = find_writer(database, until).await?;
-            let url = format!("{writer}{path}");
-            let sent = tokio::select! {
-                sent = self.send(head.method.clone(), &url, (principal, &head.headers), body.clone(), None) => sent,
-                error = self.writer_lost(database, &writer) => Err(error),
-            };
-            if !was_not_started(&sent) || Instant::now() >= until {
-                let WriterResponse { status, headers, body, .. } = sent?;
-                let mut response = reply::full(status, "application/json", body);
-                response.headers_mut().extend(
-                    headers.get(CONTENT_TYPE).map(|kind| (Some(CONTENT_TYPE), kind.clone())),
-                );
-                return Ok(response);
-            }
-            pause_for_writer(database).await;
-        }
+    /// Sends the request to the writer, and returns its response for the client. Waits up to `wait` for a writer.
+    pub async fn relay(&self, request: &WriterRequest<'_>, wait: Duration) -> ApiResult {
+        ensure_not_forwarded(request.headers, request.database)?;
+        let attempt = |writer: String| async move { self.send(&writer, request).await };
+        let (_, response) = try_writers(request.database, wait, attempt).await?;
+        Ok(for_client(response))
     }
 
-    /// Resolves once the writer at `url` was replaced, or has fallen silent. A frozen or cut-off writer never closes its
-    /// connections, and a slow statement at a live one must not be given up.
-    pub async fn writer_lost(&self, database: &Database, url: &str) -> Error {
+    fn headers_for_writer(&self, request: &WriterRequest<'_>) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        for name in PASSED_ON {
+            if let Some(value) = request.headers.get(&name) {
+                headers.insert(name, value.clone());
+            }
+        }
+        if let Some(authorization) = request.principal.authorization() {
+            headers.insert(AUTHORIZATION, authorization.clone());
+        }
+        for node in request.headers.get_all(FORWARDED).iter().chain([&self.node]) {
+            headers.append(FORWARDED, node.clone());
+        }
+        headers
+    }
+
+    /// Resolves once the writer at `url` was replaced, or has fallen silent. A slow statement at a live writer must not
+    /// be given up.
+    async fn writer_lost(&self, database: &Database, url: &str) -> &'static str {
         tokio::select! {
-            () = database.leader_replaced(url) => outcome_unknown(url, "another node leads now"),
-            () = self.fell_silent(url) => outcome_unknown(url, "it has stopped answering"),
+            () = database.leader_replaced(url) => "another node leads now",
+            () = self.fell_silent(url) => "the node has stopped answering",
         }
     }
 
@@ -167,30 +137,38 @@ impl Forwarder {
             }
         }
     }
+}
 
-    /// Reads a response. One that does not fit into the node's buffers counts as lost, unless it has a receipt: the
-    /// client must learn that its write happened.
-    async fn buffer(&self, url: &str, mut response: HttpResponse) -> Result<WriterResponse> {
-        let (mut bytes, mut share) = (BytesMut::new(), self.buffers.share());
-        while let Some(chunk) = response.chunk().await.map_err(|lost| outcome_unknown(url, lost))? {
-            if bytes.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(outcome_unknown(url, "length limit exceeded"));
-            }
-            bytes.extend_from_slice(&chunk);
-            if let Err(error) = share.cover(bytes.len())
-                && !response.headers.contains_key(RECEIPT)
-            {
-                return Err(outcome_unknown(url, error));
-            }
+/// The writer's status, content type and body as a response of this node.
+pub(super) fn for_client(from_writer: NodeResponse) -> Response {
+    let mut response = reply::full(from_writer.status, "application/json", from_writer.body);
+    if let Some(content_type) = from_writer.headers.get(CONTENT_TYPE) {
+        response.headers_mut().insert(CONTENT_TYPE, content_type.clone());
+    }
+    response
+}
+
+/// Calls `attempt` with the current writer's URL, until a writer has begun the request or `wait` is over. Returns the last
+/// URL and its response.
+pub(super) async fn try_writers<F: Future<Output = Result<NodeResponse>>>(
+    database: &Database,
+    wait: Duration,
+    attempt: impl Fn(String) -> F,
+) -> Result<(String, NodeResponse)> {
+    let until = Instant::now() + wait;
+    loop {
+        let writer = find_writer(database, until).await?;
+        let response = attempt(writer.clone()).await;
+        if !was_not_started(&response) || Instant::now() >= until {
+            return Ok((writer, response?));
         }
-        let HttpResponse { status, headers, .. } = response;
-        Ok(WriterResponse { status, headers, body: bytes.freeze(), _share: share })
+        pause_for_writer(database).await;
     }
 }
 
 /// The writer's URL. Waits for one that is being started or promoted, so that a restart costs a reader's clients a
 /// delay instead of an error.
-pub(super) async fn find_writer(database: &Database, until: Instant) -> Result<String> {
+async fn find_writer(database: &Database, until: Instant) -> Result<String> {
     loop {
         match writer(database) {
             Err(_) if Instant::now() < until => pause_for_writer(database).await,
@@ -200,24 +178,12 @@ pub(super) async fn find_writer(database: &Database, until: Instant) -> Result<S
 }
 
 /// Gives a writer that is being started a moment.
-pub(super) async fn pause_for_writer(database: &Database) {
+async fn pause_for_writer(database: &Database) {
     if database.shared().membership.is_managed() {
         return tokio::time::sleep(CLUSTER_RETRY_EVERY).await;
     }
     database.wake();
     tokio::time::sleep(RETRY_EVERY).await;
-}
-
-/// Whether the request cannot have run: the writer was unreachable, or still opening its databases.
-pub(super) fn was_not_started(response: &Result<WriterResponse>) -> bool {
-    match response {
-        Ok(response) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
-            let refusal = serde_json::from_slice::<serde_json::Value>(&response.body);
-            refusal.is_ok_and(|refusal| refusal["error"]["code"] == codes::NOT_READY)
-        }
-        Ok(_) => false,
-        Err(error) => error.code() == codes::WRITER_UNAVAILABLE,
-    }
 }
 
 /// The writer's URL.
@@ -255,23 +221,4 @@ pub(super) fn ensure_not_forwarded(headers: &HeaderMap, database: &Database) -> 
         format!("{from:?} forwarded a write to this node, but the writer is {writer}"),
     )
     .hint("the other node will learn of the new writer; try again"))
-}
-
-fn unreachable(url: &str, error: Lost) -> Error {
-    Error::unavailable(codes::WRITER_UNAVAILABLE, format!("the writer at {url} cannot be reached"))
-        .hint("nothing was written; try again, or `syncline promote` a reader")
-        .source(error)
-}
-
-pub(super) fn outcome_unknown(
-    url: &str,
-    error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
-) -> Error {
-    Error::new(
-        Kind::Unknown,
-        codes::OUTCOME_UNKNOWN,
-        format!("the connection to the writer at {url} broke before it answered"),
-    )
-    .hint("it may have been written; with an Idempotency-Key the same request can be sent again")
-    .source(error)
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::auth::principal::Principal;
+use super::forward::WriterRequest;
 use super::http::body::read;
 use super::http::connection::ServerStage;
 use super::http::handler::ApiRequest;
@@ -117,12 +118,11 @@ pub(super) async fn release(
     }
 }
 
-/// Names the database, because the leader may have another default.
 async fn relay(
     node: &Node,
     database: &Database,
     item: &str,
-    (principal, mut head): (&Principal, Parts),
+    (principal, head): (&Principal, Parts),
     body: String,
 ) -> ApiResult {
     let path = format!(
@@ -130,6 +130,14 @@ async fn relay(
         database.options().name,
         head.uri.query().unwrap_or_default()
     );
-    head.uri = path.parse().map_err(|_| reply::not_found(&path))?;
-    node.forwarder.relay(database, (principal, &head), body.into(), node.limits.forward_wait).await
+    let request = WriterRequest {
+        database,
+        method: head.method,
+        path,
+        principal,
+        headers: &head.headers,
+        body: body.into(),
+        timeout: None,
+    };
+    node.forwarder.relay(&request, node.limits.forward_wait).await
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use hyper::header::HeaderValue;
+use hyper::header::{HeaderMap, HeaderValue};
 use tokio::sync::{Semaphore, watch};
 
 use super::admin::history::{self, Histories};
@@ -17,15 +17,19 @@ use super::forward::Forwarder;
 use super::gateway::Gateway;
 use super::hrana::Streams;
 use super::http::connection::{Connections, ServerStage};
+use super::http::headers::{FORWARDED, RELAYED};
 use super::http::limits::HttpLimits;
+use super::http::routes::{Route, ServedBy};
 use super::http::tls::Tls;
 use super::topics::QueueDatabase;
 use super::uploads::Uploads;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database, PlacedFinder, PlacedHandle};
+use crate::engine::{
+    Cluster, Coordinator, Database, Databases, Location, PlacedFinder, PlacedHandle, WantedCopy,
+};
 use crate::error::{Error, Result};
 use crate::net::Peers;
-use crate::protocol::order::placement::is_key;
+use crate::protocol::order::placement::{is_key, name_in};
 
 pub(super) struct Node {
     pub name: HeaderValue,
@@ -33,9 +37,8 @@ pub(super) struct Node {
     pub advertise: String,
     /// A client that uses another name than the advertised one may have come through a proxy that terminates TLS.
     pub behind_proxy: bool,
-    /// Those of the configuration.
-    pub databases: HashMap<String, Database>,
-    /// Those that were created at run time.
+    pub databases: Arc<Databases>,
+    /// Creates, lists, moves and drops placed databases.
     pub placed: PlacedHandle,
     /// The database that is served at the root path.
     pub default: Option<Database>,
@@ -78,54 +81,94 @@ impl Node {
 
     /// Whether a client can use this name here.
     pub async fn serves(&self, name: &str) -> Result<bool> {
-        Ok(self.databases.contains_key(name)
-            || (!is_key(name) && self.placed.key_of(name).await?.is_some()))
+        Ok(!is_key(name) && self.databases.identify(name).await?.is_some())
     }
 
-    /// The database called `name`, or the default one. Errors list only databases that the caller may use.
-    pub fn database(&self, name: Option<&str>, principal: &Principal) -> Result<&Database> {
-        match name {
-            Some(name) => self.databases.get(name).ok_or_else(|| self.unknown(name, principal)),
-            None => self.default.as_ref().ok_or_else(|| {
-                Error::invalid(
-                    codes::DATABASE_UNKNOWN,
-                    "no database of this node is the default one",
-                )
-                .hint(match self.names(principal) {
-                    names if names.is_empty() => "name one in the path: /NAME".to_owned(),
-                    names => format!("name one in the path: {names}"),
-                })
-            }),
+    /// Where the database called `name`, or the default one, serves this request. None if there is no such database.
+    pub async fn locate(
+        &self,
+        name: Option<&str>,
+        route: Route,
+        headers: &HeaderMap,
+    ) -> Result<Option<Location>> {
+        let Some(name) = name else { return Ok(self.default.clone().map(Location::Here)) };
+        let wanted = match route {
+            // Only nodes name a database by its key, and only on these two routes.
+            Route::Replicate if is_key(name) => WantedCopy::ForPeer,
+            Route::TransactionPhase => WantedCopy::Serving(self.limits.forward_wait),
+            _ if is_key(name) => return Ok(None),
+            _ if route.served_by() == ServedBy::OwnCopy => WantedCopy::Own,
+            _ => WantedCopy::Serving(self.limits.forward_wait),
+        };
+        match self.databases.locate(name, wanted).await? {
+            // The sender looks again, so that a request cannot travel in a circle.
+            Some(Location::Elsewhere(_)) if is_from_node(route, headers) => {
+                let message = format!(
+                    "the node that the request was passed to has no usable copy of {}",
+                    name_in(name)
+                );
+                Err(Error::unavailable(codes::NOT_READY, message)
+                    .hint("nothing was done; try again"))
+            }
+            location => Ok(location),
         }
     }
 
-    /// Like [`database`](Self::database), but checks the scope first, so that the caller cannot learn which other
-    /// databases exist.
+    /// The error for a look-up that found nothing. It lists only databases that the caller may use.
+    pub fn not_found(&self, name: Option<&str>, principal: &Principal) -> Error {
+        if let Some(name) = name {
+            return self.unknown(name, principal);
+        }
+        let hint = match self.names(principal) {
+            names if names.is_empty() => "name one in the path: /NAME".to_owned(),
+            names => format!("name one in the path: {names}"),
+        };
+        Error::invalid(codes::DATABASE_UNKNOWN, "no database of this node is the default one")
+            .hint(hint)
+    }
+
+    /// The configured database called `name`, or the default one, for callers that need it to stay open.
+    pub fn configured_database(
+        &self,
+        name: Option<&str>,
+        principal: &Principal,
+    ) -> Result<&Database> {
+        let found = match name {
+            Some(name) => self.databases.configured().get(name),
+            None => self.default.as_ref(),
+        };
+        found.ok_or_else(|| self.not_found(name, principal))
+    }
+
+    /// Like [`configured_database`](Self::configured_database), but checks the scope first, so that the caller cannot
+    /// learn which other databases exist.
     pub fn database_for_sql(&self, name: Option<&str>, principal: &Principal) -> Result<&Database> {
         let default = self.default.as_ref().map(|database| database.options().name.as_str());
         name.or(default).map(|name| principal.rights(name)).transpose()?;
-        self.database(name, principal)
+        self.configured_database(name, principal)
     }
 
-    /// The endpoint for `diff` and `sync`: the database called `name`, or else the gateway's or the default one.
-    pub fn endpoint(&self, name: Option<&str>, principal: &Principal) -> Result<Arc<Gateway>> {
-        match (&self.gateway, name) {
+    /// The endpoint for `diff` and `sync`: the gateway's, or else that of the `database` that was found for `name`.
+    pub fn endpoint(
+        &self,
+        name: Option<&str>,
+        database: Result<&Database>,
+    ) -> Result<Arc<Gateway>> {
+        let database = match (&self.gateway, name) {
             (Some(gateway), None) => return Ok(gateway.clone()),
             (Some(_), Some(name)) => return Err(gateway_has_no_names(name)),
-            (None, _) => {}
+            (None, _) => database?,
+        };
+        let key = database.options().key();
+        if let Some(endpoint) = self.endpoints.get(&key) {
+            return Ok(endpoint.clone());
         }
-        let name = &self.database(name, principal)?.options().name;
-        self.endpoints.get(name).cloned().ok_or_else(|| self.unknown(name, principal))
+        let mut placed = self.placed_endpoints();
+        Ok(placed.entry(key).or_insert_with(|| Arc::new(Gateway::of(database))).clone())
     }
 
     fn placed_endpoints(&self) -> MutexGuard<'_, HashMap<String, Arc<Gateway>>> {
         self.placed_endpoints.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn placed_endpoint(&self, database: &Database) -> Arc<Gateway> {
-        let mut endpoints = self.placed_endpoints();
-        let endpoint = endpoints.entry(database.options().key());
-        endpoint.or_insert_with(|| Arc::new(Gateway::of(database))).clone()
     }
 
     pub fn unknown(&self, name: &str, principal: &Principal) -> Error {
@@ -144,7 +187,8 @@ impl Node {
 
     /// The databases on which the caller has any scope.
     fn names(&self, principal: &Principal) -> String {
-        let names = self.databases.keys().filter(|name| principal.on(name).has(Scopes::ALL));
+        let names =
+            self.databases.configured().keys().filter(|name| principal.on(name).has(Scopes::ALL));
         let mut names: Vec<_> = names.map(|name| format!("/{name}")).collect();
         names.sort();
         names.join(", ")
@@ -180,11 +224,17 @@ impl Node {
                     // An endpoint would keep its copy open.
                     self.placed_endpoints().retain(|_, it| Arc::strong_count(it) > 1 || it.has_sessions());
                 }
-                _ = second.tick() => self.histories.sample(&self.databases, || self.placed.open_databases()),
+                _ = second.tick() => self.histories.sample(self.databases.configured(), || self.placed.open_databases()),
                 _ = stage.wait_for(|stage| *stage != ServerStage::Serving) => return,
             }
         }
     }
+}
+
+fn is_from_node(route: Route, headers: &HeaderMap) -> bool {
+    route == Route::TransactionPhase
+        || headers.contains_key(RELAYED)
+        || headers.contains_key(FORWARDED)
 }
 
 fn gateway_has_no_names(name: &str) -> Error {

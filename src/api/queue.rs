@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
+use super::forward::WriterRequest;
 use super::http::body::read;
 use super::http::handler::{ApiRequest, on_database};
 use super::http::reply::{self, ApiResult};
@@ -40,18 +41,27 @@ pub(super) async fn answer(node: &Node, database: &str, call: ApiRequest) -> Api
         Some(name) if !principal.on(name).has(Scopes::DDL) => {
             return Err(principal.denied(Scopes::DDL, Some(name)));
         }
-        Some(name) => node.database(Some(name), &principal).map(|host| (host, host))?,
+        Some(name) => node.configured_database(Some(name), &principal).map(|host| (host, host))?,
         None => {
-            let like =
-                node.databases.get(database).map_or_else(|| node.database(None, &principal), Ok)?;
+            let like = node
+                .databases
+                .configured()
+                .get(database)
+                .map_or_else(|| node.configured_database(None, &principal), Ok)?;
             (node.queues.get(like.options()).await?, like)
         }
     };
     if host.role() != Role::Writer {
-        return node
-            .forwarder
-            .relay(host, (&principal, &head), body.bytes.clone(), node.limits.forward_wait)
-            .await;
+        let request = WriterRequest {
+            database: host,
+            method: head.method,
+            path: head.uri.path().to_owned(),
+            principal: &principal,
+            headers: &head.headers,
+            body: body.bytes.clone(),
+            timeout: None,
+        };
+        return node.forwarder.relay(&request, node.limits.forward_wait).await;
     }
     let response =
         TopicTable::new(host, database, kind, like.options()).answer(operation, read_bytes).await?;
@@ -69,7 +79,7 @@ pub(super) async fn hosted(
     principal: &Principal,
 ) -> Result<Vec<Value>> {
     let mut own = None;
-    if let Some(any) = node.databases.values().next()
+    if let Some(any) = node.databases.configured().values().next()
         && let Some(store) = node.queues.get_if_used(any.options()).await?
     {
         own = Some(on_database(store, |store: &Database| Ok(store.status())).await?);

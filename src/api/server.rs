@@ -31,7 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database, PlacedFinder, PlacedHandle};
+use crate::engine::{Cluster, Coordinator, Database, Databases, PlacedHandle};
 use crate::error::{Error, Result};
 use crate::net::Peers;
 
@@ -214,6 +214,8 @@ impl Server {
             |(name, database): (&String, _)| (name.clone(), Arc::new(Gateway::of(database)));
         let guard = RequestGuard::new(&self.advertise, &self.hosts, &self.origins)
             .accepts_site_tokens(self.gateway.is_some());
+        let placed = Box::new(self.placed.clone());
+        let databases = Arc::new(Databases::new(self.databases.values().cloned(), Some(placed)));
         Ok(Node {
             endpoints: self.databases.iter().map(as_endpoint).collect(),
             histories: Histories::of(&self.databases),
@@ -221,13 +223,10 @@ impl Server {
             advertise: self.advertise.trim_end_matches('/').to_owned(),
             behind_proxy: self.behind_proxy,
             peers: self.peers.clone(),
-            coordinator: Coordinator::start_with(
-                self.databases.values().cloned(),
-                Some(Box::new(self.placed.clone())),
-            ),
+            coordinator: Coordinator::start_with(databases.clone()),
             placed: self.placed,
             placed_endpoints: Default::default(),
-            databases: self.databases,
+            databases,
             default,
             opening: self.opening,
             connections: Connections::new(self.limits.connections.min(fit)),
@@ -262,6 +261,7 @@ impl Server {
         let (answering, mut answered) = mpsc::channel::<Infallible>(1);
         let (drain, peers) = (self.limits.drain, self.peer_listener.take());
         let node = Arc::new(self.into_node(watched)?);
+        super::findings::share_with_cluster(&node);
         let listeners = [
             (Some(listen), Listener::Clients),
             (admin, Listener::Operators),
@@ -282,8 +282,7 @@ impl Server {
         if let Some(cluster) = &node.cluster {
             let _ = tokio::time::timeout(drain, cluster.hand_over_all()).await;
         }
-        let mut open = node.placed.open_databases();
-        open.extend(node.databases.values().cloned());
+        let open = node.databases.open();
         futures_util::future::join_all(open.iter().map(Database::drain_writes)).await;
         stage.send_replace(ServerStage::Draining);
         node.connections.notify_all();

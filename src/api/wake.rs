@@ -20,6 +20,7 @@ use super::http::connection::ServerStage;
 use super::http::handler::ApiRequest;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
+use crate::change::capability::Capabilities;
 use crate::change::{Position, hex};
 use crate::codes;
 use crate::engine::{Database, Role};
@@ -69,6 +70,7 @@ struct ReportBody {
     /// Older readers do not say.
     #[serde(default)]
     on_disk: bool,
+    capabilities: Option<Capabilities>,
 }
 
 impl ReportBody {
@@ -95,7 +97,12 @@ pub(super) async fn register(node: &Node, database: &Database, call: ApiRequest)
             .hint("send {\"node\": \"NAME\", \"position\": \"EPOCH.VERSION.CHAIN\"}")
     })?;
     let is_from_node = call.principal.is_node_of(database);
-    let stopped = database.receive_report(&report.node, &report.read()?, is_from_node)?;
+    let stopped = database.receive_report(
+        &report.node,
+        &report.read()?,
+        report.capabilities,
+        is_from_node,
+    )?;
     let (audit, who) = (node.audit.clone(), call.principal.clone());
     let name = database.options().name.clone();
     // The writer may be busy for longer than the reader waits.

@@ -71,6 +71,7 @@
 pub(crate) mod affinity;
 mod body;
 pub(crate) mod calendar;
+pub(crate) mod capability;
 mod clock;
 mod codec;
 mod commit;

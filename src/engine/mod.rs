@@ -9,7 +9,7 @@
 //!   relay   writers   mirror       `relay`; `writers`; `mirror`
 //! readers   leader   coordination  `readers`; `leader`, on which the four above build; locks, spanning transactions
 //! ───────────────────────────────
-//!            database              the handle: sessions, waiting for followers, history
+//!            database              the handle: sessions, waiting for followers, history; the look-up by name
 //!     read    write   follow       the read pool; group commit; polling an upstream
 //!            replica               one copy for every role: catch up, rebuild, hold, recount, trim
 //!             state                what a database's threads share
@@ -86,16 +86,15 @@ pub use cluster::{
     ClusterStatus, DatabaseEntry, PlacedSummary,
 };
 pub(crate) use cluster::{
-    ClusterCommand, CreateRequest, FillSource, ListQuery, LocalCopies, Placed, PlacedHandle,
-    PlacedOptions,
+    ClusterCommand, ClusterReport, CreateRequest, FillSource, ListQuery, LocalCopies, Placed,
+    PlacedHandle, PlacedOptions,
 };
 pub use coordination::locks::{Lock, LockOutcome};
 pub use coordination::spanning::{Coordinator, TransactionPart};
-pub(crate) use coordination::spanning::{
-    Location, Phase, PhaseRequest, PlacedFinder, RemoteCopy, Requester, ensure_awaits,
-};
+pub(crate) use coordination::spanning::{Phase, PhaseRequest, Requester, ensure_awaits};
 pub use database::held::Held;
 pub use database::history::SnapshotItem;
+pub(crate) use database::lookup::{Databases, Location, PlacedFinder, RemoteCopy, WantedCopy};
 pub use database::metrics_snapshot::{DiskSpace, MetricsSnapshot, ResourceUsage};
 pub use database::session::{RequestOptions, Session};
 pub use database::verdict::{Finding, Grade, Verdict};
@@ -117,11 +116,15 @@ pub(crate) use relay::forwarder::{LogForwarder, ReportReader};
 pub(crate) use relay::heartbeat::Heartbeat;
 pub(crate) use relay::origin::{LogOrigin, NodeOrigin};
 pub use relay::status::{DestinationStatus, Lag, QueueStatus};
+#[cfg(test)]
+pub(crate) use roles::admits;
 pub use sql::fence::{Fence, LockToken};
 pub use sql::program::{Condition, Outcome, Program, Step, StepOutcome};
 pub use sql::read_options::{ReadOptions, duration};
 pub use sql::rights::{Caller, Rights};
 pub use sql::stream_state::StreamState;
+#[cfg(test)]
+pub(crate) use state::commit_kind::CommitKind;
 pub use state::commit_times::Times;
 pub use state::health::State;
 pub use state::registry::ReaderStatus;

@@ -13,11 +13,14 @@
 //! adds codes and hints, because it knows the next step.
 //!
 //! `http_client` is the pool with which nodes and the command line send requests, and `aws` signs those to AWS.
+//! `forward` passes a client's request to another node. It chooses the error codes itself, so that all routes agree.
 
 pub(crate) mod aws;
 #[cfg(any(feature = "kafka", feature = "nats"))]
 mod client_certificate;
 pub(crate) mod cluster_folder;
+pub(crate) mod forward;
+pub(crate) mod guarded;
 mod host;
 pub mod http;
 pub(crate) mod http_client;

@@ -30,6 +30,7 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::message::{LARGEST_REQUEST, LARGEST_RESPONSE, refused, unreachable};
 use crate::error::Result;
+use crate::net::forward::outcome_unknown;
 use crate::net::http_client::websocket::{self, PeerSocket};
 use crate::net::{Peers, spawn};
 
@@ -95,6 +96,7 @@ impl Channels {
         Channels { peers, lease, connections: Arc::default() }
     }
 
+    /// Makes a call that is safe to repeat. After `PEER_UNREACHABLE`, the other node may or may not have received it.
     pub async fn call(
         &self,
         url: &str,
@@ -103,6 +105,33 @@ impl Channels {
         payload: &[u8],
         within: Duration,
     ) -> Result<Bytes> {
+        let answered = self.send(url, lane, recipient, payload, within).await;
+        answered.map_err(|why| unreachable(url, why))?
+    }
+
+    /// Passes an operator's command on. If the command may have arrived and no response came, its outcome is unknown.
+    pub async fn forward(
+        &self,
+        url: &str,
+        recipient: &str,
+        payload: &[u8],
+        within: Duration,
+    ) -> Result<Bytes> {
+        let answered = self.send(url, Lane::Control, recipient, payload, within).await;
+        answered.map_err(|why| {
+            outcome_unknown(url, why).hint("`syncline cluster status` shows whether it took effect")
+        })?
+    }
+
+    /// The outer error says why a call that may have been sent got no response.
+    async fn send(
+        &self,
+        url: &str,
+        lane: Lane,
+        recipient: &str,
+        payload: &[u8],
+        within: Duration,
+    ) -> Result<Result<Bytes>, &'static str> {
         static CALLS: AtomicU64 = AtomicU64::new(0);
         let id = CALLS.fetch_add(1, Ordering::Relaxed);
         let queue = self.queue(url, lane);
@@ -110,10 +139,9 @@ impl Channels {
         let request = [&id.to_be_bytes()[..], recipient.as_bytes(), &[0], payload].concat();
         let _ = queue.send((id, Some((request.into(), responder))));
         let mut cancel = CancelOnDrop(id, Some(queue));
-        let response =
-            timeout(within, response).await.map_err(|_| unreachable(url, "no answer in time"))?;
+        let response = timeout(within, response).await.map_err(|_| "no answer in time")?;
         cancel.1.take();
-        response.map_err(|_| unreachable(url, "the connection broke or fell silent"))?
+        response.map_err(|_| "the connection broke or fell silent")
     }
 
     /// Every response to a fetch that the node at `url` had sent by this moment has arrived.
@@ -266,4 +294,30 @@ fn response(id: u64, result: Result<Bytes>) -> Message {
     let has_failed = u8::from(result.is_err());
     let payload = result.unwrap_or_else(|error| error.message().to_owned().into());
     Message::binary([&id.to_be_bytes()[..], &[has_failed], &payload].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::codes;
+
+    /// The node receives a command and stops before it responds. A second command cannot reach it.
+    #[tokio::test]
+    async fn a_command_has_an_unknown_outcome_only_if_it_may_have_arrived() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let (stream, _) = listener.accept().await.unwrap();
+            tokio_tungstenite::accept_async(stream).await.unwrap().next().await;
+            while listener.accept().await.is_ok() {}
+        });
+        let limit = Duration::from_secs(60);
+        let channels = Channels::new(Peers::default(), limit);
+        for code in [codes::OUTCOME_UNKNOWN, codes::PEER_UNREACHABLE] {
+            let error = channels.forward(&url, "/node", b"promote", limit).await.unwrap_err();
+            assert_eq!(error.code(), code);
+        }
+    }
 }

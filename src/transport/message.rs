@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::snapshot::pages::BlockRequest;
+use crate::change::capability::Capabilities;
 use crate::change::member::{Contact, MemberId, NodeView, Promise};
 use crate::change::{Chain, Epoch, Version};
 use crate::codes;
@@ -37,8 +38,26 @@ pub(crate) const IDLE_FETCH: Duration = Duration::from_secs(60);
 /// A leader's beat. Its number starts anew in each epoch.
 pub(crate) type Beat = (Epoch, u64);
 
-/// None from release 0.2.0. False from a forwarder, which passes commits on to copies of unknown versions.
-pub(crate) type KnowsFormat2 = Option<bool>;
+/// What a follower says that it supports. It ends the request, where older releases send less and ignore the rest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FollowerSupport {
+    /// None from release 0.2.0.
+    #[serde(deserialize_with = "if_sent")]
+    knows_format_2: Option<bool>,
+    /// None from releases up to 0.3.0.
+    #[serde(deserialize_with = "if_sent")]
+    announced: Option<Capabilities>,
+}
+
+impl FollowerSupport {
+    pub const OWN: Self = Self { knows_format_2: Some(true), announced: Some(Capabilities::OWN) };
+    /// A forwarder promises nothing, because it passes commits on to copies of unknown versions.
+    pub const FORWARDER: Self = Self { knows_format_2: Some(false), announced: None };
+
+    pub fn capabilities(self) -> Capabilities {
+        Capabilities::of_sender(self.knows_format_2 == Some(true), self.announced)
+    }
+}
 
 /// How a request arrived.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,8 +83,7 @@ pub(crate) enum PeerRequest {
         /// Whether the follower can apply commits.
         #[serde(deserialize_with = "if_sent")]
         is_able: Option<bool>,
-        #[serde(deserialize_with = "if_sent")]
-        knows_format_2: KnowsFormat2,
+        support: FollowerSupport,
     },
     /// [`Beat`]. Only confirms: for a follower that gets its commits from another follower, or is busy with one.
     Confirm {
@@ -73,8 +91,7 @@ pub(crate) enum PeerRequest {
         beat: Beat,
         #[serde(deserialize_with = "if_sent")]
         is_able: Option<bool>,
-        #[serde(deserialize_with = "if_sent")]
-        knows_format_2: KnowsFormat2,
+        support: FollowerSupport,
     },
     /// Reads the log, and fails if the node has left this epoch.
     Log(Epoch, LogRequest),
@@ -230,6 +247,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn release_0_3_and_this_one_read_what_the_other_supports() {
+        let old: FollowerSupport = decode(&encode(&Some(true)), 100).unwrap();
+        assert_eq!(old, FollowerSupport { knows_format_2: Some(true), announced: None });
+        assert_eq!(
+            decode::<FollowerSupport>(&encode(&Some(false)), 100).unwrap(),
+            FollowerSupport::FORWARDER
+        );
+
+        let new = encode(&FollowerSupport::OWN);
+        assert_eq!(decode::<Option<bool>>(&new, 100).unwrap(), Some(true));
+        assert_eq!(decode::<FollowerSupport>(&new, 100).unwrap(), FollowerSupport::OWN);
+    }
+
+    #[test]
     fn a_field_at_the_end_is_optional_for_both_sides() {
         #[derive(Serialize, Deserialize)]
         enum Released {
@@ -241,7 +272,7 @@ mod tests {
         let read = decode(&encode(&old), 1000).unwrap();
         assert!(matches!(
             read,
-            PeerRequest::Fetch { wait: true, is_able: None, knows_format_2: None, .. }
+            PeerRequest::Fetch { wait: true, is_able: None, support, .. } if support.knows_format_2.is_none()
         ));
 
         let view = NodeView::default();
@@ -250,7 +281,7 @@ mod tests {
             beat: Beat::default(),
             wait: true,
             is_able: Some(false),
-            knows_format_2: Some(true),
+            support: FollowerSupport::OWN,
         });
         assert!(matches!(decode(&new, 1000).unwrap(), Released::Fetch { wait: true, .. }));
         assert!(matches!(

@@ -3,6 +3,7 @@
 #![allow(dead_code, unused_imports, reason = "each test program uses a part of it")]
 
 pub mod aws;
+pub mod broken_node;
 pub mod brokers;
 pub mod client;
 pub mod cutter;

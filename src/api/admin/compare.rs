@@ -13,7 +13,7 @@ use hyper::{Method, StatusCode};
 use serde_json::{Map, Value, json};
 
 use crate::api::auth::principal::Principal;
-use crate::api::forward::writer;
+use crate::api::forward::{WriterRequest, writer};
 use crate::api::health::table_json;
 use crate::api::http::handler::on_database;
 use crate::api::http::reply::{self, ApiResult};
@@ -69,12 +69,18 @@ async fn writer_digests(
     node: &Node,
     url: &str,
     database: &Database,
-    caller: (&Principal, &HeaderMap),
+    (principal, headers): (&Principal, &HeaderMap),
 ) -> Result<CopyDigests> {
-    let url = format!("{url}/v1/databases/{}/position", database.options().name);
-    let sent =
-        node.forwarder.send(Method::GET, &url, caller, Bytes::new(), Some(CATCH_UP_TIMEOUT * 5));
-    let answered = sent.await.map_err(|error| {
+    let request = WriterRequest {
+        database,
+        method: Method::GET,
+        path: format!("/v1/databases/{}/position", database.options().name),
+        principal,
+        headers,
+        body: Bytes::new(),
+        timeout: Some(CATCH_UP_TIMEOUT * 5),
+    };
+    let answered = node.forwarder.send(url, &request).await.map_err(|error| {
         Error::unavailable(codes::WRITER_UNAVAILABLE, "the writer does not report its position")
             .hint("see whether its process runs, and can be reached from this node")
             .source(error)

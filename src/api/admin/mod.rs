@@ -26,18 +26,18 @@ use serde_json::{Value, json};
 
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
-use super::forward::{ensure_not_forwarded, writer};
+use super::forward::{WriterRequest, ensure_not_forwarded, writer};
 use super::health::{statuses, table_json};
 use super::http::body::read;
 use super::http::handler::{ApiRequest, on_database};
 use super::http::params::query as query_value;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
-use super::relay::own_copy;
 use crate::change::{Position, Timestamp};
 use crate::codes;
 use crate::engine::{Database, Held, Keep, Role, Status, VerifyMode};
 use crate::error::{Error, Kind, Result};
+use crate::net::forward::{NodeResponse, outcome_unknown};
 use crate::protocol::heal::RUNGS;
 
 pub(super) use compare::compare;
@@ -53,10 +53,10 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     let principal = &call.principal;
     let mut databases = statuses(node, principal).await?;
     if let Some(name) = query_value(&call.head.uri, "database")
-        && !node.databases.contains_key(&*name)
+        && !node.databases.configured().contains_key(&*name)
         && principal.on(&name).has(Scopes::ALL)
         && node.serves(&name).await?
-        && let Some(database) = own_copy(node, &name).await?
+        && let Some(database) = node.databases.own_copy(&name).await?
     {
         databases.push(on_database(&database, |database| Ok(database.status())).await?);
     }
@@ -73,6 +73,7 @@ pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
             "advertise": node.advertise,
             "default": default,
             "cluster": node.cluster.is_some(),
+            "health": super::findings::node_verdict(node),
             "hosted_queues": hosted_queues,
             "placed": {
                 "copies": placed.copies,
@@ -222,29 +223,40 @@ async fn replay(
         return database.held_replay(id).await;
     }
     let body = on_database(database, move |db| db.held_body(id)).await?;
-    let url = format!("{}/v1/databases/{}/replay", writer(database)?, database.options().name);
     let mut headers = headers.clone();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let answered =
-        node.forwarder.send(Method::POST, &url, (who, &headers), body.into(), None).await?;
-    let answer: Value = serde_json::from_slice(&answered.body).unwrap_or_default();
-    let position = answer["position"].as_str().filter(|_| answered.status.is_success());
-    let position = position.map_or_else(|| Err(refused(answered.status, &answer)), str::parse)?;
+    let request = WriterRequest {
+        database,
+        method: Method::POST,
+        path: format!("/v1/databases/{}/replay", database.options().name),
+        principal: who,
+        headers: &headers,
+        body: body.into(),
+        timeout: None,
+    };
+    let writer = writer(database)?;
+    let response = node.forwarder.send(&writer, &request).await?;
+    let position = replayed_position(&writer, &response)?;
     on_database(database, move |db| db.held_discard(id)).await?;
     Ok(position)
 }
 
-/// Wraps the writer's error.
-fn refused(status: StatusCode, answer: &Value) -> Error {
-    let error = &answer["error"];
-    let word = |name: &str| error[name].as_str().unwrap_or_default().to_owned();
-    let message = format!("the writer refused it: {} ({})", word("message"), word("code"));
-    let kind = match (status, error["retry"].as_str()) {
-        (StatusCode::CONFLICT, _) | (_, Some("no")) => Kind::Conflict,
-        (_, Some("yes")) => Kind::Unavailable,
-        _ => Kind::Unknown,
-    };
-    Error::new(kind, codes::REPLAY_REFUSED, message).hint(word("hint"))
+/// Reads the writer's response to a replay.
+fn replayed_position(writer: &str, response: &NodeResponse) -> Result<Position> {
+    if let Some(error) = response.error() {
+        let kind = match error.kind() {
+            Kind::Unknown => return Err(outcome_unknown(writer, error.message())),
+            Kind::Retry => Kind::Unavailable,
+            _ => Kind::Conflict,
+        };
+        let message = format!("the writer refused it: {} ({})", error.message(), error.code());
+        return Err(Error::new(kind, codes::REPLAY_REFUSED, message).hint(error.hint_text()));
+    }
+    let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    let position = body["position"].as_str().and_then(|position| position.parse().ok());
+    position.ok_or_else(|| {
+        outcome_unknown(writer, format_args!("the response ({}) has no position", response.status))
+    })
 }
 
 /// `POST /v1/databases/{db}/replay`: another node sends the writer a commit's body.

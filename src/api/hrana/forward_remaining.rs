@@ -9,24 +9,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Method;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{HeaderMap, HeaderValue};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::time::Instant;
 
 use super::json::Json;
 use super::request::Text;
 use super::stream::{Remote, SqlStream, StreamLocation, expired};
-use crate::api::forward::{
-    WriterResponse, ensure_not_forwarded, find_writer, pause_for_writer, was_not_started, writer,
-};
+use crate::api::forward::{WriterRequest, ensure_not_forwarded, for_client, try_writers, writer};
 use crate::api::http::headers::{ACKNOWLEDGED, RECEIPT};
 use crate::api::http::reply::{self, Response};
 use crate::api::node::Node;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::{Database, StreamState};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
+use crate::net::forward::{NodeResponse, outcome_unknown, was_not_started};
 
 /// How long to wait for a wake-up before polling: the wake stream may be broken, as after the writer's restart.
 const WAKE_GRACE: Duration = Duration::from_millis(20);
@@ -104,7 +102,7 @@ impl RemainingRequests<'_> {
         &self,
         stream: &SqlStream,
         body: Bytes,
-    ) -> Result<Option<(String, WriterResponse)>> {
+    ) -> Result<Option<(String, NodeResponse)>> {
         if let StreamLocation::Writer(remote) = &stream.place {
             let answered = self.post(&remote.url, stream, body).await;
             let is_misdirected = answered.as_ref().is_ok_and(|it| it.status == MISDIRECTED);
@@ -114,15 +112,10 @@ impl RemainingRequests<'_> {
             }
             return Ok(Some((remote.url.clone(), answered?)));
         }
-        let deadline = Instant::now() + self.wait();
-        loop {
-            let url = find_writer(self.database, deadline).await?;
-            let answered = self.post_with_settings(&url, stream, body.clone()).await;
-            if !was_not_started(&answered) || Instant::now() >= deadline {
-                return Ok(Some((url, answered?)));
-            }
-            pause_for_writer(self.database).await;
-        }
+        let body = &body;
+        let attempt =
+            |url: String| async move { self.post_with_settings(&url, stream, body.clone()).await };
+        try_writers(self.database, self.wait(), attempt).await.map(Some)
     }
 
     /// A writer of version 0.3.0 would ignore some settings of a local stream. If they affect what is written, an empty
@@ -132,7 +125,7 @@ impl RemainingRequests<'_> {
         url: &str,
         stream: &SqlStream,
         body: Bytes,
-    ) -> Result<WriterResponse> {
+    ) -> Result<NodeResponse> {
         if matches!(&stream.place, StreamLocation::Local(session) if session.statement_settings().affect_writes())
         {
             let empty = Bytes::from_static(br#"{"baton":null,"requests":[]}"#);
@@ -151,14 +144,17 @@ impl RemainingRequests<'_> {
         self.post(url, stream, body).await
     }
 
-    async fn post(&self, url: &str, stream: &SqlStream, body: Bytes) -> Result<WriterResponse> {
-        let path = format!("{url}/{}/v2/pipeline", self.database.options().name);
-        let caller = (stream.principal(), self.headers);
-        tokio::select! {
-            biased;
-            answered = self.node.forwarder.send(Method::POST, &path, caller, body, self.timeout) => answered,
-            error = self.node.forwarder.writer_lost(self.database, url) => Err(error),
-        }
+    async fn post(&self, url: &str, stream: &SqlStream, body: Bytes) -> Result<NodeResponse> {
+        let request = WriterRequest {
+            database: self.database,
+            method: Method::POST,
+            path: format!("/{}/v2/pipeline", self.database.options().name),
+            principal: stream.principal(),
+            headers: self.headers,
+            body,
+            timeout: self.timeout,
+        };
+        self.node.forwarder.send(url, &request).await
     }
 
     /// The pipeline for the writer.
@@ -214,12 +210,12 @@ impl RemainingRequests<'_> {
     }
 }
 
-fn parse_answer<'a>(url: &str, answered: &'a WriterResponse) -> Result<WriterPipeline<'a>> {
+fn parse_answer<'a>(url: &str, answered: &'a NodeResponse) -> Result<WriterPipeline<'a>> {
     serde_json::from_slice(&answered.body).map_err(|error| malformed(url, &error.to_string()))
 }
 
 /// Passes a refusal on, except one that only says that we asked the wrong node.
-fn refused(url: &str, answered: WriterResponse) -> Result<ForwardOutcome> {
+fn refused(url: &str, answered: NodeResponse) -> Result<ForwardOutcome> {
     if answered.status == MISDIRECTED {
         return Err(Error::unavailable(
             codes::WRITER_UNAVAILABLE,
@@ -227,18 +223,9 @@ fn refused(url: &str, answered: WriterResponse) -> Result<ForwardOutcome> {
         )
         .hint("nothing was written; try again in a moment"));
     }
-    let mut response = reply::full(answered.status, "application/json", answered.body);
-    if let Some(kind) = answered.headers.get(CONTENT_TYPE) {
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::clone(kind));
-    }
-    Ok(ForwardOutcome::Refused(Box::new(response)))
+    Ok(ForwardOutcome::Refused(Box::new(for_client(answered))))
 }
 
 fn malformed(url: &str, what: &str) -> Error {
-    Error::new(
-        Kind::Unknown,
-        codes::OUTCOME_UNKNOWN,
-        format!("the writer at {url} gave an invalid response: {what}"),
-    )
-    .hint("is there a Syncline node of the same version?")
+    outcome_unknown(url, format_args!("the response is invalid: {what}"))
 }

@@ -24,7 +24,6 @@ use crate::api::http::handler::{ApiRequest, panicked};
 use crate::api::http::headers;
 use crate::api::http::reply::{self, ApiResult};
 use crate::api::node::Node;
-use crate::api::relay::own_copy;
 use crate::codes;
 use crate::engine::{
     Database, Fence, Outcome, Phase, PhaseRequest, Requester, Rights, Session, Step, StepOutcome,
@@ -235,12 +234,12 @@ async fn authorize_phase(
         && has_on_all(Scopes::REPLICATE)
     {
         // The question records a decision, so a consumer of the feed must not choose what it is about.
-        let is_node = match node.databases.get(&id.database) {
+        let is_node = match node.databases.configured().get(&id.database) {
             Some(participant) => principal.is_node_of(participant),
             None => principal.everywhere().has(Scopes::REPLICATE),
         };
         if !is_node || !principal.is_node_of(database) {
-            let participant = own_copy(node, &id.database).await?;
+            let participant = node.databases.own_copy(&id.database).await?;
             ensure_awaits(
                 &participant.ok_or_else(|| node.unknown(&id.database, principal))?,
                 id,

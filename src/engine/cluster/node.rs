@@ -16,9 +16,11 @@ use super::placed::{Placed, PlacedOptions};
 use super::raft::RaftFile;
 use super::supervisor::supervise;
 use crate::background::{Background, StopGuard};
+use crate::change::capability::Capabilities;
 use crate::change::member::{Contact, MemberId};
 use crate::codes;
 use crate::engine::database::Database;
+use crate::engine::database::verdict::Verdict;
 use crate::engine::options::DatabaseOptions;
 use crate::engine::replica::files::{beside, io_failed, random};
 use crate::engine::state::lock;
@@ -63,10 +65,15 @@ pub struct ClusterOptions {
 #[derive(Clone)]
 pub struct Cluster(pub(super) Arc<ClusterInner>);
 
+/// Adds the findings of the node's server, which the engine does not know.
+type ServerJudge = Box<dyn Fn(&mut Verdict) + Send>;
+
 pub(super) struct ClusterInner {
     pub manager: Arc<Manager>,
     pub hosted: Arc<HostedSet>,
     pub placed: Arc<Placed>,
+    pub disk: DiskWatch,
+    pub server_judge: Mutex<Option<ServerJudge>>,
     tasks: Mutex<Option<(JoinSet<()>, StopGuard)>>,
     _directory_lock: Box<dyn Send + Sync>,
 }
@@ -118,6 +125,7 @@ impl Cluster {
             has_backup: placed.template.backup.is_some(),
             is_disk_low: disk.is_low(),
             is_disk_stalled: disk.is_stalled(),
+            capabilities: Some(Capabilities::OWN),
         });
 
         let (opened, to_supervise) = mpsc::unbounded_channel();
@@ -128,7 +136,10 @@ impl Cluster {
 
         let mut tasks = JoinSet::new();
         let voter = manager.clone();
-        tasks.spawn(async move { voter.keep_membership(&Seeds { members, join }, &disk).await });
+        let voter_disk = disk.clone();
+        tasks.spawn(
+            async move { voter.keep_membership(&Seeds { members, join }, &voter_disk).await },
+        );
         tasks.spawn(supervise(manager.clone(), to_supervise, hosted.has_news.clone()));
         tasks.spawn(manager.presence.clone().nudge_others());
         placed.start(&mut tasks);
@@ -136,7 +147,15 @@ impl Cluster {
         let watch = move |stop| idle::watch(|| watched.all(), &stop);
         let idle = Background::spawn("syncline-idle", watch).map_err(no_thread)?.detach();
         let tasks = Mutex::new(Some((tasks, idle)));
-        Ok(Cluster(Arc::new(ClusterInner { manager, hosted, placed, tasks, _directory_lock })))
+        Ok(Cluster(Arc::new(ClusterInner {
+            manager,
+            hosted,
+            placed,
+            disk,
+            server_judge: Mutex::default(),
+            tasks,
+            _directory_lock,
+        })))
     }
 
     /// Opens a database as a member. Its role comes from the manager, not from `options`. Blocks on storage.
@@ -150,7 +169,7 @@ impl Cluster {
         &self.0.placed
     }
 
-    /// Lets a placed database start as a copy of one of these.
+    /// Lets a placed database start as a copy of one of these, and includes their findings in the status.
     pub(crate) fn know_configured(&self, databases: &[Database]) {
         for database in databases.iter().filter(|it| !it.shared().membership.is_managed()) {
             self.0.hosted.know_unmanaged(database);

@@ -32,6 +32,8 @@ const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How many leases an operator's command waits for its next effect.
 pub(super) const EFFECT_LEASES: u32 = 10;
+/// However long the lease is, a frozen peer must not delay `cluster status` until that command times out.
+const MAX_INSPECT_WAIT: Duration = Duration::from_secs(10);
 
 /// The operator gets the code and kind that `node` would have given directly.
 fn promotion_failed(node: &str, mut error: WireError) -> Error {
@@ -82,11 +84,15 @@ impl Cluster {
         for hosted in self.0.hosted.all() {
             let obstacle = lock(&hosted.obstacle).as_ref().map(WireError::from);
             let version = hosted.database.position().version.0;
-            details.insert(hosted.key().into(), CopyDetail { version, obstacle, trouble: None });
+            details.insert(
+                hosted.key().into(),
+                CopyDetail { version, obstacle, ..CopyDetail::default() },
+            );
         }
         for (key, trouble) in self.0.placed.obstacles() {
             details.entry(key).or_default().trouble = Some(trouble);
         }
+        details.entry(NODE.into()).or_default().findings = Some(self.findings_report());
         details
     }
 
@@ -99,7 +105,7 @@ impl Cluster {
     }
 
     pub(super) async fn details_at(&self, node: &Contact) -> Result<CopyDetails> {
-        NodeRequest::Inspect.send(&self.0.manager, node, self.lease()).await
+        NodeRequest::Inspect.send(&self.0.manager, node, self.lease().min(MAX_INSPECT_WAIT)).await
     }
 
     /// Makes `node`, or else this one, the leader of `database`. Writes wait meanwhile.
@@ -128,7 +134,9 @@ impl Cluster {
             return self.promote_here(database, accept_loss).await;
         }
         let request = NodeRequest::Promote { database: database.into(), accept_loss };
-        match request.send::<Result<String, WireError>>(manager, voter, PROMOTE_TIMEOUT).await? {
+        let response =
+            manager.channels.forward(&voter.url, NODE, &to_json(&request), PROMOTE_TIMEOUT).await?;
+        match from_json::<Result<String, WireError>>(&response)? {
             Ok(position) => position.parse(),
             Err(error) => Err(promotion_failed(name, error)),
         }
@@ -166,6 +174,7 @@ impl Cluster {
             _open = Some(self.0.placed.open_here(database).await?);
         }
         let (hosted, began) = (self.hosted(database)?, Instant::now());
+        self.wait_for_voters().await;
         let mandate = if accept_loss { Mandate::AcceptLoss } else { Mandate::Planned };
         loop {
             let (candidate, manager) = (hosted.clone(), self.0.manager.clone());
@@ -206,6 +215,19 @@ impl Cluster {
                 }
                 stood => return stood.map(|()| hosted.database.position()),
             }
+        }
+    }
+
+    /// A node that has just started answers requests before it has exchanged heartbeats with the voters. It would take
+    /// them for down, and refuse a promotion.
+    async fn wait_for_voters(&self) {
+        let manager = &self.0.manager;
+        let deadline = Instant::now() + self.lease();
+        while Instant::now() < deadline {
+            if manager.has_majority() && manager.awaited_voters().is_empty() {
+                return;
+            }
+            tokio::time::sleep(self.lease() / 50).await;
         }
     }
 

@@ -25,7 +25,9 @@ use crate::error::Result;
 use crate::net::spawn;
 use crate::protocol::acknowledge::roster;
 use crate::protocol::order::grant;
-use crate::transport::message::{Beat, FetchResponse, HEARTBEAT, IDLE_FETCH, PeerRequest};
+use crate::transport::message::{
+    Beat, FetchResponse, FollowerSupport, HEARTBEAT, IDLE_FETCH, PeerRequest,
+};
 
 /// Does nothing if the database turns out to be in use. Blocks on storage.
 pub(crate) fn fall_asleep(database: &Database) -> Result<()> {
@@ -110,7 +112,7 @@ async fn confirm_until_news(shared: &Shared) {
             beat,
             wait: true,
             is_able: Some(shared.is_able()),
-            knows_format_2: Some(true),
+            support: FollowerSupport::OWN,
         };
         let timeout = IDLE_FETCH + 10 * HEARTBEAT;
         let fetched =

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `session` | a client's stream: sends each program to the read pool or to the writer |
 //! | `admission`, `acknowledge` | waits for a change of role; waits for followers |
+//! | `commit` | gives an operator's command both of those waits |
 //! | `preset` | the traits through which the presets differ |
 //! | `history` | receipts, the change feed, snapshots |
 //! | `held`, `verify` | held commits; recounting and mending the copy |
@@ -12,9 +13,11 @@
 
 mod acknowledge;
 mod admission;
+mod commit;
 mod endpoint;
 pub(super) mod held;
 pub(super) mod history;
+pub(super) mod lookup;
 pub(super) mod metrics_snapshot;
 pub(super) mod preset;
 pub(super) mod session;

@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 use super::transitions::{depose, ensure_not_managed, try_lock_role, why_deposed};
 use super::upstream::dispute;
+use crate::change::capability::Capability;
 use crate::change::member::{ListedFollower, MemberId, NodeView, Roster};
 use crate::change::{Chain, Version};
 use crate::codes;
@@ -31,7 +32,7 @@ use crate::protocol::acknowledge::confirmations::{Confirmed, is_confirmation, ne
 use crate::protocol::acknowledge::{Level, roster};
 use crate::protocol::order::succession::{Succession, judge};
 use crate::store::Source;
-use crate::transport::message::{Beat, KnowsFormat2};
+use crate::transport::message::{Beat, FollowerSupport};
 use crate::transport::readers::Report;
 
 /// A degraded leader waits for followers again when they are no further behind than this.
@@ -131,9 +132,12 @@ pub(super) async fn handle_confirmation(
 pub(super) fn register(
     shared: &Shared,
     follower: &NodeView,
-    knows_format_2: KnowsFormat2,
+    support: FollowerSupport,
 ) -> Result<()> {
-    if knows_format_2.is_none() && shared.is_format_2.load(Ordering::Relaxed) {
+    let capabilities = support.capabilities();
+    let accepts_format_2 =
+        capabilities.has(Capability::Format2) || support == FollowerSupport::FORWARDER;
+    if !accepts_format_2 && shared.is_format_2.load(Ordering::Relaxed) {
         return Err(Error::invalid(
             codes::FORMAT_UNKNOWN,
             "the database is in format 2, which release 0.2.0 cannot read",
@@ -152,7 +156,7 @@ pub(super) fn register(
     let expiry = shared.options.reader_expiry;
     let mut readers = lock(&shared.readers);
     readers.record(&follower.contact.name, &report, head, shared.now(), expiry);
-    readers.set_upgraded(&follower.contact.name, knows_format_2 == Some(true));
+    readers.set_capabilities(&follower.contact.name, capabilities);
     Ok(())
 }
 

@@ -50,10 +50,10 @@ impl Database {
         shared.ensure_not_failed()?;
         let request = decode(message, LARGEST_REQUEST)?;
         let received = Instant::now();
-        if let PeerRequest::Fetch { view, beat, is_able, knows_format_2, .. }
-        | PeerRequest::Confirm { view, beat, is_able, knows_format_2 } = &request
+        if let PeerRequest::Fetch { view, beat, is_able, support, .. }
+        | PeerRequest::Confirm { view, beat, is_able, support } = &request
         {
-            register(shared, view, *knows_format_2)?;
+            register(shared, view, *support)?;
             handle_confirmation(self, view, Echo { beat: *beat, is_able: *is_able }).await?;
         }
         // A promotion must not count on a node that cannot record a promise.

@@ -25,7 +25,7 @@ use crate::engine::state::{Shared, lock};
 use crate::error::Result;
 use crate::net::{run_blocking, wait};
 use crate::protocol::order::succession::{Deposed, Succession, deposed_by, judge};
-use crate::transport::message::{Beat, Carrier, HEARTBEAT, PeerRequest};
+use crate::transport::message::{Beat, Carrier, FollowerSupport, HEARTBEAT, PeerRequest};
 
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
@@ -118,6 +118,8 @@ impl PeerProber {
             return self.confirm(database, is_pulling);
         } else if hops == 1 && is_busy {
             report_progress(database);
+        } else if hops == 1 {
+            return_to_leader(database.shared());
         }
         HEARTBEAT
     }
@@ -138,7 +140,7 @@ impl PeerProber {
                 view: view.clone(),
                 beat: self.beat,
                 is_able,
-                knows_format_2: Some(true),
+                support: FollowerSupport::OWN,
             };
             let answer =
                 run_blocking(shared.membership.link.call::<Beat>(&url, &request, HELLO_TIMEOUT));
@@ -155,6 +157,29 @@ impl PeerProber {
     }
 }
 
+/// Redirects a listed follower to the leader if its route begins at another node, such as a queue's destination.
+///
+/// Such a source delivers every commit, so the follower would never leave it. But the leader gets no confirmations that
+/// way, and its writes may be waiting for them. While the leader is unreachable, the follower keeps its source.
+fn return_to_leader(shared: &Shared) {
+    let state = shared.membership.state();
+    let Some(&root) = state.source.as_ref().and_then(|(_, route)| route.first()) else { return };
+    let id = state.file.id;
+    let roster = &state.file.record.roster;
+    if root == roster.leader.id || !roster.lists(id) {
+        return;
+    }
+    drop(state);
+    for other in ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT) {
+        let is_waiting = other.record.leads && other.record.roster.lists(id);
+        let may_follow = judge(&shared.own_view(), &other) == Succession::Follow;
+        if is_waiting && may_follow && other.contact.id != root {
+            shared.membership.state().redirect.get_or_insert(other.contact.url);
+            return;
+        }
+    }
+}
+
 /// Keeps the leader's clients waiting while this follower is busy.
 fn report_progress(database: &Database) {
     let shared = database.shared();
@@ -163,7 +188,7 @@ fn report_progress(database: &Database) {
         view: shared.own_view(),
         beat: Beat::default(),
         is_able: Some(shared.is_able()),
-        knows_format_2: Some(true),
+        support: FollowerSupport::OWN,
     };
     let _ = run_blocking(shared.membership.link.call::<Beat>(&url, &request, HELLO_TIMEOUT));
 }
@@ -210,7 +235,7 @@ fn look_for_successor(database: &Database) {
                 view: me,
                 beat: Beat::default(),
                 is_able: None,
-                knows_format_2: Some(true),
+                support: FollowerSupport::OWN,
             };
             let _ = run_blocking(shared.membership.link.call::<Beat>(url, &request, HELLO_TIMEOUT));
             continue;

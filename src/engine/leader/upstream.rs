@@ -30,9 +30,9 @@ use crate::error::{Error, Result};
 use crate::protocol::acknowledge::roster;
 use crate::protocol::order::grant::{self, Grant};
 use crate::protocol::order::promotion::{concede, contacts};
-use crate::protocol::order::succession::{Succession, judge};
+use crate::protocol::order::succession::{Succession, judge_rejoining};
 use crate::store::Source;
-use crate::transport::message::{FetchResponse, PeerRequest};
+use crate::transport::message::{FetchResponse, FollowerSupport, PeerRequest};
 use crate::transport::tunnel::PUSHING_SOURCE;
 
 pub(in crate::engine) struct PeerUpstream {
@@ -78,7 +78,7 @@ impl PeerUpstream {
             beat,
             wait,
             is_able: Some(self.shared.is_able()),
-            knows_format_2: Some(true),
+            support: FollowerSupport::OWN,
         };
         let response: FetchResponse = call(&self.shared, url, &request)?;
         let source = RemoteSource::new(&self.shared, url, response, me.position.version, sent);
@@ -101,12 +101,7 @@ impl PeerUpstream {
             me = self.shared.own_view();
         }
         let mut state = self.shared.membership.state();
-        // A wiped leader returns to the database that it once led, whatever it has written since.
-        let is_rejoining = state.file.rejoins.is_some_and(|it| view.lineage.0.first() == Some(&it));
-        let verdict = match judge(&me, view) {
-            Succession::Unrelated if is_rejoining => Succession::Follow,
-            verdict => verdict,
-        };
+        let verdict = judge_rejoining(&me, view, state.file.rejoins);
         if let Some(error) = dispute(verdict, url) {
             // Either history may have acknowledged writes, so only `resolve` chooses.
             if state.disputed.replace(PinnedSource::of(url, view)).is_none() {

@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use super::backed_leader::BackedLeader;
+use crate::change::capability::Capabilities;
 use crate::change::{Position, Version};
 use crate::codes;
 use crate::engine::database::Database;
@@ -26,7 +27,7 @@ impl Database {
     pub fn register_reader(&self, node: &str, position: Position) {
         let report = Report { position, ..Report::default() };
         self.check_report(node, &report);
-        self.record_report(node, &report);
+        self.record_report(node, &report, None);
     }
 
     /// Takes a report that another node has sent, if it is signed for this database (else `READER_UNPROVED`). The future
@@ -38,7 +39,7 @@ impl Database {
         node: &str,
         report: &Report,
     ) -> Result<impl Future<Output = bool> + Send + use<>> {
-        self.receive_report(node, report, true)
+        self.receive_report(node, report, None, true)
     }
 
     /// The same for any sender. Unless it is known to be a node, only a report with a proof can stop the writer.
@@ -46,6 +47,7 @@ impl Database {
         &self,
         node: &str,
         report: &Report,
+        announced: Option<Capabilities>,
         is_from_node: bool,
     ) -> Result<impl Future<Output = bool> + Send + use<>> {
         // A reader that has no copy yet has nothing to sign with, and nothing to tell.
@@ -58,7 +60,7 @@ impl Database {
             if is_from_node || report_signature::is_proved(&lineage, directory, node, report) {
                 checks = self.check_report(node, report);
             }
-            self.record_report(node, report);
+            self.record_report(node, report, announced);
         }
         Ok(async move {
             let mut stopped = false;
@@ -78,14 +80,14 @@ impl Database {
         seen.filter_map(|seen| self.check_position(node, seen)).collect()
     }
 
-    fn record_report(&self, node: &str, report: &Report) {
+    fn record_report(&self, node: &str, report: &Report, announced: Option<Capabilities>) {
         let shared = self.shared();
         let head = self.position().version;
         let expiry = shared.options.reader_expiry;
         let mut readers = lock(&shared.readers);
         readers.record(node, report, head, shared.now(), expiry);
         // Readers of 0.2.0 send no proof.
-        readers.set_upgraded(node, report.proof.is_some());
+        readers.set_capabilities(node, Capabilities::of_sender(report.proof.is_some(), announced));
     }
 
     /// The writer's thread decides, because a reader can see a commit a moment before the writer publishes it.

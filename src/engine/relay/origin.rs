@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::net::run_blocking;
 use crate::store::{Source, frames};
 use crate::transport::link::Link;
-use crate::transport::message::{Beat, FetchResponse, LogRequest, PeerRequest};
+use crate::transport::message::{Beat, FetchResponse, FollowerSupport, LogRequest, PeerRequest};
 use crate::transport::shipment::{DestinationReport, SourceHead};
 
 /// Bytes of commits in one message.
@@ -90,7 +90,7 @@ impl NodeOrigin {
             view,
             beat: Beat::default(),
             is_able: None,
-            knows_format_2: Some(false),
+            support: FollowerSupport::FORWARDER,
         };
         self.call::<Beat>(&request)?;
         Ok(())
@@ -118,7 +118,7 @@ impl LogOrigin for NodeOrigin {
             beat,
             wait: true,
             is_able: None,
-            knows_format_2: Some(false),
+            support: FollowerSupport::FORWARDER,
         };
         let response: FetchResponse = self.call(&request)?;
 

@@ -18,9 +18,11 @@
 pub(super) mod addresses;
 pub(super) mod backup_view;
 pub(super) mod brief;
+pub(super) mod commit_kind;
 pub(super) mod commit_times;
 pub(super) mod contention;
 pub(super) mod coordination;
+mod copy_support;
 pub(super) mod freshness;
 pub(super) mod health;
 pub(super) mod leadership;

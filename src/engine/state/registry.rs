@@ -1,8 +1,9 @@
 //! The readers that a writer has heard of, and for which it keeps its log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::change::capability::{Capabilities, Capability};
 use crate::change::{Position, Timestamp, Version};
 use crate::transport::readers::Report;
 
@@ -36,8 +37,8 @@ pub struct ReaderStatus {
 #[derive(Default)]
 pub(crate) struct Registry {
     readers: BTreeMap<String, ReaderStatus>,
-    /// Those of them whose last report came from a program later than 0.2.0.
-    upgraded: BTreeSet<String>,
+    /// What each reader's last report has shown.
+    capabilities: BTreeMap<String, Capabilities>,
     listens_since: Option<Instant>,
     /// The oldest version in the writer's log, as far as this process knows.
     log_start: Version,
@@ -71,21 +72,21 @@ impl Registry {
     }
 
     /// Call it after [`record`](Self::record), with what that report has shown.
-    pub fn set_upgraded(&mut self, node: &str, is_upgraded: bool) {
-        self.upgraded.retain(|known| self.readers.contains_key(known));
-        if !is_upgraded {
-            self.upgraded.remove(node);
-        } else if self.knows(node) && !self.is_upgraded(node) {
-            self.upgraded.insert(node.to_owned());
+    pub fn set_capabilities(&mut self, node: &str, capabilities: Capabilities) {
+        self.capabilities.retain(|known, _| self.readers.contains_key(known));
+        if self.knows(node) && self.capabilities.get(node) != Some(&capabilities) {
+            self.capabilities.insert(node.to_owned(), capabilities);
         }
     }
 
-    pub fn is_upgraded(&self, node: &str) -> bool {
-        self.upgraded.contains(node)
-    }
-
-    pub fn are_all_upgraded(&self) -> bool {
-        self.readers.keys().all(|node| self.is_upgraded(node))
+    /// Whether all copies that have reported support the capability, and all `listed` ones have reported.
+    pub fn all_support<'a>(
+        &'a self,
+        capability: Capability,
+        listed: impl Iterator<Item = &'a str>,
+    ) -> bool {
+        let names = self.readers.keys().map(String::as_str).chain(listed);
+        capability.check(names.map(|name| (name, self.capabilities.get(name).copied()))).is_ok()
     }
 
     /// Call it when this node begins to write, for copies report only from then on.

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer};
 
 use super::state::MergeState;
+use crate::change::capability::Capabilities;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::state::lock;
@@ -38,13 +39,29 @@ pub(super) struct Announcement {
     pub outdated: Vec<String>,
     /// The identity of the stream that the beat's writer reads.
     pub stream: Option<NonZeroU64>,
+    pub capabilities: Option<Capabilities>,
+}
+
+/// Precedes the capabilities. Release 0.3.0 sends none, but may pad a large record with random bytes in their place.
+const CAPABILITIES_MARKER: [u8; 8] = *b"supports";
+
+#[derive(Default)]
+struct MarkedCapabilities(Option<Capabilities>);
+
+impl<'de> Deserialize<'de> for MarkedCapabilities {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match Deserialize::deserialize(deserializer) {
+            Ok((CAPABILITIES_MARKER, capabilities)) => Ok(MarkedCapabilities(capabilities)),
+            _ => Ok(MarkedCapabilities(None)),
+        }
+    }
 }
 
 impl<'de> Deserialize<'de> for Announcement {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (support, outdated, stream) =
+        let (support, outdated, stream, MarkedCapabilities(capabilities)) =
             Deserialize::deserialize(deserializer).unwrap_or_default();
-        Ok(Announcement { support, outdated, stream })
+        Ok(Announcement { support, outdated, stream, capabilities })
     }
 }
 
@@ -106,7 +123,9 @@ impl Unpublished {
         Some(match taken.envelope.last()? {
             StreamMessage::Beat(beat) => {
                 let stream = lock(&merge_state.streams).own();
-                let announced = (&taken.envelope, beat.support, &beat.outdated, stream);
+                let capabilities = (CAPABILITIES_MARKER, beat.capabilities);
+                let announced =
+                    (&taken.envelope, beat.support, &beat.outdated, stream, capabilities);
                 encode_for_queue(&announced, taken.bytes)
             }
             StreamMessage::Batch(_) => encode_for_queue(&taken.envelope, taken.bytes),
@@ -144,5 +163,36 @@ impl StreamPublisher {
         // The queue is away, so clients stop waiting for this writer to read the stream to its end.
         merge_state.is_starting.send_replace(false);
         RETRY_PAUSE
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::merge::message::WriterBeat;
+    use crate::transport::message::{decode, encode};
+
+    /// A record with a beat, as release 0.3.0 writes and reads it.
+    type Released = (Envelope, RuleSupport, Vec<String>, Option<NonZeroU64>);
+
+    fn announced(record: &[u8]) -> (RuleSupport, Option<Capabilities>) {
+        let (_, announcement): (Envelope, Announcement) = decode(record, 1000).unwrap();
+        (announcement.support, announcement.capabilities)
+    }
+
+    #[test]
+    fn capabilities_follow_what_older_releases_read_and_padding_announces_none() {
+        let support = RuleSupport::InUse;
+        let capabilities = Some(Capabilities::OWN);
+        let beat = WriterBeat { support, capabilities, ..WriterBeat::default() };
+        let unpublished = Unpublished::default();
+        unpublished.add(vec![StreamMessage::Beat(beat)]);
+        let record = unpublished.take(Duration::ZERO, &MergeState::default()).unwrap();
+        assert_eq!(announced(&record), (support, capabilities));
+
+        let released: Released = decode(&record, 1000).unwrap();
+        assert_eq!(announced(&encode(&released)), (support, None));
+        assert_eq!(announced(&encode(&(&released, [1_u8; 32]))), (support, None));
+        assert_eq!(announced(&encode(&released.0)), (RuleSupport::Legacy, None));
     }
 }

@@ -104,7 +104,7 @@ impl Database {
                 )
                 .to_string(),
                 rules: rules_name(
-                    !progress.knows_rules
+                    !progress.knows_rules()
                         && other.as_ref().is_none_or(|it| it.beat.support == RuleSupport::Legacy),
                 ),
             }

@@ -218,6 +218,7 @@ impl Subscriber {
                     bytes += size_of_val(&beat);
                     messages.push(StreamMessage::Beat(WriterBeat {
                         support: announcement.support,
+                        capabilities: announcement.capabilities,
                         outdated: announcement.outdated.clone(),
                         arrived,
                         ..beat

@@ -16,6 +16,7 @@ use super::state::{self, OUTBOX, UNDO};
 use super::tables::Tables;
 use super::transaction::StreamPlace;
 use crate::change::Value;
+use crate::change::capability::Capabilities;
 use crate::error::Result;
 
 /// Confirmed batches are kept for writers that lack them, up to so many bytes.
@@ -348,6 +349,7 @@ impl Merger {
                 .iter()
                 .map(|(name, writer)| (name.clone(), writer.wrote))
                 .collect(),
+            capabilities: Some(Capabilities::OWN),
             support: match self.progress.has_current_rules() {
                 true => RuleSupport::InUse,
                 false => RuleSupport::Announced,

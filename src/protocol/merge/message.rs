@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::rules::{Rule, Rules};
 use super::tables::Values;
+use crate::change::capability::Capabilities;
 use crate::change::layout::Layout;
 use crate::change::{SchemaStep, Value};
 
@@ -23,6 +24,9 @@ pub(crate) struct TransactionId {
 impl TransactionId {
     /// The version of a *seed*: rows that a writer had without their having passed through the stream.
     pub const SEED: u64 = u64::MAX;
+
+    /// The author of a mark that no writer may count as its own. Marks are stored, so this value must not change.
+    pub const UNSEEN: TransactionId = TransactionId { tag: 0, version: u64::MAX };
 }
 
 /// Orders writes to one column.
@@ -290,6 +294,9 @@ pub(crate) struct WriterBeat {
     pub removes: Vec<String>,
     #[serde(skip)]
     pub support: RuleSupport,
+    /// None from releases up to 0.3.0.
+    #[serde(skip)]
+    pub capabilities: Option<Capabilities>,
     /// Writers that differ from its own because they have judged by the rules of 0.2.0. They are to take its rows.
     #[serde(skip)]
     pub outdated: Vec<String>,

@@ -9,13 +9,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::message::{RuleSupport, Summary, TransactionId, WriterBeat, name_hash};
 use super::stamps::Horizon;
 use super::state::{self, ORIGINS, WRITERS};
 use super::tables::Tables;
 use crate::change::Value;
+use crate::change::capability::{Capabilities, Capability};
 use crate::error::Result;
 
 /// So many writers can generate keys.
@@ -37,9 +38,9 @@ pub(crate) struct WriterProgress {
     /// How many transactions it had merged at its last message.
     #[serde(skip)]
     pub seen: u64,
-    /// Whether its last beat announced the current rules.
+    /// What its last beat announced.
     #[serde(skip)]
-    pub knows_rules: bool,
+    pub capabilities: Capabilities,
 }
 
 /// What version 0.2.0 does not keep of a [`Progress`].
@@ -48,8 +49,21 @@ struct Annex {
     place_horizon: u64,
     marks_since: u64,
     has_merged_current: bool,
-    /// `seen` and `knows_rules` of each writer, in order.
+    /// For each writer in order: `seen`, and whether it knows the current rules.
     writers: Vec<(u64, bool)>,
+    /// In the same order. Release 0.3.0 neither writes nor reads them.
+    #[serde(deserialize_with = "if_stored")]
+    capabilities: Vec<Capabilities>,
+}
+
+fn if_stored<'de, D: Deserializer<'de>>(rest: D) -> Result<Vec<Capabilities>, D::Error> {
+    Ok(Vec::deserialize(rest).unwrap_or_default())
+}
+
+impl WriterProgress {
+    pub fn knows_rules(&self) -> bool {
+        self.capabilities.has(Capability::TransactionRules)
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -69,7 +83,7 @@ pub(crate) struct Progress {
     /// It has judged a transaction by the current rules, so a writer of 0.2.0 may have other rows.
     #[serde(skip)]
     pub has_merged_current: bool,
-    /// A writer has begun or ceased to know the current rules. That must survive a restart.
+    /// What all writers support has changed. That must survive a restart.
     #[serde(skip)]
     has_unsaved_support: bool,
     #[serde(skip)]
@@ -88,9 +102,10 @@ impl Progress {
         progress.marks_since =
             if annex.writers.is_empty() { progress.summary.count } else { annex.marks_since };
         progress.has_merged_current = annex.has_merged_current;
+        let mut capabilities = annex.capabilities.into_iter();
         for (writer, (seen, knows_rules)) in progress.writers.values_mut().zip(annex.writers) {
             writer.seen = seen;
-            writer.knows_rules = knows_rules;
+            writer.capabilities = Capabilities::of_sender(knows_rules, capabilities.next());
         }
         for row in tables.scan(ORIGINS, None, usize::MAX)? {
             if let [Value::Integer(tag), Value::Blob(version)] = &row[..] {
@@ -109,7 +124,8 @@ impl Progress {
             place_horizon: self.place_horizon,
             marks_since: self.marks_since,
             has_merged_current: self.has_merged_current,
-            writers: self.writers.values().map(|it| (it.seen, it.knows_rules)).collect(),
+            writers: self.writers.values().map(|it| (it.seen, it.knows_rules())).collect(),
+            capabilities: self.writers.values().map(|it| it.capabilities).collect(),
         };
         state::write(tables, WRITERS, PROGRESS_KEY, Some(state::encode(&(&*self, annex))))
     }
@@ -124,7 +140,14 @@ impl Progress {
 
     /// Whether transactions that are made now are judged by the current rules.
     pub fn has_current_rules(&self) -> bool {
-        !self.writers.is_empty() && self.writers.values().all(|it| it.knows_rules || !it.counts)
+        self.all_support(Capability::TransactionRules)
+    }
+
+    /// Whether every writer that counts has announced the capability, at this place in the stream.
+    pub fn all_support(&self, capability: Capability) -> bool {
+        let counting = self.writers.iter().filter(|(_, writer)| writer.counts);
+        let announced = counting.map(|(name, writer)| (name.as_str(), Some(writer.capabilities)));
+        !self.writers.is_empty() && capability.check(announced).is_ok()
     }
 
     /// The time that counts for a message. A clock that is far ahead must not take all stamps with it.
@@ -187,13 +210,14 @@ impl Progress {
         if !is_new || !self.knows(beat.previous) {
             return;
         }
-        let had_current_rules = self.has_current_rules();
-        self.hear(&beat.writer, at, beat.summary.count).knows_rules =
-            beat.support != RuleSupport::Legacy;
+        let supported_before = Capability::ALL.map(|it| self.all_support(it));
+        self.hear(&beat.writer, at, beat.summary.count).capabilities =
+            Capabilities::of_sender(beat.support != RuleSupport::Legacy, beat.capabilities);
         for (name, writer) in &mut self.writers {
             writer.counts &= !beat.removes.contains(name);
         }
-        self.has_unsaved_support |= self.has_current_rules() != had_current_rules;
+        self.has_unsaved_support |=
+            Capability::ALL.map(|it| self.all_support(it)) != supported_before;
         self.advance_horizon();
     }
 
@@ -219,5 +243,22 @@ impl Progress {
         let place = counting().map(|writer| writer.seen).min().unwrap_or(0);
         self.horizon = self.horizon.max(time);
         self.place_horizon = self.place_horizon.max(place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn release_0_3_and_this_one_read_the_annex_of_the_other() {
+        let released = (1_u64, 2_u64, true, vec![(3_u64, true)]);
+        let mut annex: Annex = state::decode(&state::encode(&released)).unwrap();
+        assert!(annex.capabilities.is_empty());
+
+        annex.capabilities.push(Capabilities::OWN);
+        let stored = state::encode(&annex);
+        assert_eq!(state::decode(&stored).ok(), Some(released));
+        assert_eq!(state::decode::<Annex>(&stored).unwrap().capabilities, [Capabilities::OWN]);
     }
 }

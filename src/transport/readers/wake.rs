@@ -19,6 +19,7 @@ use hyper::Method;
 use serde::Deserialize;
 
 use crate::backoff::Backoff;
+use crate::change::capability::Capabilities;
 use crate::change::{Position, hex};
 use crate::net::Peers;
 use crate::net::http::Target;
@@ -138,6 +139,7 @@ impl Waker {
             let Report { position, undone, signature, proof, on_disk } = report();
             let mut body =
                 serde_json::json!({ "node": self.node, "position": position.to_string() });
+            body["capabilities"] = serde_json::json!(Capabilities::OWN);
             if on_disk {
                 body["on_disk"] = true.into();
             }
@@ -288,7 +290,7 @@ mod tests {
             serde_json::from_str(report.split("\r\n\r\n").nth(1).unwrap()).unwrap();
         let (position, undone) = (at(41).to_string(), at(43).to_string());
         let signature = "ab".repeat(32);
-        let expected = serde_json::json!({"node": "r1", "position": position, "undone": undone, "signature": signature});
+        let expected = serde_json::json!({"node": "r1", "position": position, "undone": undone, "signature": signature, "capabilities": Capabilities::OWN});
         assert_eq!(body, expected);
     }
 

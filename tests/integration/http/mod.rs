@@ -4,6 +4,7 @@ mod access;
 mod console;
 mod cursor;
 mod feed;
+mod forwarding;
 mod limits;
 mod logins;
 mod protocol;

@@ -10,6 +10,7 @@ use syncline::engine::{Database, DatabaseOptions, OnRestore, WorkingCopy};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::support::broken_node::{BrokenNode, UNKNOWN_OUTCOMES};
 use crate::support::http::{Answer, Running, SOON, chunk, send, write};
 
 /// Rows of the commit that is undone: more than one part of the log can take.
@@ -129,6 +130,10 @@ struct Restored {
 
 impl Restored {
     async fn new(working_copy: WorkingCopy) -> Restored {
+        Restored::forwarding_to(None, working_copy).await
+    }
+
+    async fn forwarding_to(url: Option<String>, working_copy: WorkingCopy) -> Restored {
         let dir = tempfile::tempdir().unwrap();
         let file = |suffix: &str| -> PathBuf { dir.path().join(format!("main.db{suffix}")) };
         let mut options = DatabaseOptions::writer(file(""));
@@ -138,6 +143,7 @@ impl Restored {
         let mut reading = DatabaseOptions::reader(file(""), dir.path().join("r"));
         reading.node = "r".into();
         reading.working_copy = working_copy;
+        reading.writer = url;
         let reader = ServedCopy::start(reading).await;
         writer.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a)").await;
         writer.run("INSERT INTO t VALUES (1, 'kept')").await;
@@ -251,4 +257,23 @@ async fn what_a_reader_holds_is_replayed_at_the_writer() {
         assert_eq!(large["rows"][0][0]["value"], ROWS.to_string());
         restored.end().await;
     }
+}
+
+/// An operator who is told "refused" would apply the commit a second time.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_replay_that_may_have_arrived_is_not_called_refused() {
+    let writer = BrokenNode::start();
+    let restored = Restored::forwarding_to(Some(writer.url.clone()), WorkingCopy::Memory).await;
+    let replay = format!("held/{}/replay", restored.reader.held().await[0]["id"]);
+    for response in UNKNOWN_OUTCOMES.into_iter().chain(["HTTP/1.0 200 OK\r\n\r\n<html>"]) {
+        writer.expect("POST /v1/databases/main/replay", &[response]);
+        let answer = restored.reader.admin("POST", &replay).await;
+        assert_eq!(
+            (answer.code().as_str(), writer.received()),
+            ("OUTCOME_UNKNOWN", 1),
+            "{response:?}"
+        );
+    }
+    assert_eq!(restored.reader.held().await.len(), 2);
+    restored.end().await;
 }

@@ -80,8 +80,9 @@ pub(in crate::api) async fn answer(
     }
     let token = bearer(&head.headers).map(str::to_owned);
     let asks_later = token.is_none() && node.guard.authenticate(None).is_err();
-    let placed_name =
-        name.filter(|name| !node.databases.contains_key(*name) && node.placed.get().is_some());
+    let placed_name = name.filter(|name| {
+        !node.databases.configured().contains_key(*name) && node.placed.get().is_some()
+    });
     let is_placed = placed_name.is_some();
     let mut location = None;
     // A client that authenticates later is checked then, so that it cannot probe for databases.

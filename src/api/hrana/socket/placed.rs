@@ -21,8 +21,9 @@ use crate::api::http::routes::Route;
 use crate::api::node::Node;
 use crate::api::relay::{self, LONGEST_SILENCE};
 use crate::buffers::Share;
-use crate::engine::{Database, Location, PlacedFinder, RemoteCopy};
+use crate::engine::{Database, Location, RemoteCopy, WantedCopy};
 use crate::error::{Error, Result};
+use crate::net::forward::not_started;
 use crate::net::http_client::websocket::{self, PeerSocket};
 
 /// A message, and its share of the node's buffers.
@@ -37,14 +38,15 @@ pub(super) async fn locate(
     headers: &HeaderMap,
 ) -> Result<Location> {
     principal.rights(name)?;
-    relay::locate(node, name, Route::Socket, headers)
+    node.locate(Some(name), Route::Socket, headers)
         .await?
         .ok_or_else(|| node.unknown(name, principal))
 }
 
 /// Waits through a failover.
 pub(super) async fn ensure_serves(node: &Node, copy: &Database) -> Next {
-    match node.placed.locate(&copy.options().key(), node.limits.forward_wait).await {
+    let wanted = WantedCopy::Serving(node.limits.forward_wait);
+    match node.databases.locate(&copy.options().key(), wanted).await {
         Ok(Some(Location::Here(now))) if Arc::ptr_eq(now.shared(), copy.shared()) => Ok(()),
         Ok(Some(_)) => Err(try_again("NOT_READY: the database has moved")),
         Ok(None) => Err(try_again("DATABASE_UNKNOWN: the database was dropped")),
@@ -155,12 +157,11 @@ fn connect(
                 LARGEST_RESPONSE,
                 LONGEST_SILENCE,
             );
-            let opened = timeout(node.limits.forward_wait, open).await;
-            match opened.unwrap_or_else(|_| {
-                Err(crate::net::http::Lost::Unreachable("it does not answer".into()))
-            }) {
-                Ok(socket) => Ok((socket, member.node)),
-                Err(lost) => Err(relay::unreachable(&member, lost)),
+            // The handshake carries no request, so nothing has run if it fails.
+            match timeout(node.limits.forward_wait, open).await {
+                Ok(Ok(socket)) => Ok((socket, member.node)),
+                Ok(Err(lost)) => Err(not_started(&member.url, lost)),
+                Err(_) => Err(not_started(&member.url, "the node does not answer")),
             }
         };
         relay::try_members(node, name, copies, attempt).await
@@ -188,7 +189,7 @@ async fn pass_messages(
         // The other direction says why.
         std::future::pending::<()>().await
     });
-    let mut fell_silent = node.placed.fell_silent(name);
+    let mut fell_silent = node.databases.fell_silent(name);
     let lost = || try_again("OUTCOME_UNKNOWN: the connection to the node with the database broke");
     let mut busy = None;
     loop {

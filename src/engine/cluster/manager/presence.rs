@@ -23,6 +23,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::group::Introduction;
 use super::network::{MANAGER, ManagerRequest, call_json};
 use super::report::{CopyReport, CopyReports, Neighbour, NodeTraits};
+use crate::change::capability::Capability;
 use crate::change::member::{Contact, MemberId};
 use crate::engine::cluster::change_log::ChangeLog;
 use crate::error::Result;
@@ -168,7 +169,7 @@ impl Presence {
             self.must_nudge.notified().await;
             let mut nodes = self.nodes();
             let request = ManagerRequest::Nudge(nodes.swap_remove(0).contact.name);
-            nodes.retain(|node| node.answers && node.traits.is_some());
+            nodes.retain(|node| node.answers && node.supports(Capability::PlacedDatabases));
             let nudges = nodes.iter().map(|node| {
                 let to = (node.contact.url.as_str(), MANAGER);
                 // A node that hangs must not delay the next nudge of the others.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
+use crate::change::capability::{Capabilities, Capability};
 use crate::change::member::{Contact, MemberId};
 use crate::change::{Epoch, Version};
 
@@ -31,7 +32,7 @@ pub struct CopyReport {
     /// A placed copy has just opened, and gets a moment to find its leader before that counts as a problem.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_opening: bool,
-    /// Its node would back a database of the configuration up. For placed ones, see [`NodeTraits`].
+    /// Whether the node backs up this configured database when it leads. For placed databases, see [`NodeTraits`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_backup: bool,
     /// Where a closed copy stands, if this process has had it open.
@@ -93,6 +94,13 @@ pub struct NodeTraits {
     pub has_backup: bool,
     pub is_disk_low: bool,
     pub is_disk_stalled: bool,
+    /// None from release 0.3.0.
+    pub(crate) capabilities: Option<Capabilities>,
+}
+
+/// What a node supports that has answered with these traits.
+pub(super) fn capabilities_in(traits: Option<&NodeTraits>) -> Capabilities {
+    Capabilities::of_sender(traits.is_some(), traits.and_then(|it| it.capabilities))
 }
 
 /// By the name of the database, or by its key if it is a placed one. Every decision takes a snapshot of thousands of them, so
@@ -122,6 +130,11 @@ pub struct Neighbour {
 }
 
 impl Neighbour {
+    /// Whether the node's last answer has shown the capability.
+    pub(crate) fn supports(&self, capability: Capability) -> bool {
+        capabilities_in(self.traits.as_ref()).has(capability)
+    }
+
     /// False before it has joined, and after it was removed.
     pub fn belongs(&self) -> bool {
         self.is_voter || self.is_learner

@@ -14,6 +14,8 @@ use tokio::time::timeout;
 use super::directory::{ClusterSettings, SETTINGS_KEY};
 use super::group::{Introduction, Manager, unavailable};
 use super::network::GroupChange;
+use super::report::capabilities_in;
+use crate::change::capability::{Capability, Unsupported};
 use crate::change::member::Contact;
 use crate::codes;
 use crate::engine::cluster::raft::Swap;
@@ -23,7 +25,7 @@ use crate::protocol::acknowledge::confirmations::needed_of;
 
 pub const MAX_VOTERS: usize = 5;
 
-fn not_upgraded(why: String) -> Error {
+fn not_upgraded(why: Unsupported<'_>) -> Error {
     Error::unavailable(codes::CLUSTER_NOT_UPGRADED, format!("not all nodes can do this yet: {why}"))
         .hint("upgrade every node and start it, or remove one that is gone; then repeat this")
 }
@@ -61,6 +63,17 @@ impl Manager {
         [self.voters(), self.learners()].concat()
     }
 
+    /// Asks every other node of the cluster. Fails with `CLUSTER_NOT_UPGRADED` unless each answers and has the capability.
+    pub async fn ensure_all_support(&self, capability: Capability) -> Result<()> {
+        let mut others = self.nodes();
+        others.retain(|node| node.id != self.contact.id);
+        let answers = join_all(others.iter().map(|it| self.introduce(&it.name, &it.url))).await;
+        let nodes = others.iter().zip(answers).map(|(node, answer)| {
+            (node.name.as_str(), answer.ok().map(|it| capabilities_in(it.traits.as_ref())))
+        });
+        capability.check(nodes).map_err(not_upgraded)
+    }
+
     /// Whether the register may have what version 0.2.0 does not know.
     pub fn is_upgraded(&self) -> bool {
         self.directory().settings.is_some()
@@ -75,16 +88,7 @@ impl Manager {
         if self.is_upgraded() {
             return Ok(());
         }
-        let mut others = self.nodes();
-        others.retain(|node| node.id != self.contact.id);
-        let answers = join_all(others.iter().map(|it| self.introduce(&it.name, &it.url))).await;
-        for (Contact { name, .. }, answer) in others.iter().zip(answers) {
-            match answer {
-                Ok(Introduction { traits: Some(_), .. }) => {}
-                Ok(_) => return Err(not_upgraded(format!("{name} runs an older version"))),
-                Err(_) => return Err(not_upgraded(format!("{name} does not answer"))),
-            }
-        }
+        self.ensure_all_support(Capability::PlacedDatabases).await?;
         match self.submit_and_learn(Swap::new(SETTINGS_KEY, 0, &ClusterSettings::default())).await {
             Err(error) if error.code() != codes::EPOCH_OVERTAKEN => Err(error),
             _ => Ok(()),
@@ -138,12 +142,13 @@ impl Manager {
             return Err(refusal(format!("a voter of this name runs at {}", former.url)));
         }
 
-        if traits.is_none() && self.is_upgraded() {
+        let knows_register = capabilities_in(traits.as_ref()).has(Capability::PlacedDatabases);
+        if !knows_register && self.is_upgraded() {
             return Err(refusal("its version is older than what this cluster uses".into())
                 .hint("upgrade it, and start it again"));
         }
         // While an older node is there, every node votes.
-        if traits.is_some() && self.voters().len() >= MAX_VOTERS {
+        if knows_register && self.voters().len() >= MAX_VOTERS {
             let _ = self.ensure_upgraded().await;
         }
         self.change(GroupChange::Add(contact)).await?;

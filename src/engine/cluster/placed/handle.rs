@@ -15,8 +15,8 @@ use super::folder::Folder;
 use super::{Placed, PlacedOptions};
 use crate::codes;
 use crate::engine::cluster::node::{Cluster, ClusterOptions, MANAGER_FILE};
-use crate::engine::coordination::spanning::{Location, PlacedFinder};
 use crate::engine::database::Database;
+use crate::engine::database::lookup::{Location, PlacedFinder, WantedCopy};
 use crate::engine::options::DatabaseOptions;
 use crate::error::{Error, Result};
 
@@ -121,11 +121,16 @@ impl PlacedFinder for PlacedHandle {
     fn locate<'a>(
         &'a self,
         name: &'a str,
-        within: Duration,
+        wanted: WantedCopy,
     ) -> BoxFuture<'a, Result<Option<Location>>> {
         let find = async move {
             let Some(placed) = self.get() else { return Ok(None) };
-            placed.locate(name, within).await
+            let copy = match wanted {
+                WantedCopy::Serving(within) => return placed.locate(name, within).await,
+                WantedCopy::Own => placed.open_here(name).await?,
+                WantedCopy::ForPeer => placed.open_for_peer(name).await?.database.clone(),
+            };
+            Ok(Some(Location::Here(copy)))
         };
         find.boxed()
     }

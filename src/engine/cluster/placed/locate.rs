@@ -12,11 +12,11 @@ use crate::engine::cluster::hosted::Hosted;
 use crate::engine::cluster::manager::directory::PlacedRecord;
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, Neighbour};
-use crate::engine::coordination::spanning::{Location, RemoteCopy};
 use crate::engine::database::Database;
+use crate::engine::database::lookup::{Location, RemoteCopy};
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
-use crate::protocol::order::placement::{Existence, PlacedId, is_key, key_of, name_in};
+use crate::protocol::order::placement::{Existence, is_key, keys_of, name_in};
 
 /// How long another node's message waits for a copy that is about to open.
 const PEER_WAIT: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ impl Placed {
     /// Whether a node has a copy of this name that the register lacks.
     pub(super) fn is_about_to_be_adopted(&self, name: &str) -> bool {
         let nodes = self.manager.presence.nodes();
-        let keys = key_of(name, PlacedId(0))..=key_of(name, PlacedId(u64::MAX));
+        let keys = keys_of(name);
         let directory = self.manager.directory();
         let mut copies = nodes.iter().flat_map(|node| node.copies.range(keys.clone()));
         copies.any(|(key, copy)| {
@@ -178,10 +178,6 @@ impl Placed {
                 return Err(Error::unavailable(codes::NOT_READY, message));
             }
         }
-    }
-
-    pub(crate) async fn database_for_peer(&self, key: &str) -> Result<Database> {
-        Ok(self.open_for_peer(key).await?.database.clone())
     }
 
     /// The copies that are open at this node.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::{DatabaseEntry, MAX_CREATIONS, Patience, Placed, unknown_database};
+use crate::change::capability::Capability;
 use crate::codes;
 use crate::engine::cluster::manager::directory::{PlacedRecord, name_key};
 use crate::engine::cluster::manager::duty::ElectionInput;
@@ -77,7 +78,7 @@ impl Placed {
     pub(super) fn has_older_node(&self) -> bool {
         let nodes = self.manager.presence.nodes();
         !self.manager.is_upgraded()
-            && nodes.iter().any(|node| node.answers && node.traits.is_none())
+            && nodes.iter().any(|node| node.answers && !node.supports(Capability::PlacedDatabases))
     }
 
     pub(super) async fn prepare_change(&self) -> Result<()> {

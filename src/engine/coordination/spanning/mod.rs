@@ -27,7 +27,6 @@
 //! | `commit`, `joint` | a round for one transaction; for several, which share its three commits |
 //! | `line` | which transactions join |
 //! | `message`, `route` | the phases, and their way to a database's leader |
-//! | `finder` | the way to a database that was created at run time |
 //! | `participant` | what a leader does in each phase |
 //! | `recover` | finishes a part without its coordinator |
 //!
@@ -40,7 +39,6 @@
 //! failover that loses acknowledged writes: these take back the parts of one database alone.
 
 mod commit;
-mod finder;
 mod joint;
 mod line;
 mod message;
@@ -54,10 +52,10 @@ use std::sync::Arc;
 
 use crate::endpoint::wire::Fault;
 use crate::engine::database::Database;
+use crate::engine::database::lookup::Databases;
 use crate::engine::database::session::{RequestOptions, Session};
 use crate::engine::sql::program::Outcome;
 use crate::error::Result;
-pub(crate) use finder::{Location, PlacedFinder, RemoteCopy};
 use line::Lines;
 pub(crate) use message::{Phase, PhaseRequest};
 pub use plan::TransactionPart;
@@ -77,14 +75,11 @@ pub struct Coordinator {
 impl Coordinator {
     /// The databases may have any role. Panics outside a Tokio runtime.
     pub fn start(databases: impl IntoIterator<Item = Database>) -> Coordinator {
-        Coordinator::start_with(databases, None)
+        Coordinator::start_with(Arc::new(Databases::new(databases, None)))
     }
 
-    pub(crate) fn start_with(
-        databases: impl IntoIterator<Item = Database>,
-        placed: Option<Box<dyn PlacedFinder>>,
-    ) -> Coordinator {
-        let router = Arc::new(Router::new(databases.into_iter(), placed));
+    pub(crate) fn start_with(databases: Arc<Databases>) -> Coordinator {
+        let router = Arc::new(Router::new(databases));
         tokio::spawn(recover::watch(Arc::downgrade(&router)));
         Coordinator { router, lines: Arc::default() }
     }

@@ -57,7 +57,7 @@ pub(super) async fn watch(router: Weak<Router>) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(router) = router.upgrade() else { break };
         recoveries.retain(|_, task| !task.is_finished());
-        for database in router.open_databases().into_iter().filter(is_overdue) {
+        for database in router.databases.open().into_iter().filter(is_overdue) {
             let recovery = recoveries.entry(database.options().key());
             recovery.or_insert_with(|| tokio::spawn(recover(router.clone(), database)));
         }

@@ -1,6 +1,7 @@
 //! Takes a phase to a database's leader, on this node or another.
 //!
-//! The coordinator aborts after a refusal, and has to ask after a doubt, so every failure is sorted into one of the two:
+//! The coordinator aborts after a refusal, and has to ask after a doubt, so every failure is sorted into one of the two,
+//! by the rule of [`crate::net::forward`]:
 //!
 //! | what happened | error |
 //! | --- | --- |
@@ -8,23 +9,24 @@
 //! | a node refused the request, or the phase failed there | that node's error |
 //! | the request may have arrived, and no readable reply came | `OUTCOME_UNKNOWN`; never sent again from here |
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hyper::StatusCode;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{HeaderMap, Method};
 
-use super::finder::{Location, PlacedFinder, RemoteCopy};
 use super::message::{Phase, PhaseReply, PhaseRequest};
 use super::participant;
 use crate::codes;
-use crate::endpoint::wire::{Fault, known_code};
+use crate::endpoint::wire::Fault;
 use crate::engine::database::Database;
+use crate::engine::database::lookup::{Databases, Location, RemoteCopy, WantedCopy};
 use crate::engine::database::session::Session;
 use crate::engine::options::DatabaseOptions;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::net::Peers;
-use crate::net::http_client::{HttpClient, Lost};
+use crate::net::forward::{BodyMode, ForwardedRequest, forward, outcome_unknown};
+use crate::net::http_client::{HttpClient, Timeout};
 use crate::protocol::order::placement::name_in;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -66,46 +68,27 @@ struct Leader<'a> {
 }
 
 pub(super) struct Router {
-    databases: BTreeMap<String, Database>,
-    placed: Option<Box<dyn PlacedFinder>>,
+    pub databases: Arc<Databases>,
     client: HttpClient,
 }
 
 impl Router {
-    pub fn new(
-        databases: impl Iterator<Item = Database>,
-        placed: Option<Box<dyn PlacedFinder>>,
-    ) -> Router {
-        let mut by_name = BTreeMap::new();
-        for database in databases {
-            by_name.insert(database.options().name.clone(), database);
-        }
-        let first = by_name.values().next().map(Database::options);
-        let options = first.or_else(|| placed.as_ref()?.template());
+    pub fn new(databases: Arc<Databases>) -> Router {
+        let first =
+            databases.configured().values().map(Database::options).min_by_key(|it| &it.name);
+        let options = first.or(databases.template());
         let client = HttpClient::new(options.map(|it| it.peers.clone()).unwrap_or_default());
-        Router { databases: by_name, placed, client }
+        Router { databases, client }
     }
 
     /// A database of the configuration.
     pub fn database(&self, name: &str) -> Result<&Database> {
-        self.databases.get(name).ok_or_else(|| unknown_database(name))
-    }
-
-    /// Those of the configuration, and the placed ones that are open.
-    pub fn open_databases(&self) -> Vec<Database> {
-        let mut all =
-            self.placed.as_ref().map(|placed| placed.open_databases()).unwrap_or_default();
-        all.extend(self.databases.values().cloned());
-        all
+        self.databases.configured().get(name).ok_or_else(|| unknown_database(name))
     }
 
     /// What a prepared part calls its decider, and the options that hold for that database.
     pub async fn resolve(&self, name: &str) -> Result<(String, &DatabaseOptions)> {
-        if let Some(database) = self.databases.get(name) {
-            return Ok((name.into(), database.options()));
-        }
-        let placed = self.placed.as_ref().ok_or_else(|| unknown_database(name))?;
-        placed.key_of(name).await?.zip(placed.template()).ok_or_else(|| unknown_database(name))
+        self.databases.identify(name).await?.ok_or_else(|| unknown_database(name))
     }
 
     /// Fails with `NOT_WRITER` unless this node leads.
@@ -152,21 +135,16 @@ impl Router {
         requester: &dyn Requester,
         request: &Arc<PhaseRequest>,
     ) -> Result<PhaseReply> {
-        let database = match (self.databases.get(name), &self.placed) {
-            (Some(database), _) => database.clone(),
-            (None, None) => return Err(unknown_database(name)),
-            (None, Some(placed)) => match placed.locate(name, request.timeout).await? {
-                None => return Err(unknown_database(name)),
-                Some(Location::Here(database)) => database,
-                Some(Location::Elsewhere(copies)) => {
-                    let options = placed.template().expect("it has such a database");
-                    let RemoteCopy { node, url } = &copies[0];
-                    let leader = Leader { url, database: name, options };
-                    return self
-                        .forward(leader, requester, request, placed.fell_silent(node))
-                        .await;
-                }
-            },
+        let location = self.databases.locate(name, WantedCopy::Serving(request.timeout)).await?;
+        let database = match location.ok_or_else(|| unknown_database(name))? {
+            Location::Here(database) => database,
+            Location::Elsewhere(copies) => {
+                let options = self.databases.template().expect("the database is a placed one");
+                let RemoteCopy { node, url } = &copies[0];
+                let leader = Leader { url, database: name, options };
+                let lost = self.databases.fell_silent(node);
+                return self.forward(leader, requester, request, lost).await;
+            }
         };
         let session = requester.session(&database)?;
         match self.run_here(&database, session, request.clone()).await {
@@ -186,62 +164,43 @@ impl Router {
         request: &PhaseRequest,
         lost: impl Future<Output = ()>,
     ) -> Result<PhaseReply> {
-        let token = requester.bearer(&options.peers);
-        let url = format!("{}/v1/databases/{database}/transaction", leader.trim_end_matches('/'));
-        let unanswered = || {
-            Error::new(
-                Kind::Unknown,
-                codes::OUTCOME_UNKNOWN,
-                format!("the leader of {} at {leader} did not answer", name_in(database)),
-            )
-        };
-
         // The leader may wait once for its writer and once for the acknowledgement, and run statements in between.
         let mut reply_timeout = request.timeout * 2;
         if request.phase.runs_statements() {
             reply_timeout += options.limits.total_transaction;
         }
-        let body = postcard::to_stdvec(request).expect("it is plain data");
-        let response = tokio::select! {
-            response = self.client.post(&url, token, Default::default(), body.into()) => response,
-            _ = tokio::time::timeout(reply_timeout, lost) => {
-                return Err(unanswered());
-            }
+        let content_type = HeaderValue::from_static("application/octet-stream");
+        let outgoing = ForwardedRequest {
+            method: Method::POST,
+            node: leader.trim_end_matches('/'),
+            path: &format!("/v1/databases/{database}/transaction"),
+            token: requester.bearer(&options.peers),
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, content_type)]),
+            body: postcard::to_stdvec(request).expect("it is plain data").into(),
+            timeout: Timeout::Total(reply_timeout),
+            body_mode: BodyMode::Whole,
         };
+        let given_up = async {
+            lost.await;
+            "the node has stopped answering, or no longer leads"
+        };
+        let response = forward(&self.client, outgoing, given_up).await?;
 
-        match response {
-            Ok((StatusCode::OK, body)) => {
-                let reply: Result<PhaseReply, Fault> =
-                    postcard::from_bytes(&body).map_err(|_| unanswered())?;
-                reply.map_err(Fault::into_error)
-            }
-            Ok((status, body)) => Err(refusal(status, &body).unwrap_or_else(unanswered)),
-            // The connection broke when the request may have left.
-            Err(lost @ Lost::Broken(_)) => Err(unanswered().source(lost)),
-            Err(lost) => Err(no_leader(database).source(lost)),
+        let invalid = || {
+            outcome_unknown(leader, format_args!("the response ({}) is invalid", response.status))
+        };
+        if !response.status.is_success() {
+            return Err(response.error().unwrap_or_else(invalid));
         }
+        let reply: Result<PhaseReply, Fault> =
+            postcard::from_bytes(&response.body).map_err(|_| invalid())?;
+        reply.map_err(Fault::into_error)
     }
 }
 
 /// Whether the phase did not begin for lack of a leader, so that sending it again is safe.
 fn reached_no_leader(error: &Error) -> bool {
     matches!(error.code(), codes::NOT_WRITER | codes::NOT_READY | codes::WRITER_UNAVAILABLE)
-}
-
-/// The error of a node that did not begin the phase. None for any other response, such as a proxy's: that proves nothing.
-fn refusal(status: StatusCode, body: &[u8]) -> Option<Error> {
-    let body: serde_json::Value = serde_json::from_slice(body).ok()?;
-    let kind = match status.as_u16() {
-        401 | 403 => Kind::Forbidden,
-        408 | 429 | 503 => Kind::Retry,
-        400..500 => Kind::Invalid,
-        _ => return None,
-    };
-    let error = &body["error"];
-    let code = known_code(error["code"].as_str()?);
-    let message = error["message"].as_str()?;
-    let hint = error["hint"].as_str()?;
-    Some(Error::new(kind, code, message).hint(hint))
 }
 
 fn unknown_database(name: &str) -> Error {
