@@ -1265,7 +1265,7 @@ codes! {
         "many writers need disks of their own, and a queue that gives all of them one order",
         "use a node, NATS or Kafka; SQS orders each receiver's queue by itself";
     WRITERS_REFUSED, retry: No,
-        "many writers cannot do this: a lock, a spanning transaction, or a schema that they cannot merge",
+        "many writers cannot do this: a lock, a spanning transaction, `verify --adopt`, or a schema that they cannot merge",
         "change the schema, or use a database of the preset readers, leader or quorum";
     WRITER_BUSY, retry: Yes,
         "too many writes are waiting",

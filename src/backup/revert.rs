@@ -47,6 +47,7 @@ pub(crate) struct UploadPiece {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RevertRequest {
     pub upload: u64,
+    /// Zero, without an upload, asks the leader to confirm that there is no difference.
     pub length: u64,
     pub plan: RevertPlan,
 }
@@ -98,6 +99,17 @@ impl Preview {
 
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
+    }
+
+    /// For an empty preview: fails unless the leader has these rows, and they are acknowledged.
+    pub fn confirm(self, node: &RemoteNode) -> Result<()> {
+        assert!(self.is_empty(), "a difference must be committed");
+        let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan });
+        match node.send(&Method::POST, "/v1/restore", &request) {
+            // Release 0.3.0 cannot confirm, and reports the missing upload.
+            Err(error) if error.code() == codes::RESTORE_STALE => Ok(()),
+            answer => answer.map(drop),
+        }
     }
 
     /// Returns the position of the new commit.

@@ -15,6 +15,9 @@ pub const TIMEOUT: Duration = Duration::from_secs(3600);
 /// So long a promoted destination may take to reach its queue.
 const QUEUE_WAIT: Duration = Duration::from_secs(5);
 
+/// How long a command that has succeeded waits for a status that only selects its hint.
+const HINT_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Connects to the node and selects the database.
 pub async fn connect(target: &DatabaseArgs) -> Result<(Client, String, NodeStatus), Failure> {
     connect_within(target, TIMEOUT).await
@@ -110,6 +113,10 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         print_line(format_args!(
             "{database}: the rows do not match the recorded digest at {position}"
         ))?;
+        if status.database(&database).is_some_and(|db| db.writers.is_some()) {
+            note("  hint: `--repair` restores the previous rows");
+            return Ok(Exit::No);
+        }
         note(
             "  hint: `--adopt` commits the rows as they are now; `--repair` restores the previous rows",
         );
@@ -160,7 +167,9 @@ async fn promote_follower(
         Some(doubt) => print_line(printable(&doubt.to_string()))?,
         None => print_line("it has every write that a listed follower confirmed")?,
     }
-    let status = client.status().await.ok();
+    // Only a leader reports its mirror, so the status from before the promotion cannot choose the hint.
+    let status =
+        tokio::time::timeout(HINT_TIMEOUT, client.status()).await.ok().and_then(Result::ok);
     if status.is_some_and(|it| it.database(database).is_some_and(|db| db.mirror.is_some())) {
         note(
             "  hint: check `syncline status`: the mirror stops if its file needs a decision. `syncline diff` with the old mirror's file shows what was lost",

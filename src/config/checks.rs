@@ -174,6 +174,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(forwarding_writer(database));
         found.extend(writers_without_foreign_keys(database));
         found.extend(reader_without_backing(config, database));
+        found.extend(unsupported_restore(database));
         found.extend(timers(database));
         found.extend(peers(database));
         found.extend(peer_urls(database));
@@ -362,6 +363,20 @@ fn writers_without_foreign_keys(database: &Database) -> Option<Error> {
         let what =
             format!("databases.{}: many writers check foreign keys at every commit", database.name);
         conflict(what, "leave foreign_keys out")
+    })
+}
+
+/// The engine refuses the same when it opens the database.
+fn unsupported_restore(database: &Database) -> Option<Error> {
+    let restores = database.backup.as_ref().is_some_and(|backup| backup.restore_if_empty);
+    (restores && (database.backing.file().is_none() || database.writers.is_some())).then(|| {
+        conflict(
+            format!(
+                "databases.{}: backup.restore = \"if-empty\" needs one leader with a SQLite file",
+                database.name
+            ),
+            "remove that key; `syncline restore --into` fills an empty database",
+        )
     })
 }
 

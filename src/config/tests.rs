@@ -1,3 +1,5 @@
+mod what_works;
+
 use std::io;
 use std::path::Path;
 use std::time::Duration;

@@ -40,6 +40,15 @@ fn preset_of(options: &DatabaseOptions, election: &'static dyn Election) -> Pres
     }
 }
 
+/// Whether a database with these options admits such commits.
+#[cfg(test)]
+pub(crate) fn admits(
+    options: &DatabaseOptions,
+    kind: super::state::commit_kind::CommitKind,
+) -> bool {
+    preset_of(options, &leader::ByHand).order.new_rules().admit(kind).is_ok()
+}
+
 impl Database {
     /// Opens a database; blocks while a copy in memory is loaded.
     ///

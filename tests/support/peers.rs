@@ -182,6 +182,13 @@ impl Peer {
         execute(self.listen, sql, &[]).unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
+    /// Writes to the first leader's file as another program would.
+    pub fn change_file(&self, sql: &str) {
+        let file = rusqlite::Connection::open(self.folder().join("main.db")).unwrap();
+        file.busy_timeout(super::PATIENCE).unwrap();
+        file.execute_batch(sql).unwrap();
+    }
+
     pub fn ids(&self) -> Vec<i64> {
         let id = |row: &Json| row[0]["value"].as_str().unwrap().parse().unwrap();
         self.sql("SELECT id FROM t ORDER BY id")["rows"]

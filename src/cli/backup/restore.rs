@@ -114,7 +114,11 @@ fn into_node(arguments: &RestoreArgs, url: &str) -> Outcome {
         )
     })?;
     print_preview(&preview, url, json)?;
-    if preview.is_empty() || arguments.dry_run {
+    if arguments.dry_run {
+        return Ok(Exit::Yes);
+    }
+    if preview.is_empty() {
+        preview.confirm(&node)?;
         return Ok(Exit::Yes);
     }
     if !arguments.yes && !is_confirmed()? {

@@ -12,6 +12,7 @@ use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::replica::Replica;
 use crate::engine::sql::fence::{Fence, LockToken};
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::write::job::Schedule;
 use crate::engine::write::locks::{self, LOCKS, LockRow};
 use crate::error::{Error, Result};
@@ -158,6 +159,7 @@ impl Database {
         work: impl Fn(&mut Replica) -> Result<T> + Send + Sync + 'static,
     ) -> Result<T> {
         let call = SystemCall {
+            kind: CommitKind::Lock,
             session: self.session(),
             schedule: Schedule::Grouped,
             options: Default::default(),

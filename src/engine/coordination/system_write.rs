@@ -7,14 +7,16 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::session::{RequestOptions, Session};
 use crate::engine::sql::program::StepOutcome;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::lock;
 use crate::engine::write::job::{Schedule, SystemWrite};
 use crate::engine::write::prepared::PreparedRow;
 use crate::engine::write::run::Runner;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 
 pub(crate) struct SystemCall {
+    pub kind: CommitKind,
     pub session: Session,
     pub schedule: Schedule,
     pub options: RequestOptions,
@@ -33,16 +35,9 @@ impl Database {
     /// includes it.
     pub(crate) async fn system_write<T: Send + 'static>(
         &self,
-        SystemCall { session, schedule, mut options, description }: SystemCall,
+        SystemCall { kind, session, schedule, mut options, description }: SystemCall,
         work: impl Fn(&mut Runner<'_>) -> Result<T> + Send + Sync + 'static,
     ) -> Result<(SystemOutcome<T>, Position)> {
-        if !self.shared().write_rules.allows_coordination() {
-            return Err(Error::invalid(
-                codes::WRITERS_REFUSED,
-                "locks and spanning transactions need a database with one writer",
-            )
-            .hint("use a database of the preset readers, leader or quorum"));
-        }
         options.acknowledge =
             options.acknowledge.max(Some(Level::Disk)).filter(|level| *level > self.policy());
 
@@ -51,8 +46,9 @@ impl Database {
         let work = Box::new(move |runner: &mut Runner<'_>| {
             work(runner).map(|value| *lock(&slot) = Some((value, runner.leader.store().position())))
         });
-        let mut outcome =
-            session.write_system(SystemWrite { schedule, work }, &description, &options).await?;
+        let mut outcome = session
+            .write_system(SystemWrite { kind, schedule, work }, &description, &options)
+            .await?;
         match (outcome.steps.pop(), lock(&result).take()) {
             (Some(StepOutcome::Failed(error)), _) => Err(error),
             (_, Some((value, before))) => {

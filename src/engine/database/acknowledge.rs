@@ -102,11 +102,6 @@ impl Database {
         }
     }
 
-    /// The same for a commit that an operator has asked for.
-    pub(in crate::engine) async fn acknowledge_at_policy(&self, receipt: Position) -> Result<()> {
-        self.acknowledge(receipt, Demand { level: None, timeout: None }).await
-    }
-
     /// Waits until all commits up to `head` are synced here, and acknowledged at the database's level. Unlike a client,
     /// it never makes a leader degrade.
     pub(in crate::engine) async fn wait_until_final(

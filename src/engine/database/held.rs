@@ -48,15 +48,22 @@ impl Database {
         Ok(all)
     }
 
+    /// The held commits of the copy and of the separate store, with the ids that users see. Blocks on storage.
+    pub(in crate::engine) fn held_headers(&self) -> Result<Vec<(i64, HeldCommit)>> {
+        let in_copy = self.with_reader(|reader| reader.held())?;
+        let mut all: Vec<_> = in_copy.into_iter().map(|held| (held.id, held)).collect();
+        if let Some(store) = held_store::existing(self.options())? {
+            all.extend(store.held()?.into_iter().map(|held| (held.id + HELD_STORE_IDS, held)));
+        }
+        Ok(all)
+    }
+
     /// Where the history of `position` left this one. What was undone here is held, and each commit names
     /// the chain that it continued: so it is known, or nothing is said.
     pub(crate) fn fork_of(&self, position: Position) -> Result<Option<Position>> {
-        let mut held = self.with_reader(|reader| reader.held())?;
-        if let Some(store) = held_store::existing(self.options())? {
-            held.append(&mut store.held()?);
-        }
+        let held = self.held_headers()?;
         let mut chain = position.chain;
-        while let Some(undone) = held.iter().find(|held| held.commit.chain() == chain) {
+        while let Some((_, undone)) = held.iter().find(|(_, held)| held.commit.chain() == chain) {
             chain = undone.commit.header().previous;
             let version = Version(undone.commit.version().0.saturating_sub(1));
             if self.with_reader(|reader| reader.chain_at(version))? == Some(chain) {
@@ -106,9 +113,7 @@ impl Database {
     }
 
     pub(in crate::engine) async fn replay_acknowledged(&self, body: Vec<u8>) -> Result<Position> {
-        let position = self.write_queue()?.task(move |leader| leader.replay(&body)).get().await?;
-        self.acknowledge_at_policy(position).await?;
-        Ok(position)
+        self.commit_command(move |leader| leader.replay(&body)).await
     }
 }
 

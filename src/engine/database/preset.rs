@@ -83,101 +83,144 @@ pub(crate) trait Election: Sync {
     fn judge(&self, state: &MemberState, verdict: &mut Verdict);
 }
 
-/// When a write has its final place. The defaults are those of one writer, whose commit gives that place.
+/// When a write has its final place. No method has a default, so that no preset inherits an answer unnoticed.
 pub(crate) trait WriteOrder: Sync {
     fn new_rules(&self) -> Box<dyn WriteRules>;
 
     /// Called before a new leader's first client.
-    fn begin_leading(&self, _shared: &Shared, _queue: &WriteQueue) {}
+    fn begin_leading(&self, shared: &Shared, queue: &WriteQueue);
 
     /// Starts the thread that reads an application's database, for as long as this node leads.
-    fn start_source(
-        &self,
-        _shared: &Arc<Shared>,
-        _queue: &WriteQueue,
-    ) -> Result<Option<Background>> {
-        Ok(None)
-    }
+    fn start_source(&self, shared: &Arc<Shared>, queue: &WriteQueue) -> Result<Option<Background>>;
 
     /// Resolves once the copy has all that the application has committed by now.
     fn catch_up_with_source<'a>(
         &self,
-        _shared: &'a Shared,
-        _within: Duration,
-    ) -> Option<BoxFuture<'a, Result<()>>> {
-        None
-    }
+        shared: &'a Shared,
+        within: Duration,
+    ) -> Option<BoxFuture<'a, Result<()>>>;
 
     /// Fails if this follower could not read an application's database as the leader.
-    fn ensure_source_exists(&self, _shared: &Shared) -> Result<()> {
-        Ok(())
-    }
+    fn ensure_source_exists(&self, shared: &Shared) -> Result<()>;
 
     /// Called before a follower leads, with the time of its copy's last commit.
-    fn take_over_source(&self, _shared: &Shared, _last_commit: Timestamp) -> Result<()> {
-        Ok(())
-    }
+    fn take_over_source(&self, shared: &Shared, last_commit: Timestamp) -> Result<()>;
 
     /// Adds what is wrong with the application's database.
-    fn judge_source(&self, _shared: &Shared, _verdict: &mut Verdict) {}
+    fn judge_source(&self, shared: &Shared, verdict: &mut Verdict);
 
     /// What a request waits for before it is admitted.
-    fn wait_until_started<'a>(&self, _shared: &'a Shared) -> Option<BoxFuture<'a, ()>> {
-        None
-    }
+    fn wait_until_started<'a>(&self, shared: &'a Shared) -> Option<BoxFuture<'a, ()>>;
 
     /// The part of a client's demand that followers meet.
-    fn demand_on_followers(&self, _database: &Database, demand: Demand) -> Option<Demand> {
-        Some(demand)
-    }
+    fn demand_on_followers(&self, database: &Database, demand: Demand) -> Option<Demand>;
 
     /// The rest of that demand.
     fn wait_until_sequenced<'a>(
         &self,
-        _database: &'a Database,
-        _receipt: Position,
-        _demand: Demand,
-    ) -> Option<BoxFuture<'a, Result<()>>> {
-        None
-    }
+        database: &'a Database,
+        receipt: Position,
+        demand: Demand,
+    ) -> Option<BoxFuture<'a, Result<()>>>;
 
     /// The level that a write has reached in another way than through followers.
-    fn level_reached(&self, _database: &Database, _receipt: Position) -> Option<Level> {
-        None
-    }
+    fn level_reached(&self, database: &Database, receipt: Position) -> Option<Level>;
 
     /// Called before a program that changes the schema. Resolves to whether its commit is a barrier.
     fn prepare_migration<'a>(
         &self,
-        _database: &'a Database,
-        _program: &'a ClassifiedProgram,
-    ) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async { Ok(false) })
-    }
+        database: &'a Database,
+        program: &'a ClassifiedProgram,
+    ) -> BoxFuture<'a, Result<bool>>;
 
     /// Resolves once a barrier has its final place, and fails if it has lost it.
     fn wait_for_barrier<'a>(
         &self,
-        _database: &'a Database,
-        _receipt: Position,
-        _timeout: Option<Duration>,
+        database: &'a Database,
+        receipt: Position,
+        timeout: Option<Duration>,
+    ) -> BoxFuture<'a, Result<()>>;
+
+    /// For a receipt that this history lacks: fails if the write may stand nevertheless.
+    fn ensure_missing_is_undone(&self, receipt: Position) -> Result<()>;
+
+    /// The state that another node gets as its copy. Blocks on storage.
+    fn snapshot_for_peer(&self, database: &Database) -> Result<ReadConnection>;
+}
+
+/// With one writer, the commit itself gives a write its final place.
+impl WriteOrder for OneWriter {
+    fn new_rules(&self) -> Box<dyn WriteRules> {
+        Box::new(OneWriter)
+    }
+
+    fn begin_leading(&self, _: &Shared, _: &WriteQueue) {}
+
+    fn start_source(&self, _: &Arc<Shared>, _: &WriteQueue) -> Result<Option<Background>> {
+        Ok(None)
+    }
+
+    fn catch_up_with_source<'a>(
+        &self,
+        _: &'a Shared,
+        _: Duration,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    fn ensure_source_exists(&self, _: &Shared) -> Result<()> {
+        Ok(())
+    }
+
+    fn take_over_source(&self, _: &Shared, _: Timestamp) -> Result<()> {
+        Ok(())
+    }
+
+    fn judge_source(&self, _: &Shared, _: &mut Verdict) {}
+
+    fn wait_until_started<'a>(&self, _: &'a Shared) -> Option<BoxFuture<'a, ()>> {
+        None
+    }
+
+    fn demand_on_followers(&self, _: &Database, demand: Demand) -> Option<Demand> {
+        Some(demand)
+    }
+
+    fn wait_until_sequenced<'a>(
+        &self,
+        _: &'a Database,
+        _: Position,
+        _: Demand,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    fn level_reached(&self, _: &Database, _: Position) -> Option<Level> {
+        None
+    }
+
+    fn prepare_migration<'a>(
+        &self,
+        _: &'a Database,
+        _: &'a ClassifiedProgram,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn wait_for_barrier<'a>(
+        &self,
+        _: &'a Database,
+        _: Position,
+        _: Option<Duration>,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Ok(()) })
     }
 
-    /// For a receipt that this history lacks: fails if the write may stand nevertheless.
-    fn ensure_missing_is_undone(&self, _receipt: Position) -> Result<()> {
+    fn ensure_missing_is_undone(&self, _: Position) -> Result<()> {
         Ok(())
     }
 
-    /// The state that another node gets as its copy. Blocks on storage.
     fn snapshot_for_peer(&self, database: &Database) -> Result<ReadConnection> {
         database.shared().serving.snapshot()
-    }
-}
-
-impl WriteOrder for OneWriter {
-    fn new_rules(&self) -> Box<dyn WriteRules> {
-        Box::new(OneWriter)
     }
 }

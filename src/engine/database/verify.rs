@@ -8,6 +8,7 @@ use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
 use crate::error::{Error, Result};
+use crate::net::run_blocking;
 use crate::protocol::heal::recount::VerifyReport;
 
 /// What `verify` does about rows that do not give the digest.
@@ -35,7 +36,7 @@ impl Database {
         match (self.role(), mode) {
             (_, VerifyMode::Report) => Ok(()),
             (Role::Writer, VerifyMode::Adopt) => {
-                self.write_queue()?.task(|leader| leader.adopt()).wait()
+                run_blocking(self.commit_command(|leader| leader.adopt())).map(drop)
             }
             (Role::Writer, VerifyMode::Repair) => {
                 self.write_queue()?.task(|leader| leader.repair()).wait()

@@ -29,6 +29,7 @@ use crate::engine::state::health::State;
 use crate::engine::state::tail::Tail;
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::{Leader, outcome_unknown};
+use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::confirmations::needed;
 use crate::protocol::acknowledge::{Level, roster};
@@ -312,6 +313,10 @@ impl Leader for OwnDiskLeader {
         self.ensure_leader()
     }
 
+    fn is_confirmed(&mut self) -> bool {
+        !self.has_unflushed() && self.ensure_leader().is_ok()
+    }
+
     fn renew(&mut self) -> Result<()> {
         self.ensure_leader()?;
         let is_disk_low = self.shared().membership.disk.is_low();
@@ -410,7 +415,7 @@ impl Leader for OwnDiskLeader {
         error
     }
 
-    fn adopt(&mut self) -> Result<()> {
+    fn adopt(&mut self) -> Result<Unacknowledged> {
         <dyn Leader>::adopt_stored_rows(self)
     }
 

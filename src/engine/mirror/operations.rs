@@ -7,6 +7,7 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::verify::VerifyMode;
 use crate::engine::options::DatabaseOptions;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::net::{run_blocking, wait};
@@ -76,11 +77,10 @@ fn verify_and_mend(
     state: &MirrorState,
     mode: VerifyMode,
 ) -> Result<VerifyReport> {
-    if mode == VerifyMode::Adopt {
-        let message =
-            "a mirror cannot adopt the rows of its copy, because the copy must match the source";
-        return Err(Error::invalid(codes::MIRROR_READ_ONLY, message)
-            .hint("`syncline verify --repair` rebuilds the copy from the source"));
+    match mode {
+        VerifyMode::Report => {}
+        VerifyMode::Adopt => database.shared().write_rules.admit(CommitKind::Adopt)?,
+        VerifyMode::Repair => database.shared().write_rules.admit(CommitKind::Repair)?,
     }
     let mut report = recount_both(database, state)?;
     if !report.equal && mode == VerifyMode::Repair {

@@ -8,15 +8,19 @@ use futures_util::future::BoxFuture;
 use super::state::{Command, MirrorState, options_of};
 use super::{guard, status, thread};
 use crate::background::Background;
-use crate::change::Timestamp;
+use crate::change::{Position, Timestamp};
 use crate::codes;
-use crate::engine::database::preset::WriteOrder;
+use crate::engine::database::Database;
+use crate::engine::database::preset::{Demand, WriteOrder};
 use crate::engine::database::verdict::Verdict;
+use crate::engine::sql::program::ClassifiedProgram;
 use crate::engine::state::Shared;
 use crate::engine::state::write_rules::WriteRules;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Error, Kind, Result};
 use crate::net::timer;
+use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::ReadConnection;
 
 /// The application's own commits give the order.
 pub(in crate::engine) struct BySource;
@@ -63,5 +67,53 @@ impl WriteOrder for BySource {
 
     fn judge_source(&self, shared: &Shared, verdict: &mut Verdict) {
         status::judge(shared, verdict);
+    }
+
+    fn begin_leading(&self, _: &Shared, _: &WriteQueue) {}
+
+    fn wait_until_started<'a>(&self, _: &'a Shared) -> Option<BoxFuture<'a, ()>> {
+        None
+    }
+
+    fn demand_on_followers(&self, _: &Database, demand: Demand) -> Option<Demand> {
+        Some(demand)
+    }
+
+    fn wait_until_sequenced<'a>(
+        &self,
+        _: &'a Database,
+        _: Position,
+        _: Demand,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    fn level_reached(&self, _: &Database, _: Position) -> Option<Level> {
+        None
+    }
+
+    fn prepare_migration<'a>(
+        &self,
+        _: &'a Database,
+        _: &'a ClassifiedProgram,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn wait_for_barrier<'a>(
+        &self,
+        _: &'a Database,
+        _: Position,
+        _: Option<Duration>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn ensure_missing_is_undone(&self, _: Position) -> Result<()> {
+        Ok(())
+    }
+
+    fn snapshot_for_peer(&self, database: &Database) -> Result<ReadConnection> {
+        database.shared().serving.snapshot()
     }
 }

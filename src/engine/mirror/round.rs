@@ -6,8 +6,11 @@ use super::guard::Guard;
 use crate::change::Version;
 use crate::engine::leader::own_disk_leader::OwnDiskLeader;
 use crate::engine::replica::refill::Refill;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::{Shared, lock};
+use crate::engine::write::commit::admit;
 use crate::engine::write::leader::Leader;
+use crate::engine::write::unacknowledged::Waiver;
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::watch::{RoundError, RoundOptions, RoundReport, ScanCause, SourceWatch};
@@ -37,7 +40,8 @@ impl Round {
         leader: &mut (dyn Leader + 'static),
         watch: &mut SourceWatch,
     ) -> Result<RoundSummary> {
-        leader.shared().membership.disk.make_room_for_commit()?;
+        // A fill replaces the copy instead of committing to it, but needs the same admission.
+        admit(leader.replica(), CommitKind::MirrorRound)?;
         // It ends: the watch refuses each object once, and a fill is needed only once for an encoding.
         let report = loop {
             let tried = if self.options.fills {
@@ -73,31 +77,32 @@ impl Round {
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
         leader.store().ensure_following().map_err(RoundError::Copy)?;
-        leader.begin(Level::Disk).map_err(RoundError::Copy)?;
-        let committed = self.commit_in_group(leader, watch);
-        if committed.is_err() {
-            leader.store().rollback().map_err(RoundError::Copy)?;
-        }
-        committed
+        let committed = leader.commit_as(CommitKind::MirrorRound, Level::Disk, |draft| {
+            // The commit has the time at which the source was read.
+            draft.stamp()?;
+            let report = self.write_difference(draft.shared, draft.store, watch);
+            if report.is_err() {
+                draft.store.rollback()?;
+            }
+            Ok(report)
+        });
+        let (report, commit) = committed.map_err(RoundError::of_copy)?;
+        commit.waive(Waiver::CommittedAtSource);
+        report
     }
 
-    fn commit_in_group(
+    fn write_difference(
         &self,
-        leader: &mut (dyn Leader + 'static),
+        shared: &Shared,
+        store: &mut SqliteStore,
         watch: &mut SourceWatch,
     ) -> Result<RoundReport, RoundError> {
-        let shared = leader.shared().clone();
-        let at = shared.now();
-        let store = leader.store();
-        store.begin_unit(false).map_err(RoundError::Copy)?;
         let written = store.db();
-        let guard = self.guard(&shared, store, written);
+        let guard = self.guard(shared, store, written);
         let report = watch.round(store, self.options)?;
         if let Some(guard) = guard {
             guard.check(&report, store)?;
         }
-        store.commit_unit(at, None).map_err(RoundError::of_copy)?;
-        leader.commit(Level::Disk).map_err(RoundError::Copy)?;
         Ok(report)
     }
 

@@ -10,11 +10,13 @@ use tokio::sync::oneshot;
 use crate::change::Timestamp;
 use crate::codes;
 use crate::engine::options::{MirrorOptions, Role};
+use crate::engine::state::commit_kind::{CommitKind, not_writers};
 use crate::engine::state::freshness::Freshness;
 use crate::engine::state::task::closing;
 use crate::engine::state::write_rules::WriteRules;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
+use crate::store::sqlite::SqliteStore;
 use crate::store::sqlite::watch::Progress;
 
 /// Each of these also brings the copy up to date.
@@ -95,6 +97,31 @@ impl MirrorState {
 }
 
 impl WriteRules for MirrorState {
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn admit(&self, kind: CommitKind) -> Result<()> {
+        let (message, hint) = match kind {
+            CommitKind::MirrorRound | CommitKind::Repair | CommitKind::FormatSwitch => {
+                return Ok(());
+            }
+            CommitKind::Client
+            | CommitKind::Vacuum
+            | CommitKind::Lock
+            | CommitKind::LockExpiry
+            | CommitKind::Spanning
+            | CommitKind::Replay
+            | CommitKind::Restore => (
+                "this database is the mirror of an application's file, so it is read-only",
+                "write through the application",
+            ),
+            CommitKind::Adopt => (
+                "a mirror cannot adopt the rows of its copy, because the copy must match the source",
+                "`syncline verify --repair` rebuilds the copy from the source",
+            ),
+            CommitKind::Merge | CommitKind::MergeDecision => return Err(not_writers()),
+        };
+        Err(Error::invalid(codes::MIRROR_READ_ONLY, message).hint(hint))
+    }
+
     fn has_source(&self) -> bool {
         true
     }
@@ -103,11 +130,27 @@ impl WriteRules for MirrorState {
         self.freshness.age(now)
     }
 
-    fn ensure_writable(&self) -> Result<()> {
-        Err(Error::invalid(
-            codes::MIRROR_READ_ONLY,
-            "this database is the mirror of an application's file, so it is read-only",
-        )
-        .hint("write through the application"))
+    fn stamp_unit(&self, _: CommitKind, shared: &Shared, _: &mut SqliteStore) -> Result<Timestamp> {
+        Ok(shared.now())
+    }
+
+    fn needs_savepoint(&self, _: CommitKind) -> bool {
+        false
+    }
+
+    fn joins_rebuilds(&self) -> bool {
+        false
+    }
+
+    fn tracks_reads(&self) -> bool {
+        false
+    }
+
+    fn has_shared_log(&self) -> bool {
+        false
+    }
+
+    fn has_older_writers(&self) -> bool {
+        false
     }
 }

@@ -26,6 +26,7 @@ use crate::engine::state::Shared;
 use crate::engine::state::health::State;
 use crate::engine::write::format::copies_are_upgraded;
 use crate::engine::write::leader::Leader;
+use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::disk::{Disk, FileId};
@@ -387,7 +388,8 @@ impl Leader for BackedLeader {
             position.epoch == before.epoch && position.version >= before.version,
             "{position} after {before}"
         );
-        self.publish(level == Level::Memory && (self.unflushed || position != before));
+        // A group without commits syncs nothing, so it does not make earlier commits durable.
+        self.publish(if position == before { self.unflushed } else { level == Level::Memory });
         Ok(position)
     }
 
@@ -446,7 +448,7 @@ impl Leader for BackedLeader {
         error
     }
 
-    fn adopt(&mut self) -> Result<()> {
+    fn adopt(&mut self) -> Result<Unacknowledged> {
         match self.backing {
             Backing::Server(_) => self.adopt_from_server(),
             _ => <dyn Leader>::adopt_stored_rows(self),

@@ -23,9 +23,13 @@ use crate::engine::database::verify::VerifyMode;
 use crate::engine::options::{BackingPlace, Role};
 use crate::engine::replica::Replica;
 use crate::engine::state::Shared;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
+use crate::engine::write::commit::admit;
 use crate::engine::write::leader::Leader;
+use crate::engine::write::unacknowledged::Unacknowledged;
 use crate::error::{Error, Kind, Result};
+use crate::net::run_blocking;
 use crate::protocol::heal::recount::VerifyReport;
 use crate::store::Source;
 use crate::store::sqlite::ReadConnection;
@@ -43,17 +47,24 @@ pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyRepo
             _ if report.equal => on_writer(BackedLeader::reload)?,
             VerifyMode::Report => return Ok(report),
             VerifyMode::Repair => return Err(repair_impossible()),
-            VerifyMode::Adopt => on_writer(BackedLeader::adopt)?,
+            VerifyMode::Adopt => database.mend_copy(mode)?,
         }
         report.findings
     } else {
         let (report, is_copy_right) = recount_both(database)?;
         match mode {
+            VerifyMode::Adopt if report.equal && shared.role() == Role::Writer => {
+                // The rows may agree only because of an earlier adoption that no follower has confirmed.
+                run_blocking(
+                    database.wait_until_final(report.position, options.limits.busy_timeout),
+                )?;
+                return Ok(report);
+            }
             _ if report.equal || mode == VerifyMode::Report => return Ok(report),
             _ if !is_copy_right => database.mend_copy(mode)?,
             _ if options.backing.file().is_some() => return Err(backing_differs(&report.findings)),
             VerifyMode::Repair => on_writer(BackedLeader::overwrite_server)?,
-            _ => on_writer(BackedLeader::adopt)?,
+            _ => database.mend_copy(mode)?,
         }
         report.findings
     };
@@ -130,6 +141,7 @@ impl BackedLeader {
 
     /// Writes everything that this copy has over what a server has.
     fn overwrite_server(&mut self) -> Result<()> {
+        admit(&self.replica, CommitKind::Repair)?;
         self.ensure_writable()?;
         self.ensure_recovered()?;
         self.flush()?;
@@ -159,7 +171,12 @@ impl BackedLeader {
     }
 
     /// Makes what others wrote on the server a commit, and follows it.
-    pub fn adopt_from_server(&mut self) -> Result<()> {
+    pub fn adopt_from_server(&mut self) -> Result<Unacknowledged> {
+        match self.damaged {
+            None => admit(&self.replica, CommitKind::Adopt)?,
+            // A damaged writer cannot finish a prepared part before the adoption, so that part must not prevent it.
+            Some(_) => self.shared.write_rules.admit(CommitKind::Adopt)?,
+        }
         self.ensure_leader()?;
         self.ensure_recovered()?;
         self.flush()?;
@@ -172,9 +189,10 @@ impl BackedLeader {
             }
         }
         match is_right {
-            true => self.catch_up(),
-            false => self.reload(),
+            true => self.catch_up()?,
+            false => self.reload()?,
         }
+        Ok(Unacknowledged::new(self.replica.store.position(), false))
     }
 
     /// If the server's rows do not give its digest, logs a commit there that states them, and returns the mismatch.

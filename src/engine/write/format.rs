@@ -7,39 +7,25 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::leader::Leader;
+use super::unacknowledged::Waiver;
+use crate::change::capability::Capability;
 use crate::engine::options::FormatUpgrade;
+use crate::engine::state::Shared;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::health::State;
-use crate::engine::state::leadership::FOLLOWER_SILENCE;
-use crate::engine::state::{Shared, lock};
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
-
-/// No roster lists readers, or followers in memory. Readers that run have reported so long after a writer's start.
-const READERS_REPORT_WITHIN: Duration = Duration::from_secs(10);
 
 /// A switch that fails has read whole tables, and writes have waited for it.
 const RETRY_SWITCH: Duration = Duration::from_secs(600);
 
 /// Whether every reader and follower has shown that it is later than 0.2.0, or the operator has said so.
 pub(in crate::engine) fn copies_are_upgraded(shared: &Shared) -> bool {
-    let options = &shared.options;
-    if options.format_upgrade != FormatUpgrade::Auto {
-        return options.format_upgrade == FormatUpgrade::Now;
+    match shared.options.format_upgrade {
+        FormatUpgrade::Auto => shared.all_copies_support(Capability::Format2),
+        FormatUpgrade::Now => true,
+        FormatUpgrade::Never => false,
     }
-    let has_own_disk = shared.membership.has_own_disk();
-    // Readers cannot report to a writer without an address.
-    if !has_own_disk && options.advertise.is_empty() {
-        return false;
-    }
-    let is_first_epoch = lock(&shared.lineage).0.len() <= 1;
-    let state = shared.membership.state();
-    let registry = lock(&shared.readers);
-    let report_within = if has_own_disk { FOLLOWER_SILENCE } else { READERS_REPORT_WITHIN };
-    if !is_first_epoch && registry.listened_for() < report_within {
-        return false;
-    }
-    let followers = &state.file.record.roster.followers;
-    registry.are_all_upgraded() && followers.iter().all(|it| registry.is_upgraded(&it.contact.name))
 }
 
 /// What the operator can do, if the schema may not use the functions that 0.2.0 lacks.
@@ -110,7 +96,9 @@ impl FormatSwitch {
 fn obstacle(shared: &Shared) -> Option<&'static str> {
     let options = &shared.options;
     match options.format_upgrade {
-        _ if shared.write_rules.has_shared_log() => Some("many writers do not share hidden rowids"),
+        _ if shared.write_rules.admit(CommitKind::FormatSwitch).is_err() => {
+            Some("many writers do not share hidden rowids")
+        }
         _ if options.backing.file().is_none() => Some("PostgreSQL does not store them"),
         FormatUpgrade::Now => None,
         FormatUpgrade::Never => Some("format_upgrade is \"never\""),
@@ -128,13 +116,10 @@ fn obstacle(shared: &Shared) -> Option<&'static str> {
 }
 
 fn switch(leader: &mut (dyn Leader + 'static)) -> Result<()> {
-    leader.begin(Level::Disk)?;
-    let at = leader.shared().now();
-    let sealed = leader.store().switch_to_format_2(at).map_err(|error| leader.failed(error));
-    if let Err(error) = sealed.and_then(|()| leader.commit(Level::Disk)) {
-        leader.store().rollback()?;
-        return Err(error);
-    }
+    let ((), commit) = leader.commit_as(CommitKind::FormatSwitch, Level::Disk, |draft| {
+        draft.store.switch_to_format_2()
+    })?;
+    commit.waive(Waiver::RepeatedIfLost);
     leader.shared().is_format_2.store(true, Ordering::Relaxed);
     Ok(())
 }

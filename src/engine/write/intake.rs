@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::job::{JobEnd, JobReply, WriteJob, WriterMessage};
 use super::leader::Leader;
+use super::prepared::awaits_decision;
 use crate::codes;
 use crate::engine::state::task::{Task, closing};
 use crate::error::Error;
@@ -198,11 +199,7 @@ impl Intake {
 
 pub(crate) fn busy(is_prepared: bool) -> Error {
     if is_prepared {
-        return Error::retry(
-            codes::SQLITE_BUSY,
-            "database is locked: it waits for the decision of a spanning transaction",
-        )
-        .hint("try again; `syncline status` shows the transaction");
+        return awaits_decision();
     }
     Error::retry(
         codes::SQLITE_BUSY,

@@ -10,6 +10,7 @@ use super::run::Runner;
 use crate::engine::sql::journal::Journal;
 use crate::engine::sql::program::{ClassifiedProgram, Outcome};
 use crate::engine::sql::stream::Stream;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::task::Task;
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
@@ -29,6 +30,7 @@ pub(crate) type SystemWork = dyn Fn(&mut Runner<'_>) -> Result<()> + Send + Sync
 
 /// A transaction of the engine's own, which is admitted and acknowledged like a client's.
 pub(crate) struct SystemWrite {
+    pub kind: CommitKind,
     pub schedule: Schedule,
     pub work: Box<SystemWork>,
 }

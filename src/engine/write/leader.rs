@@ -3,7 +3,8 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use crate::change::{Position, Timestamp, Version};
+use super::unacknowledged::Unacknowledged;
+use crate::change::{Position, Version};
 use crate::codes;
 use crate::engine::replica::Replica;
 use crate::engine::state::Shared;
@@ -27,9 +28,7 @@ pub(crate) trait Leader: Any + Send {
 
     /// Whether all commits are durable, and [`confirm`](Self::confirm) would succeed. It changes nothing, so a group may
     /// be open.
-    fn is_confirmed(&mut self) -> bool {
-        !self.has_unflushed() && self.ensure_leader().is_ok()
-    }
+    fn is_confirmed(&mut self) -> bool;
 
     /// Keeps the epoch alive; called three times in each `lease`.
     fn renew(&mut self) -> Result<()>;
@@ -62,7 +61,7 @@ pub(crate) trait Leader: Any + Send {
     fn failed(&mut self, error: Error) -> Error;
 
     /// Makes a commit of the rows that were changed outside Syncline.
-    fn adopt(&mut self) -> Result<()>;
+    fn adopt(&mut self) -> Result<Unacknowledged>;
 
     /// Gives the free pages of this node's files back. Called between groups.
     fn vacuum(&mut self) -> Result<()> {
@@ -76,28 +75,6 @@ pub(crate) trait Leader: Any + Send {
 impl dyn Leader {
     pub fn store(&mut self) -> &mut SqliteStore {
         &mut self.replica().store
-    }
-
-    /// Commits what `work` writes as a group of its own, with the time that it returns, or else nothing of it.
-    pub fn in_own_unit<T>(
-        &mut self,
-        level: Level,
-        work: impl FnOnce(&mut SqliteStore) -> Result<(T, Timestamp)>,
-    ) -> Result<T> {
-        self.begin(level)?;
-        let store = self.store();
-        let written = store.begin_unit(false).and_then(|()| work(store));
-        let sealed = store
-            .end_plain_writes()
-            .and(written)
-            .and_then(|(result, at)| store.commit_unit(at, None).map(|_| result));
-        let committed = sealed
-            .map_err(|error| self.failed(error))
-            .and_then(|result| self.commit(level).map(|_| result));
-        if committed.is_err() {
-            self.store().rollback()?;
-        }
-        committed
     }
 }
 

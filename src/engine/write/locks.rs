@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use super::leader::Leader;
+use super::unacknowledged::Waiver;
 use crate::change::member::term_of;
 use crate::change::{Timestamp, Value};
 use crate::codes;
 use crate::engine::replica::Replica;
 use crate::engine::sql::fence::{Fence, LockToken};
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::coordination::LockTime;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
@@ -152,12 +154,12 @@ pub(crate) fn release(replica: &mut Replica, fence: &Fence) -> Result<()> {
 /// Deletes expired locks, to which the next leader would give their full time again.
 pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
     if leader.store().row_count(LOCKS) <= 1
-        || !leader.shared().write_rules.allows_coordination()
+        || leader.shared().write_rules.admit(CommitKind::LockExpiry).is_err()
         || leader.ensure_leader().is_err()
     {
         return Ok(());
     }
-    let (now, at) = (leader.shared().lock_time(), leader.shared().now());
+    let now = leader.shared().lock_time();
     let mut expired = leader.store().scan_rows(
         LOCKS,
         Some(&[Value::Text(String::new())]),
@@ -167,7 +169,9 @@ pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
     if expired.is_empty() {
         return Ok(());
     }
-    leader.in_own_unit(Level::Disk, |store| {
-        Ok((expired.iter().try_for_each(|row| store.put_row(LOCKS, Some(row), None))?, at))
-    })
+    let ((), commit) = leader.commit_as(CommitKind::LockExpiry, Level::Disk, |draft| {
+        expired.iter().try_for_each(|row| draft.store.put_row(LOCKS, Some(row), None))
+    })?;
+    commit.waive(Waiver::RepeatedIfLost);
+    Ok(())
 }

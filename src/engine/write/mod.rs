@@ -5,6 +5,7 @@
 //!                                                         └─► alone ────────┘
 //! ```
 //!
+//! `commit` admits every commit, and makes those that need a group of their own. `unacknowledged` is its result.
 //! `group` has the programs that wait for the next sync, and `transactions` those that are open. `brief` spares
 //! their short statements the way to the writer's thread. `commit_wait` delays a commit for transactions with earlier keys.
 //! `job` is what travels that way, and `idempotency` answers retries. Between groups run tasks: `repair` has those that
@@ -13,6 +14,7 @@
 
 mod attempt;
 mod brief;
+pub(super) mod commit;
 mod commit_wait;
 pub(super) mod format;
 mod group;
@@ -28,5 +30,6 @@ mod resume;
 pub(super) mod run;
 mod schedule;
 pub(super) mod transactions;
+pub(super) mod unacknowledged;
 pub(super) mod write_queue;
 mod writer;

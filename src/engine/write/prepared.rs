@@ -49,6 +49,15 @@ pub(crate) fn is_prepared(store: &SqliteStore) -> bool {
     store.row_count(PREPARED) > 0
 }
 
+/// The error of a write that a prepared part blocks.
+pub(super) fn awaits_decision() -> Error {
+    Error::retry(
+        codes::SQLITE_BUSY,
+        "database is locked: it waits for the decision of a spanning transaction",
+    )
+    .hint("try again; `syncline status` shows the transaction")
+}
+
 /// Must be the only unit of its group.
 pub(crate) fn prepare(
     Replica { shared, store, .. }: &mut Replica,

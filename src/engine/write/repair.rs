@@ -1,106 +1,77 @@
 //! Writes that an operator asks for: replaying a held commit, reverting tables, and adopting or repairing changed rows.
 
-use super::intake::busy;
+use super::commit::Draft;
 use super::leader::Leader;
-use super::prepared::is_prepared;
-use crate::change::{BodyReader, Change, Decoder, Position};
+use super::unacknowledged::{Unacknowledged, Waiver};
+use crate::change::{BodyReader, Change, Decoder};
 use crate::codes;
-use crate::engine::replica::Replica;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::{NextPart, RevertPlan};
 
 impl dyn Leader {
     /// Applies the entries of a commit as a new one, if everything is as it was before it.
-    pub fn replay(&mut self, body: &[u8]) -> Result<Position> {
-        self.without_side_effects(|leader| leader.replay_inside(body))
+    pub fn replay(&mut self, body: &[u8]) -> Result<Unacknowledged> {
+        self.commit_without_side_effects(CommitKind::Replay, |draft| {
+            draft.store.replay_entries(body, draft.shared.now()).map_err(replay_conflict)
+        })
     }
 
     /// Commits a difference, if the tables have the plan's digests before it and after it.
-    pub fn revert(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<Position> {
-        self.without_side_effects(|leader| leader.revert_inside(plan, parts))
-    }
-
-    /// Runs a commit with triggers and foreign-key actions off, and undoes it if it fails.
-    fn without_side_effects(
-        &mut self,
-        commit: impl FnOnce(&mut Self) -> Result<Position>,
-    ) -> Result<Position> {
-        self.shared().write_rules.ensure_writable()?;
-        if is_prepared(self.store()) {
-            return Err(busy(true));
-        }
-        self.store().follow()?;
-        let replayed = commit(self);
-        let undone = if replayed.is_err() { self.store().rollback() } else { Ok(()) };
-        let ended = undone.and(self.replica().serve_clients());
-        if ended.is_ok() && self.store().db().is_autocommit() {
-            return replayed;
-        }
-        // Clients would run on a connection that is not set up for them, or that is stuck in a transaction.
-        let why = ended.err().map_or_else(String::new, |error| format!(": {}", error.message()));
-        let stuck = format!("the transaction of a replay could not be ended{why}");
-        Err(self.failed(Error::new(Kind::Storage, codes::REPLAY_STUCK, stuck)))
-    }
-
-    fn replay_inside(&mut self, body: &[u8]) -> Result<Position> {
-        self.begin(Level::Disk)?;
-        let needs_savepoint = self.shared().write_rules.needs_savepoints();
-        self.store().begin_unit(needs_savepoint)?;
-        let at = self.shared().now();
-        self.store().replay_entries(body, at).map_err(replay_conflict)?;
-        let Replica { shared, store, .. } = self.replica();
-        let position = shared
-            .write_rules
-            .stamp_unit(shared, store)
-            .and_then(|at| store.commit_unit(at, None))?;
-        self.commit(Level::Disk)?;
-        Ok(position.unwrap_or(self.store().position()))
-    }
-
-    fn revert_inside(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<Position> {
-        self.begin(Level::Disk)?;
-        let Replica { shared, store, .. } = self.replica();
-        store.begin_unit(shared.write_rules.needs_savepoints())?;
-        // Many writers make the unit again in their own way, so the proof comes after the stamp.
-        let stamped =
-            store.revert(plan, parts).and_then(|()| shared.write_rules.stamp_unit(shared, store));
-        let at = store.end_plain_writes().and(stamped)?;
-        store.ensure_reverted(plan)?;
-        let position = store.commit_unit(at, None)?;
-        self.commit(Level::Disk)?;
-        Ok(position.unwrap_or(self.store().position()))
+    pub fn revert(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<Unacknowledged> {
+        self.commit_without_side_effects(CommitKind::Restore, |draft| {
+            draft.store.revert(plan, parts)?;
+            // Many writers make the unit again in their own way, so the proof comes after the stamp.
+            draft.stamp()?;
+            draft.store.ensure_reverted(plan)
+        })
     }
 
     /// Makes the stored rows a commit. In the log, each table that disagrees is dropped and created again with them.
-    pub fn adopt_stored_rows(&mut self) -> Result<()> {
-        self.begin(Level::Disk)?;
-        let at = self.shared().now();
-        let store = self.store();
-        store.begin_unit(false)?;
-        if let Err(error) = store.restate_tables().and_then(|()| store.commit_unit(at, None)) {
-            store.rollback()?;
-            return Err(error);
-        }
-        self.commit(Level::Disk).map(drop)
+    pub fn adopt_stored_rows(&mut self) -> Result<Unacknowledged> {
+        let ((), commit) =
+            self.commit_as(CommitKind::Adopt, Level::Disk, |draft| draft.store.restate_tables())?;
+        Ok(commit)
     }
 
     /// Writes the rows back that the log gives, if it reaches back to the beginning.
     pub fn repair(&mut self) -> Result<()> {
-        // Without clients' triggers and key actions: they would change what was not wrong.
-        self.store().follow()?;
-        let repaired = self.repair_inside();
-        if repaired.is_err() {
-            self.store().rollback()?;
+        let may_adopt = self.shared().write_rules.admit(CommitKind::Adopt).is_ok();
+        match self
+            .commit_without_side_effects(CommitKind::Repair, |draft| draft.store.repair_tables())
+        {
+            Ok(commit) => {
+                commit.waive(Waiver::NotReplicated);
+                Ok(())
+            }
+            // The usual hint suggests `--adopt`.
+            Err(error) if error.code() == codes::REPAIR_IMPOSSIBLE && !may_adopt => Err(error
+                .hint(
+                    "undo the change with the program that made it, or promote a verified follower",
+                )),
+            Err(error) => Err(error),
         }
-        self.replica().serve_clients()?;
-        repaired
     }
 
-    fn repair_inside(&mut self) -> Result<()> {
-        self.begin(Level::Disk)?;
-        self.store().repair_tables()?;
-        self.store().commit().map(|_| ())
+    /// Commits with triggers and foreign-key actions off, because the rows already include their effects.
+    fn commit_without_side_effects(
+        &mut self,
+        kind: CommitKind,
+        work: impl FnOnce(&mut Draft<'_>) -> Result<()>,
+    ) -> Result<Unacknowledged> {
+        self.store().follow()?;
+        let committed = self.commit_as(kind, Level::Disk, work);
+        let ended = self.replica().serve_clients();
+        if ended.is_ok() && self.store().db().is_autocommit() {
+            return committed.map(|((), commit)| commit);
+        }
+        // Clients would run on a connection that is not set up for them, or that is stuck in a transaction.
+        let cause = ended.and(committed).err();
+        let why = cause.map_or_else(String::new, |error| format!(": {}", error.message()));
+        let stuck =
+            format!("the transaction of a replay, restore or repair could not be ended{why}");
+        Err(self.failed(Error::new(Kind::Storage, codes::REPLAY_STUCK, stuck)))
     }
 }
 

@@ -9,11 +9,13 @@
 
 use std::time::{Duration, Instant};
 
+use super::commit::{admit, ensure_space};
 use super::format::new_functions_obstacle;
 use super::idempotency::{IdempotentRequest, StoredAnswers};
 use super::job::SystemWrite;
 use super::leader::Leader;
 use super::locks;
+use super::unacknowledged::Waiver;
 use crate::change::{Position, Timestamp, quoted};
 use crate::codes;
 use crate::engine::replica::Replica;
@@ -24,6 +26,7 @@ use crate::engine::sql::program::{
 };
 use crate::engine::sql::rights::Rights;
 use crate::engine::sql::stream::{Stream, TransactionKind};
+use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::text::{
@@ -33,9 +36,6 @@ use crate::store::sqlite::{
     Budget, Draws, Footprint, Point, ResultQuota, Statement, StatementFailure, StatementResult,
     broken_key, check_name,
 };
-
-/// On a full disk, a file with so many free pages takes writes.
-const SPARE_PAGES: i64 = 64;
 
 /// Why a program could not go on in its group.
 pub(crate) enum GroupAbort {
@@ -85,6 +85,7 @@ pub(crate) struct Runner<'a> {
     pub leader: &'a mut dyn Leader,
     pub stream: &'a mut Stream,
     pub transaction: &'a mut Option<WriteTransaction>,
+    kind: CommitKind,
     pub mode: RunMode,
     pub level: Level,
     pub request: Option<&'a IdempotentRequest>,
@@ -143,6 +144,7 @@ impl<'a> Runner<'a> {
             leader,
             stream,
             transaction,
+            kind: CommitKind::Client,
             mode,
             level,
             request,
@@ -251,6 +253,7 @@ impl<'a> Runner<'a> {
     }
 
     fn system_write(&mut self, system: &SystemWrite) -> Stepped {
+        self.kind = system.kind;
         self.open(true)?;
         let (written, nothing) = ((system.work)(self), StatementResult::default());
         match self.leader.store().end_plain_writes().and(written) {
@@ -377,12 +380,11 @@ impl<'a> Runner<'a> {
         self.check_fences()?;
         self.leader.store().ensure_room_for_vacuum()?;
 
-        let at = self.leader.shared().now();
-        self.leader.in_own_unit(self.level, |store| {
-            store.ask_copies_to_vacuum();
-            Ok(((), at))
+        let ((), commit) = self.leader.commit_as(CommitKind::Vacuum, self.level, |draft| {
+            draft.store.ask_copies_to_vacuum();
+            Ok(())
         })?;
-        self.receipt = Some(self.leader.store().position());
+        self.receipt = Some(commit.waive(Waiver::SessionWaits));
         self.stream.receipt = self.receipt;
         self.stream.audit.schema = true;
         self.leader.vacuum()?;
@@ -433,13 +435,10 @@ impl<'a> Runner<'a> {
         if store.client.prepared(&statement.sql)?.readonly {
             return Ok(());
         }
-        let free_pages = store.db().query_i64("PRAGMA freelist_count", &[])?.unwrap_or(0);
-        if begins_with(&statement.sql, &["DELETE", "DROP"]) || free_pages >= SPARE_PAGES {
+        if begins_with(&statement.sql, &["DELETE", "DROP"]) {
             return disk.make_room_for_commit();
         }
-        Err(Error::unavailable(codes::DISK_FULL, "the disk is full, except for its reserve").hint(
-            "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
-        ))
+        ensure_space(self.leader.replica())
     }
 
     /// Runs a statement in the open unit, within its limits.
@@ -493,7 +492,8 @@ impl<'a> Runner<'a> {
             matches!(self.mode, RunMode::Grouped { savepoints } if savepoints || needs_savepoint);
         // `stamp_unit` may have to undo it.
         let savepoints = savepoints
-            || (self.mode == RunMode::Alone && self.leader.shared().write_rules.needs_savepoints());
+            || (self.mode == RunMode::Alone
+                && self.leader.shared().write_rules.needs_savepoint(self.kind));
         self.leader.store().begin_unit(savepoints)?;
         if std::mem::take(&mut self.stream.defer_next) {
             self.leader.replica().deferred_keys = true;
@@ -504,9 +504,10 @@ impl<'a> Runner<'a> {
 
     /// The time of the unit's commit. A refusal ends the client's transaction.
     fn admit_commit(&mut self) -> Result<Timestamp, Stop> {
-        let fenced = self.check_fences();
+        let allowed = self.check_fences().and_then(|()| admit(self.leader.replica(), self.kind));
         let Replica { shared, store, .. } = self.leader.replica();
-        let admitted = fenced.and_then(|()| shared.write_rules.stamp_unit(shared, store));
+        let admitted =
+            allowed.and_then(|()| shared.write_rules.stamp_unit(self.kind, shared, store));
         if admitted.is_err() && self.transaction.take().is_some() {
             self.abort()?;
         }
@@ -588,7 +589,8 @@ impl<'a> Runner<'a> {
 
     fn autocommit(&mut self, statement: &Statement, kind: &StatementKind) -> Stepped {
         self.open(
-            *kind == StatementKind::Schema && self.leader.shared().write_rules.needs_savepoints(),
+            *kind == StatementKind::Schema
+                && self.leader.shared().write_rules.needs_savepoint(self.kind),
         )?;
         match self.bounded(statement, kind) {
             Ok(result) => match self.check_lone_drop(statement, kind) {

@@ -11,6 +11,7 @@ use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
 use crate::engine::sql::program::ClassifiedProgram;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::lock;
 use crate::error::{Error, Kind, Result};
 use crate::net::{beside, timer};
@@ -201,20 +202,16 @@ impl Database {
         &self,
         build: impl FnOnce(&mut SqliteStore) -> Result<(WriterBatch, Vec<Operation>)> + Send + 'static,
     ) -> Result<Position> {
-        let shared = self.shared().clone();
-        let task = self.write_queue()?.task(move |leader| {
-            let merge_state = shared.merge_state().ok_or_else(not_writers)?;
-            merge_state.ensure_may_write(shared.now())?;
-            merge_state.wake.notify_one();
-            leader.in_own_unit(Level::Disk, |store| {
-                let ((batch, operations), at) = (build(store)?, merge_state.stamp(shared.now()));
-                Submitter { rules: rules(&shared), at }
-                    .submit(store, batch, operations, Evidence::default())
-                    .map(|()| ((), at))
-            })?;
-            Ok(leader.store().position())
+        let decided = self.commit_command(move |leader| {
+            let ((), commit) =
+                leader.commit_as(CommitKind::MergeDecision, Level::Disk, |draft| {
+                    let (batch, operations) = build(draft.store)?;
+                    let submitter = Submitter { rules: rules(draft.shared), at: draft.stamp()? };
+                    submitter.submit(draft.store, batch, operations, Evidence::default())
+                })?;
+            Ok(commit)
         });
-        let position = task.get().await?;
+        let position = decided.await?;
         self.wait_until_confirmed(position, self.options().limits.busy_timeout)
             .await
             .map(|()| position)
@@ -234,9 +231,4 @@ async fn wait_for_pause(merge_state: &MergeState) {
     while is_behind() && began.elapsed() < PAUSE_TIMEOUT {
         timer(POLL_INTERVAL).await;
     }
-}
-
-pub(super) fn not_writers() -> Error {
-    Error::invalid(codes::NOT_WRITERS, "this database does not run under the preset writers here")
-        .hint("give the admin address of one of its writers")
 }

@@ -1,19 +1,23 @@
 //! What many writers change in the code that all presets share.
 
 use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use super::merging::collect::stamp_unit;
 use super::state::MergeState;
+use crate::background::Background;
 use crate::change::{Position, Timestamp};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::preset::{Demand, WriteOrder};
+use crate::engine::database::verdict::Verdict;
 use crate::engine::options::Role;
 use crate::engine::sql::program::ClassifiedProgram;
 use crate::engine::state::Shared;
+use crate::engine::state::commit_kind::{CommitKind, not_mirror};
 use crate::engine::state::write_rules::WriteRules;
 use crate::engine::write::write_queue::WriteQueue;
 use crate::error::{Error, Result};
@@ -32,13 +36,73 @@ impl Shared {
     }
 }
 
+/// Whether the rows that such a commit has written are sent to the other writers as a transaction.
+fn publishes_rows(kind: CommitKind) -> bool {
+    match kind {
+        CommitKind::Client | CommitKind::Replay | CommitKind::Restore => true,
+        // A decision submits its own transaction.
+        CommitKind::MergeDecision => false,
+        CommitKind::Vacuum | CommitKind::Repair | CommitKind::Merge => false,
+        // These are not admitted.
+        CommitKind::Lock
+        | CommitKind::LockExpiry
+        | CommitKind::Spanning
+        | CommitKind::Adopt
+        | CommitKind::FormatSwitch
+        | CommitKind::MirrorRound => false,
+    }
+}
+
 impl WriteRules for MergeState {
-    fn stamp_unit(&self, shared: &Shared, store: &mut SqliteStore) -> Result<Timestamp> {
-        stamp_unit(shared, store)
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn admit(&self, kind: CommitKind) -> Result<()> {
+        let (message, hint) = match kind {
+            CommitKind::Client
+            | CommitKind::Vacuum
+            | CommitKind::Replay
+            | CommitKind::Restore
+            | CommitKind::Repair
+            | CommitKind::Merge
+            | CommitKind::MergeDecision => return Ok(()),
+            // These need one order that is final at once.
+            CommitKind::Lock | CommitKind::LockExpiry | CommitKind::Spanning => (
+                "locks and spanning transactions need a database with one writer",
+                "use a database of the preset readers, leader or quorum",
+            ),
+            // The commit would recreate whole tables, without the old rows that a merge compares.
+            CommitKind::Adopt => (
+                "one of many writers cannot adopt rows, because the others could not merge them",
+                "nothing was changed; note the changed rows, undo them with `syncline verify --repair`, and write them again with SQL",
+            ),
+            CommitKind::FormatSwitch => (
+                "many writers do not share hidden rowids",
+                "give each table an INTEGER PRIMARY KEY",
+            ),
+            CommitKind::MirrorRound => return Err(not_mirror()),
+        };
+        Err(Error::invalid(codes::WRITERS_REFUSED, message).hint(hint))
     }
 
-    fn needs_savepoints(&self) -> bool {
-        true
+    fn stamp_unit(
+        &self,
+        kind: CommitKind,
+        shared: &Shared,
+        store: &mut SqliteStore,
+    ) -> Result<Timestamp> {
+        if publishes_rows(kind) {
+            return stamp_unit(shared, store);
+        }
+        let wall = shared.now();
+        if kind == CommitKind::MergeDecision {
+            self.ensure_may_write(wall)?;
+            self.wake.notify_one();
+            return Ok(self.stamp(wall));
+        }
+        Ok(wall)
+    }
+
+    fn needs_savepoint(&self, kind: CommitKind) -> bool {
+        publishes_rows(kind)
     }
 
     fn joins_rebuilds(&self) -> bool {
@@ -49,16 +113,20 @@ impl WriteRules for MergeState {
         true
     }
 
-    fn allows_coordination(&self) -> bool {
-        false
-    }
-
     fn has_shared_log(&self) -> bool {
         true
     }
 
     fn has_older_writers(&self) -> bool {
         !self.has_current_rules.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    fn has_source(&self) -> bool {
+        false
+    }
+
+    fn source_lag(&self, _: Timestamp) -> Duration {
+        Duration::ZERO
     }
 }
 
@@ -156,6 +224,28 @@ impl WriteOrder for ManyWriters {
         });
         task.wait()
     }
+
+    fn start_source(&self, _: &Arc<Shared>, _: &WriteQueue) -> Result<Option<Background>> {
+        Ok(None)
+    }
+
+    fn catch_up_with_source<'a>(
+        &self,
+        _: &'a Shared,
+        _: Duration,
+    ) -> Option<BoxFuture<'a, Result<()>>> {
+        None
+    }
+
+    fn ensure_source_exists(&self, _: &Shared) -> Result<()> {
+        Ok(())
+    }
+
+    fn take_over_source(&self, _: &Shared, _: Timestamp) -> Result<()> {
+        Ok(())
+    }
+
+    fn judge_source(&self, _: &Shared, _: &mut Verdict) {}
 }
 
 /// A writer that starts first reads the stream, if that is quick. After a restore it would otherwise generate keys that

@@ -25,7 +25,7 @@ use crate::engine::replica::held_store::Scratch;
 use crate::engine::state::addresses::unconfirmed;
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::net::run_blocking;
 use crate::protocol::merge::outbox::OwnCursor;
 use crate::protocol::merge::reload::{confirmed_state, obstacle};
@@ -155,5 +155,15 @@ pub(in crate::engine) fn adopt_peer_state(database: &Database) -> Option<Result<
     let differing =
         others.filter(|other| !other.is_silent() && (other.differences > 0 || is_broken));
     let furthest = differing.max_by_key(|other| other.beat.summary)?;
-    Some(reload(database, &furthest.beat.url, ReloadCause::Resolve))
+    let reloaded = reload(database, &furthest.beat.url, ReloadCause::Resolve);
+    Some(reloaded.and_then(|()| wait_until_durable(database)))
+}
+
+/// A round of the merger is neither synced nor acknowledged, but the stream would not repeat an operator's choice.
+fn wait_until_durable(database: &Database) -> Result<()> {
+    let within = database.options().limits.busy_timeout;
+    run_blocking(database.wait_until_final(database.position(), within)).map_err(|error| {
+        let message = format!("the other writer's rows were taken, but {}", error.message());
+        Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(error.hint_text())
+    })
 }

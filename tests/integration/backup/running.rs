@@ -152,7 +152,7 @@ fn a_difference_beyond_the_commit_limit_is_refused() {
 }
 
 #[test]
-fn a_prepared_part_refuses_the_restore() {
+fn a_prepared_part_refuses_a_restore_and_an_adoption_but_not_a_repair() {
     let mut trio = Trio::start("leader", "").with(&["CREATE TABLE t (x)"]);
     let file = trio.nodes[0].folder().join("moment.db");
     succeed(&format!("export {}/main --to {}", trio.nodes[0].url(), file.display()));
@@ -178,6 +178,11 @@ fn a_prepared_part_refuses_the_restore() {
         trio.nodes[0].admin
     ));
     assert!(exit != 0 && said.contains("decision of a spanning transaction"), "{said}");
+
+    let leader = &trio.nodes[0];
+    leader.change_file("INSERT INTO t VALUES (3)");
+    assert_eq!(leader.admin("verify", json!({"mode": "adopt"})), Err(json!("SQLITE_BUSY")));
+    leader.admin("verify", json!({"mode": "repair"})).unwrap();
     assert_eq!(number(&trio.nodes[0], "SELECT count(*) FROM t"), 1);
 }
 

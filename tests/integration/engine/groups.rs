@@ -504,3 +504,23 @@ fn a_session_that_is_dropped_gives_the_writer_back() {
     assert_eq!(select(&mut pair.writer.session(), "SELECT v FROM bulk"), [Value::Integer(2)]);
     pair.close();
 }
+
+/// A group without commits syncs nothing. If it marked earlier writes as durable, closing would not flush them.
+#[test]
+fn a_write_that_changes_nothing_does_not_cancel_the_flush_of_earlier_writes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut options = options(folder.path());
+    options.working_copy = WorkingCopy::Memory;
+    options.flush_every = Duration::from_secs(3600);
+    let database = Database::open(options.clone()).unwrap();
+    ok(&mut database.session(), &["CREATE TABLE t (v)"]);
+    let from_memory =
+        RequestOptions { acknowledge: "memory".parse().ok(), ..RequestOptions::default() };
+    run_with(&mut database.session(), &["INSERT INTO t VALUES (1)"], &from_memory);
+    ok(&mut database.session(), &["PRAGMA foreign_keys = OFF", "DELETE FROM t WHERE v = 2"]);
+    database.close();
+
+    let database = Database::open(options).unwrap();
+    assert_eq!(count(&mut database.session(), "t"), 1);
+    database.close();
+}

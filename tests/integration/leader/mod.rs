@@ -4,6 +4,7 @@ mod commands;
 mod copy_file;
 mod first_copy;
 mod health;
+mod operators;
 mod proxy;
 mod replays;
 mod scenarios;

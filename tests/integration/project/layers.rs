@@ -327,6 +327,17 @@ fn the_shared_folders_of_the_engine_do_not_ask_for_the_preset() {
     }
 }
 
+/// A commit that is sealed anywhere else would skip the admission and the acknowledgement.
+#[test]
+fn the_engine_seals_commits_only_on_the_commit_path() {
+    let engine = src().join("engine");
+    let mut sealers = sources(&engine);
+    sealers.retain(|file| code_only(&fs::read_to_string(file).unwrap()).contains(".commit_unit("));
+    // The simulation is a test, and has no leader.
+    let expected = ["write/commit.rs", "write/run.rs", "writers/merging/simulation.rs"];
+    assert_eq!(sealers, expected.map(|file| engine.join(file)));
+}
+
 /// Files that import each other in a ring can only be understood together. Three of them still fit in one's head.
 #[test]
 fn no_ring_has_more_than_three_files() {

@@ -7,7 +7,7 @@ use syncline::change::Value;
 use syncline::engine::{Confirmation, RequestOptions, Resolution, StepOutcome, VerifyMode};
 
 use crate::support::brokers::finish;
-use crate::support::engine::program;
+use crate::support::engine::{behind_its_back, program};
 use crate::support::writers::{A, B, C, NAMES, Writers};
 use crate::support::{Random, sized, wait_until};
 
@@ -252,4 +252,19 @@ fn check_random_sql(mut chance: Random) {
     assert!(writers[A].status().held >= sized(0, 1, 1));
     assert!(writers.all.iter().all(|writer| writer.verify(VerifyMode::Report).unwrap().equal));
     assert_eq!(writers.text(B, "PRAGMA user_version"), writers.text(C, "PRAGMA user_version"));
+}
+
+/// An adoption recreates tables in the log, which no other writer can merge.
+#[test]
+fn changed_rows_cannot_be_adopted_and_a_repair_keeps_the_writers_together() {
+    let writers = Writers::start();
+    let options = writers[A].options();
+    let file = behind_its_back(&*options.disk, options.backing.file().unwrap());
+    file.execute_batch("INSERT INTO hits VALUES ('/', 2)").unwrap();
+    assert_eq!(writers[A].verify(VerifyMode::Adopt).unwrap_err().code(), "WRITERS_REFUSED");
+
+    assert!(writers[A].verify(VerifyMode::Repair).unwrap().equal);
+    writers[A].sql("INSERT INTO hits VALUES ('/', 2)");
+    writers.wait_equal();
+    assert_eq!(writers.text(B, "SELECT * FROM hits"), "/ 2");
 }

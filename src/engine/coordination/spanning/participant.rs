@@ -15,6 +15,7 @@ use crate::engine::database::Database;
 use crate::engine::database::session::{RequestOptions, Session};
 use crate::engine::sql::journal::is_from_sql;
 use crate::engine::sql::program::{Program, StepOutcome};
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::write::idempotency::{IdempotentRequest, StoredAnswers};
 use crate::engine::write::job::Schedule;
 use crate::engine::write::prepared::{PreparedId, decide, find, finish, prepare};
@@ -46,7 +47,7 @@ pub(super) async fn answer(
         Phase::Confirm(_) | Phase::Inquire(_) | Phase::Finish { .. } => Schedule::Urgent,
         _ => Schedule::Alone,
     };
-    let call = SystemCall { session, schedule, options, description };
+    let call = SystemCall { kind: CommitKind::Spanning, session, schedule, options, description };
     let (outcome, position) =
         database.system_write(call, move |runner| run(runner, &request.phase)).await?;
     match outcome {

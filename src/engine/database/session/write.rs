@@ -12,6 +12,7 @@ use crate::engine::database::preset::Demand;
 use crate::engine::read::transaction::ReadTransaction;
 use crate::engine::sql::journal::{conflict, is_conflict};
 use crate::engine::sql::program::{ClassifiedProgram, Outcome, StepOutcome, transaction_aborted};
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::task::closing;
 use crate::engine::write::idempotency::IdempotentRequest;
 use crate::engine::write::job::{
@@ -44,7 +45,9 @@ impl Session {
                 self.refuse_lost(&program, writer_demoted).map(Routed::Done)
             };
         };
-        self.database.shared().write_rules.ensure_writable()?;
+        // The writer asks again at the commit. Asking now keeps a refused program from running.
+        let kind = self.system.as_ref().map_or(CommitKind::Client, |system| system.kind);
+        self.database.shared().write_rules.admit(kind)?;
         check_request(&program, options)?;
         let has_barrier = program.kinds.contains(&StatementKind::Schema)
             && self.database.preset().order.prepare_migration(&self.database, &program).await?;

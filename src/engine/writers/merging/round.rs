@@ -8,8 +8,10 @@ use super::collect::{can_collect, collect, rules};
 use crate::change::layout::is_system_table;
 use crate::change::{Commit, Version};
 use crate::engine::options::Role;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::state::{Shared, lock};
 use crate::engine::write::leader::Leader;
+use crate::engine::write::unacknowledged::Waiver;
 use crate::engine::writers::state::{MergeState, MergeView};
 use crate::error::Result;
 use crate::protocol::acknowledge::Level;
@@ -41,7 +43,8 @@ impl dyn Leader {
         let loaded = lock(&merge_state.merger).take();
         // `limits.commit` is for clients. A round that it refused would be refused for ever.
         let limit = self.store().replace_commit_limit(u64::MAX);
-        let done = self.in_own_unit(Level::Memory, |store| {
+        let done = self.commit_as(CommitKind::Merge, Level::Memory, |draft| {
+            let store = &mut *draft.store;
             let mut merger = match loaded {
                 Some(merger) => merger,
                 None => load(&shared, merge_state, store)?,
@@ -49,11 +52,12 @@ impl dyn Leader {
             let (collected, head) = (Version(merger.cursor.collected), store.position());
             let at_hand = shared.membership.state().tail.commits_between(collected, head);
             let result = run_collected(&mut merger, store, rules(&shared), at_hand, work)?;
-            Ok(((merger, result), shared.now()))
+            Ok((merger, result))
         });
         self.store().replace_commit_limit(limit);
         *lock(&merge_state.failure) = done.as_ref().err().map(ToString::to_string);
-        let (mut merger, result) = done?;
+        let ((mut merger, result), commit) = done?;
+        commit.waive(Waiver::RepeatedIfLost);
         announce(&shared, merge_state, &mut merger, self.store());
         *lock(&merge_state.merger) = Some(merger);
         Ok(result)

@@ -87,7 +87,7 @@ enum End {
     /// Committed or undone: the group goes on.
     Alone,
     /// SQLite ended the group.
-    OpenGroup,
+    WithGroup,
 }
 
 impl Life {
@@ -139,7 +139,7 @@ impl Life {
         self.note("BEGIN;");
         self.store.begin().unwrap();
         for _ in 0..1 + self.dice.below(4) {
-            if body(self) == End::OpenGroup {
+            if body(self) == End::WithGroup {
                 self.store.rollback().unwrap();
                 self.note("-- the group is gone");
                 return self.check();
@@ -167,7 +167,7 @@ impl Life {
                     Err(error) => self.undo_unit(error.message()),
                 }
             }
-            Err(StatementFailure::Transaction(_)) => return End::OpenGroup,
+            Err(StatementFailure::Transaction(_)) => return End::WithGroup,
             _ => self.undo_unit("the client says so"),
         }
         End::Alone
@@ -339,7 +339,10 @@ fn whatever_sql_does_survives_a_vacuum_and_the_switch_to_format_2() {
         let mut life = live(fresh(seed), seed, 6);
         vacuum_and_compare(&mut life.store);
         life.store.begin().unwrap();
-        life.store.switch_to_format_2(Timestamp(1)).unwrap();
+        life.store.begin_unit(false).unwrap();
+        life.store.switch_to_format_2().unwrap();
+        life.store.end_plain_writes().unwrap();
+        life.store.commit_unit(Timestamp(1), None).unwrap();
         life.store.commit().unwrap();
         life.note("-- format 2");
         life.check();

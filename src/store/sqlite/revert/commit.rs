@@ -70,6 +70,16 @@ impl SqliteStore {
         Err(refused("the restored tables would not match the backup's digests"))
     }
 
+    /// For a preview that found no difference, which may have come from an outdated copy.
+    pub(crate) fn ensure_nothing_to_revert(&mut self, plan: &RevertPlan) -> Result<()> {
+        if self.selection_digest(&plan.selection) == plan.before {
+            return Ok(());
+        }
+        let message = "the preview found no difference, but the leader now has other rows";
+        Err(Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message)
+            .hint("nothing was restored; run it again"))
+    }
+
     fn revert_part(
         &mut self,
         selection: &TableSelection,

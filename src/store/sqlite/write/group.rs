@@ -55,6 +55,8 @@ pub(crate) struct OpenUnit {
     pub schema_changed: bool,
     /// Among many writers, its client must wait until it is confirmed.
     pub is_barrier: bool,
+    /// The unit switches the format, so older releases must refuse its commit.
+    pub requires_format_2: bool,
     /// The AUTOINCREMENT counters of the tables that merging has dropped.
     pub dropped_counters: BTreeMap<String, i64>,
     /// The dropped tables whose foreign-key actions wait for COMMIT, oldest first.
@@ -173,6 +175,7 @@ impl SqliteStore {
             has_read_sequences: false,
             schema_changed: false,
             is_barrier: false,
+            requires_format_2: false,
             dropped_counters: BTreeMap::new(),
             dropped_parents: Vec::new(),
             renames: Vec::new(),
@@ -385,7 +388,10 @@ impl SqliteStore {
         let length = self.capture.spool.len();
         let store_part =
             |part: &[u8]| log::append_part(self.db, version, part, self.compresses_log);
-        let commit = self.capture.spool.seal(header, store_part)?;
+        let mut commit = self.capture.spool.seal(header, store_part)?;
+        if self.unit().requires_format_2 {
+            commit.require_format_2();
+        }
         if commit.parts() > 0 {
             self.group().in_parts.insert(version, length);
         }

@@ -3,8 +3,8 @@
 //! Under format 1 each copy has chosen its own hidden rowids. So the switch creates `syncline_rowids`, and then restates
 //! each such table with the rowids of this copy. Other copies apply that like any commit.
 
+use crate::change::TableShape;
 use crate::change::layout::{ROWIDS_COLUMNS, ROWIDS_TABLE};
-use crate::change::{TableShape, Timestamp};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::store::sqlite::schema::is_keyed_anew;
@@ -20,21 +20,12 @@ impl SqliteStore {
         self.schema.needs_rowids
     }
 
-    /// Adds the switch to the open group, as a commit of its own. After an error the group must be rolled back.
-    pub(crate) fn switch_to_format_2(&mut self, at: Timestamp) -> Result<()> {
-        self.begin_unit(false)?;
-        let restated = self.restate_with_rowids();
-        self.end_plain_writes().and(restated)?;
-        self.commit_unit(at, None)?;
-        self.group().commits.last_mut().expect("a table was created").require_format_2();
-        Ok(())
-    }
-
     pub(crate) fn create_rowids_table(&mut self) -> Result<()> {
         self.ensure_table(ROWIDS_TABLE, ROWIDS_COLUMNS)
     }
 
-    fn restate_with_rowids(&mut self) -> Result<()> {
+    /// Writes the switch as the open unit. The caller ends the plain writes.
+    pub(crate) fn switch_to_format_2(&mut self) -> Result<()> {
         assert!(!self.replicates_rowids(), "a database is switched once");
         let mut tables: Vec<TableShape> =
             self.schema.shapes.values().filter(|it| is_keyed_anew(it)).cloned().collect();
@@ -51,6 +42,7 @@ impl SqliteStore {
 
         // An empty table has the same digest in both formats.
         tables.retain(|table| self.row_count(&table.name) > 0);
+        self.unit().requires_format_2 = true;
         self.create_rowids_table()?;
         for table in &tables {
             self.restate_table(&table.name, table.fingerprint())?;

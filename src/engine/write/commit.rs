@@ -1,0 +1,150 @@
+//! The one path that a leader's commits take.
+//!
+//! ```text
+//! admit ─► begin ─► write ─► stamp ─► seal ─► sync ─► Unacknowledged ─┬─► acknowledged ─┬─► position
+//!                                                                     └─► waive ────────┘
+//! ```
+//!
+//! `commit_as` runs all of these steps for a commit that has a group to itself. Clients' transactions share one sync, so
+//! `run` calls [`admit`] and the preset's stamp for each of them, and their sessions wait for the acknowledgement.
+//!
+//! Left out: changes that are not a unit of the leader's own copy. A mirror's fill, and adopting or repairing rows in
+//! PostgreSQL, use another database's transaction. They pass the admission, and an adoption is acknowledged as usual.
+
+use super::leader::Leader;
+use super::prepared::{awaits_decision, is_prepared};
+use super::unacknowledged::Unacknowledged;
+use crate::change::Timestamp;
+use crate::codes;
+use crate::engine::replica::Replica;
+use crate::engine::state::Shared;
+use crate::engine::state::commit_kind::CommitKind;
+use crate::error::{Error, Result};
+use crate::protocol::acknowledge::Level;
+use crate::store::sqlite::SqliteStore;
+
+/// On a full disk, a file with so many free pages takes writes.
+const SPARE_PAGES: i64 = 64;
+
+/// Fails if the preset, or the present state of the database, forbids such a commit.
+#[deny(clippy::wildcard_enum_match_arm)]
+pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
+    replica.shared.write_rules.admit(kind)?;
+    match kind {
+        CommitKind::Replay | CommitKind::Restore | CommitKind::Adopt | CommitKind::FormatSwitch => {
+            ensure_not_prepared(replica)?;
+            ensure_space(replica)
+        }
+        // Space is checked for each statement, because DELETE and DROP must work on a full disk.
+        CommitKind::Client | CommitKind::Vacuum => ensure_not_prepared(replica),
+        // These are small, and may be needed to get a blocked application going again.
+        CommitKind::Lock | CommitKind::MergeDecision => ensure_not_prepared(replica),
+        // These leave the tables as a prepared part expects them, or finish that part.
+        CommitKind::LockExpiry | CommitKind::Repair | CommitKind::Spanning => Ok(()),
+        // The changes are already committed elsewhere, under presets that prepare nothing.
+        CommitKind::MirrorRound => replica.shared.membership.disk.make_room_for_commit(),
+        CommitKind::Merge => Ok(()),
+    }
+}
+
+/// The prepared part of a spanning transaction must still fit the tables when its decision arrives.
+fn ensure_not_prepared(replica: &Replica) -> Result<()> {
+    if is_prepared(&replica.store) { Err(awaits_decision()) } else { Ok(()) }
+}
+
+/// On a full disk, the reserve is for statements that free pages. Other writes need free pages in the file.
+pub(super) fn ensure_space(replica: &Replica) -> Result<()> {
+    let disk = &replica.shared.membership.disk;
+    if !disk.is_low() {
+        return Ok(());
+    }
+    let free_pages = replica.store.db().query_i64("PRAGMA freelist_count", &[])?.unwrap_or(0);
+    if free_pages >= SPARE_PAGES {
+        return disk.make_room_for_commit();
+    }
+    Err(Error::unavailable(codes::DISK_FULL, "the disk is full, except for its reserve")
+        .hint("enlarge the disk or free space on it; DELETE and DROP still work, in small batches"))
+}
+
+/// Whether the work reads an upload, an old log or suspect rows. Damage that it finds there must not stop the database.
+fn reads_suspect_data(kind: CommitKind) -> bool {
+    match kind {
+        CommitKind::Replay | CommitKind::Restore | CommitKind::Adopt | CommitKind::Repair => true,
+        CommitKind::Client
+        | CommitKind::Vacuum
+        | CommitKind::Lock
+        | CommitKind::LockExpiry
+        | CommitKind::Spanning
+        | CommitKind::FormatSwitch
+        | CommitKind::MirrorRound
+        | CommitKind::Merge
+        | CommitKind::MergeDecision => false,
+    }
+}
+
+/// An admitted commit that is being written.
+pub(crate) struct Draft<'a> {
+    pub store: &'a mut SqliteStore,
+    pub shared: &'a Shared,
+    kind: CommitKind,
+    stamped: Option<Timestamp>,
+}
+
+impl Draft<'_> {
+    /// Lets the preset check the rows written so far, and returns the commit's time. This happens once: after the work,
+    /// unless the work calls it.
+    pub fn stamp(&mut self) -> Result<Timestamp> {
+        if let Some(at) = self.stamped {
+            return Ok(at);
+        }
+        let at = self.shared.write_rules.stamp_unit(self.kind, self.shared, self.store)?;
+        self.stamped = Some(at);
+        Ok(at)
+    }
+
+    /// Runs `work` as a unit, and seals the unit. Also returns whether the commit is a barrier.
+    fn write<T>(mut self, work: impl FnOnce(&mut Self) -> Result<T>) -> Result<(T, bool)> {
+        // A repair is not logged, so it has no unit.
+        if self.kind == CommitKind::Repair {
+            return Ok((work(&mut self)?, false));
+        }
+        self.store.begin_unit(self.shared.write_rules.needs_savepoint(self.kind))?;
+        let written = work(&mut self).and_then(|value| {
+            let at = if self.store.has_group() { Some(self.stamp()?) } else { None };
+            Ok((value, at))
+        });
+        let (value, at) = self.store.end_plain_writes().and(written)?;
+        let Some(at) = at else { return Ok((value, false)) };
+        let is_barrier = self.store.unit().is_barrier;
+        self.store.commit_unit(at, None)?;
+        Ok((value, is_barrier))
+    }
+}
+
+impl dyn Leader {
+    /// Admits, stamps and commits what `work` writes, as a group of its own. Call it between groups.
+    ///
+    /// Nothing is committed if `work` fails, or rolls the store back.
+    pub fn commit_as<T>(
+        &mut self,
+        kind: CommitKind,
+        level: Level,
+        work: impl FnOnce(&mut Draft<'_>) -> Result<T>,
+    ) -> Result<(T, Unacknowledged)> {
+        admit(self.replica(), kind)?;
+        self.begin(level)?;
+        let Replica { shared, store, .. } = self.replica();
+        let draft = Draft { store, shared, kind, stamped: None };
+        let committed = match draft.write(work) {
+            Ok(written) if self.store().has_group() => self.commit(level).map(|_| written),
+            Ok(written) => Ok(written),
+            Err(error) if reads_suspect_data(kind) => Err(error),
+            Err(error) => Err(self.failed(error)),
+        };
+        if committed.is_err() {
+            self.store().rollback().map_err(|error| self.failed(error))?;
+        }
+        let (value, is_barrier) = committed?;
+        Ok((value, Unacknowledged::new(self.store().position(), is_barrier)))
+    }
+}

@@ -1,0 +1,117 @@
+//! An operator's command passes the same admission as a client's write, and waits for the same acknowledgement.
+
+use serde_json::json;
+
+use crate::support::peers::{Peer, Site, TABLE, equal};
+use crate::support::process::execute;
+use crate::support::program::exit_and_text;
+use crate::support::sickness::{Sickness, SmallDisk, start_with_shim, wait_finding};
+use crate::support::{retry, wait_until};
+
+fn verify(node: &Peer, mode: &str) -> Result<(), String> {
+    node.admin("verify", json!({"mode": mode})).map_err(|code| code.to_string())
+}
+
+/// Exports the node's rows, and returns a command that restores them.
+fn export(site: &Site, node: &Peer) -> impl Fn() -> Result<(), String> + use<> {
+    let file = site.path("export.db").display().to_string();
+    let url = node.url();
+    assert_eq!(exit_and_text(&["export", &url, "--to", &file]).0, 0);
+    move || match exit_and_text(&["restore", &file, "--into", &url, "--yes"]) {
+        (0, _) => Ok(()),
+        (_, said) => Err(said),
+    }
+}
+
+#[track_caller]
+fn assert_fails(result: Result<(), impl ToString>, code: &str) {
+    let error = result.expect_err(code).to_string();
+    assert!(error.contains(code), "{error}");
+}
+
+/// The second run of a command finds nothing to change, but its rows are still on one disk only.
+#[test]
+fn adopt_and_restore_succeed_only_with_the_follower_even_when_repeated() {
+    let site = Site::new();
+    let mut a = site.node("a", "preset = 'leader'");
+    a.reconfigure("busy_timeout = '30s'", "busy_timeout = '300ms'");
+    a.restart();
+    let mut b = site.follower("b", &a, "");
+    a.wait_counted(1);
+    assert_eq!(a.send(&[TABLE], "syncline-timeout: 30s").code, "");
+    let restore = export(&site, &a);
+    b.stop();
+
+    a.change_file("INSERT INTO t VALUES (1, 'repaired')");
+    verify(&a, "repair").expect("a repair needs no follower");
+    a.change_file("INSERT INTO t VALUES (2, 'restored')");
+    assert_fails(verify(&a, "adopt"), "OUTCOME_UNKNOWN");
+    assert_fails(verify(&a, "adopt"), "LEADER_UNCONFIRMED");
+    assert_fails(restore(), "OUTCOME_UNKNOWN");
+    assert_fails(restore(), "LEADER_UNCONFIRMED");
+
+    b.restart();
+    retry("the restore is confirmed", &restore);
+    a.change_file("INSERT INTO t VALUES (3, 'adopted')");
+    retry("the adoption is confirmed", || verify(&a, "adopt"));
+    a.kill();
+    b.promote(false).unwrap();
+    assert_eq!(b.ids(), [3]);
+}
+
+#[test]
+fn a_replay_that_no_follower_confirms_stays_held() {
+    let site = Site::new();
+    let mut a = site.leader("");
+    let mut b = site.follower("b", &a, "");
+    a.wait_counted(1);
+    a.insert(1);
+    b.stop();
+    assert_eq!(a.write(2, "syncline-acknowledge: disk").code, "");
+    a.kill();
+    b.restart();
+    b.promote(true).unwrap();
+    a.reconfigure("busy_timeout = '30s'", "busy_timeout = '300ms'");
+    a.restart();
+    wait_until("the write is held", || a.status()["held"] == 1);
+    b.wait_counted(1);
+    assert_eq!(equal(&[&a, &b]), [1]);
+    retry("a leads again", || a.promote(false).map_err(|code| code.to_string()));
+    a.wait_counted(1);
+    b.stop();
+
+    assert_fails(a.admin("held/1/replay", json!({})), "OUTCOME_UNKNOWN");
+    assert_eq!(a.status()["held"], 1);
+}
+
+#[test]
+fn a_stalled_disk_refuses_a_command_instead_of_hanging_it() {
+    let site = Site::new();
+    let mut a = site.node("a", "preset = 'leader'\nacknowledge = 'disk'");
+    start_with_shim(&mut a);
+    retry("the table is created", || {
+        execute(a.listen, "CREATE TABLE IF NOT EXISTS t (id, v)", &[])
+    });
+    a.change_file("INSERT INTO t VALUES (1, 'adopted')");
+    Sickness::SyncsHang.begin(&a);
+    wait_finding(&a, "disk-stalled");
+    assert_fails(verify(&a, "adopt"), "DISK_STALLED");
+}
+
+#[test]
+fn a_full_disk_refuses_a_command_before_it_writes() {
+    let site = Site::new();
+    let mut a = site.node("a", "preset = 'leader'\nacknowledge = 'disk'");
+    let Some(disk) = SmallDisk::mount(a.folder()) else {
+        return eprintln!("skipped: no file system can be mounted");
+    };
+    a.restart();
+    a.sql(TABLE);
+    a.change_file("INSERT INTO t VALUES (1, 'adopted')");
+    disk.fill();
+    wait_finding(&a, "disk-low");
+    assert_fails(verify(&a, "adopt"), "DISK_FULL");
+    disk.free();
+    retry("there is space again", || verify(&a, "adopt"));
+    a.kill();
+}
