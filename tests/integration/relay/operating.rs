@@ -169,6 +169,25 @@ fn a_destination_takes_over_and_the_old_leader_follows_it() {
     assert_eq!(equal(&[&west, &south, &east]), [1, 3, 4]);
 }
 
+/// A follower can turn to a destination while its leader restarts. Here its configuration sends it there.
+#[test]
+fn a_listed_follower_returns_from_a_destination_to_its_leader() {
+    let (site, broker) = (Site::new(), TestBroker::start("node").unwrap());
+    let leader = site.leader(&format!("queue = '{}'", broker.url));
+    let mut listed = site.follower("listed", &leader, "");
+    leader.wait_counted(1);
+    let west = west(&site, "west", &leader, &broker.url);
+    leader.insert(1);
+    equal(&[&leader, &listed, &west]);
+
+    listed.reconfigure(&leader.url(), &west.url());
+    listed.restart();
+    leader.insert(2);
+    assert_eq!(equal(&[&leader, &listed, &west]), [1, 2]);
+    let source = |node: &Peer| node.status()["replication"]["source"].take();
+    wait_until("the follower has returned", || source(&listed) == leader.url());
+}
+
 fn at(node: &Peer, words: &[&str], more: &[&str]) -> (i32, String) {
     exit_and_text(&[words, &[&format!("http://{}", node.admin)], more].concat())
 }
