@@ -234,6 +234,14 @@ groups:
           summary: "Copies of placed databases on {{ $labels.instance }} need attention"
           description: "Run `syncline status` on that node for the affected copies, the causes and the next steps."
           runbook: docs/databases.md#watching-thousands
+      - alert: SynclineNodeNeedsAttention
+        expr: syncline_node_findings > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The node {{ $labels.instance }} needs attention"
+          description: "Run `syncline status` on that node, or `syncline cluster status` on any node, for the cause and the next step."
+          runbook: docs/reference/monitoring.md#findings
       - alert: SynclineBackupBehind
         expr: syncline_backup_age_seconds > 300 or syncline_backup_up == 0
         for: 5m

@@ -27,7 +27,7 @@ use super::http::params::query;
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
 use crate::codes;
-use crate::engine::{Cluster, ClusterCommand, ClusterProblem, Role};
+use crate::engine::{Cluster, ClusterCommand};
 use crate::error::{Error, Result};
 use crate::transport::channel;
 
@@ -160,35 +160,14 @@ pub(super) async fn audit_voters(node: Arc<Node>) {
 
 pub(super) async fn status(node: &Node, call: &ApiRequest) -> ApiResult {
     let database = query(&call.head.uri, "database");
-    let mut status = cluster_of(node)?.status_with(database.as_deref()).await;
-    let mut private = Vec::new();
-    for (name, database) in &node.databases {
-        let membership = &database.shared().membership;
-        if membership.is_managed() {
-            continue;
-        }
-        status.unmanaged.push(name.clone());
-        // Most likely `[cluster]` was added to a file that was written for a single node.
-        let has_own_file =
-            database.role() == Role::Writer && database.options().backing.file().is_some();
-        if has_own_file && !membership.has_own_disk() {
-            private.push(name.clone());
+    let mut report = cluster_of(node)?.status_with(database.as_deref()).await;
+    for (name, database) in node.databases.configured() {
+        if !database.shared().membership.is_managed() {
+            report.status.unmanaged.push(name.clone());
         }
     }
-    status.unmanaged.sort();
-    private.sort();
-    if !private.is_empty() {
-        status.problems.push(ClusterProblem {
-            databases: private,
-            more: 0,
-            what: format!(
-                "{} has it under the preset readers, so the cluster does not replicate it",
-                status.node
-            ),
-            hint: "set preset = \"quorum\" and leave role out, on every node".into(),
-        });
-    }
-    Ok(reply::json(StatusCode::OK, &json!(status)))
+    report.status.unmanaged.sort();
+    Ok(reply::json(StatusCode::OK, &json!(report)))
 }
 
 pub(super) async fn change(node: &Node, call: ApiRequest) -> ApiResult {

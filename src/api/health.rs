@@ -8,10 +8,9 @@ use serde_json::{Value, json};
 use super::auth::grants::Scopes;
 use super::auth::principal::Principal;
 use super::http::handler::{ApiRequest, blocking, on_database};
-use super::http::params::query;
+use super::http::params::{flag, query};
 use super::http::reply::{self, ApiResult};
 use super::node::Node;
-use super::relay::own_copy;
 use crate::change::Position;
 use crate::codes;
 use crate::engine::{Cluster, Confirmation, Database, ReceiptState, Status, duration};
@@ -55,18 +54,28 @@ pub(super) async fn ready(node: &Node, call: &ApiRequest) -> ApiResult {
         return Err(Error::invalid(codes::QUERY_INVALID, "role is writer or reader"));
     }
     let max_stale = query(uri, "max_stale").map(|text| duration(&text)).transpose()?;
-    let mut databases: Vec<Database> = node.databases.values().cloned().collect();
+    // A role and an age are properties of this node's own copy.
+    let accepts_any_copy = flag(uri, "any_copy")? && role.is_none() && max_stale.is_none();
+    let mut reasons: Vec<String> = Vec::new();
+    let mut databases: Vec<Database> = node.databases.configured().values().cloned().collect();
     if let Some(name) = query(uri, "database") {
         if !principal.on(&name).has(Scopes::ALL) || !node.serves(&name).await? {
             return Err(node.unknown(&name, principal));
         }
-        databases = Vec::from_iter(own_copy(node, &name).await?);
+        let is_configured = node.databases.configured().contains_key(&*name);
+        databases.clear();
+        if is_configured || !accepts_any_copy {
+            databases.extend(node.databases.own_copy(&name).await?);
+        }
+        if !is_configured && let Some(placed) = node.placed.get() {
+            reasons
+                .extend(placed.why_unavailable(&name).await?.map(|why| format!("{name}: {why}")));
+        }
     }
     if let Some(limit) = max_stale {
         // A leader asks its followers. The outcome shows in its status.
         join_all(databases.iter().map(|database| database.ensure_fresh(limit, None))).await;
     }
-    let mut reasons: Vec<String> = Vec::new();
     for status in statuses_of(databases).await? {
         let found = unready(&status, role.as_deref(), max_stale);
         reasons.extend(found.map(|reason| match principal.on(&status.name).has(Scopes::ALL) {
@@ -87,7 +96,7 @@ pub(super) async fn statuses(node: &Node, principal: &Principal) -> Result<Vec<S
     let seen = |(name, database): (&String, &Database)| {
         principal.on(name).has(Scopes::ALL).then(|| database.clone())
     };
-    statuses_of(node.databases.iter().filter_map(seen).collect()).await
+    statuses_of(node.databases.configured().iter().filter_map(seen).collect()).await
 }
 
 async fn statuses_of(databases: Vec<Database>) -> Result<Vec<Status>> {

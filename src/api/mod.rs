@@ -42,6 +42,7 @@ mod console;
 mod databases;
 mod dispatch;
 mod feed;
+mod findings;
 mod forward;
 mod gateway;
 mod health;

@@ -41,7 +41,7 @@ A node has a client address (`node.listen`, port 8080 by default) and an admin a
 by default). Each command below says which one it needs. If you leave the URL out, most commands read `SYNCLINE_URL`.
 
 To choose a database, write `http://HOST:PORT/NAME` or add `--database NAME`. If the two name different databases, the
-option overrides the URL, and the command prints a note. Only `forward` prefers the URL. `status` and `health` check the
+option overrides the URL, and the command prints a note. Only `forward` prefers the URL. `status` checks the
 whole node unless you pass `--database`. On a node with a single database, most commands need neither.
 
 No argument takes a token: set `SYNCLINE_TOKEN`, or name a file with `SYNCLINE_TOKEN_FILE`. If `SYNCLINE_DIR` names

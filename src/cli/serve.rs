@@ -124,10 +124,7 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
         }
     };
     let placed = match &cluster {
-        Some(cluster) => {
-            cluster.know_configured(&databases);
-            PlacedHandle::of(cluster)
-        }
+        Some(cluster) => PlacedHandle::of(cluster),
         None => PlacedHandle::alone(config.placed_options(&advertise), &databases)
             .await
             .map_err(Failure::at_start)?,

@@ -13,7 +13,7 @@ use super::runtime::block_on;
 use super::shell::table;
 use super::{admin, followers, target, watch};
 use crate::client::{
-    self, Asked, Client, DatabaseStatus, Endpoint, LocalProbe, NodeStatus, PlacedCopies,
+    self, Asked, Client, DatabaseStatus, Endpoint, LocalProbe, NodeStatus, PlacedCopies, ReadyScope,
 };
 use crate::codes;
 use crate::endpoint::http::Login;
@@ -25,8 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
         let endpoint = arguments.node.endpoint()?;
-        // Probes often use the application's URL, so only --database narrows the check.
-        let problems = probe(arguments, &endpoint, arguments.node.database.as_deref()).await?;
+        let problems = probe(arguments, &endpoint).await?;
         let reasons = match problems {
             Err(crate::client::Failure::Refused(refusal)) => vec![refusal.message],
             reasons => reasons?,
@@ -44,25 +43,31 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
 async fn probe(
     arguments: &HealthArgs,
     endpoint: &Endpoint,
-    database: Option<&str>,
 ) -> Result<client::Result<Vec<String>>, Failure> {
     let role = arguments.role.map(|role| match role {
         NodeRole::Writer => "writer",
         NodeRole::Reader => "reader",
     });
     let asked = Asked { role, max_stale: arguments.max_stale };
-    let checks_readiness =
-        role.is_some() || asked.max_stale.is_some() || arguments.node.database.is_some();
+    let has_conditions = role.is_some() || asked.max_stale.is_some();
+    let scope = match (&arguments.node.database, &endpoint.database) {
+        (Some(name), _) => ReadyScope::OwnCopy(name),
+        (None, Some(name)) if has_conditions => ReadyScope::OwnCopy(name),
+        // Probes often use the application's URL, which also works at a node without a copy.
+        (None, Some(name)) => ReadyScope::AnyCopy(name),
+        (None, None) => ReadyScope::Configured,
+    };
+    let checks_readiness = has_conditions || scope != ReadyScope::Configured;
     if arguments.local {
         let probe = LocalProbe::new(endpoint, Login::from_environment()?.token, TIMEOUT)?;
         return Ok(match checks_readiness {
-            true => probe.unready(&asked, database),
+            true => probe.unready(&asked, scope),
             false => probe.health().map(|()| Vec::new()),
         });
     }
     let client = target::client(endpoint.clone(), TIMEOUT)?;
     Ok(match checks_readiness {
-        true => client.unready_in(&asked, database).await,
+        true => client.unready_in(&asked, scope).await,
         false => client.health().await.map(|()| Vec::new()),
     })
 }
@@ -81,9 +86,33 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
         {
             return Err(admin::no_such(name, &[]));
         }
-        print(&if arguments.json { lines(&written) } else { render(&status) })?;
-        Ok(verdict(&status.databases))
+        print(&if arguments.json {
+            lines(&written)
+        } else {
+            render(&status) + &node_notes(&written, &status)
+        })?;
+        Ok(match verdict(&status.databases) {
+            Exit::Yes if !node_findings(&written).is_empty() => Exit::No,
+            exit => exit,
+        })
     })
+}
+
+/// The findings about the node as a whole. Versions up to 0.3.0 report none.
+pub fn node_findings(written: &Json) -> Vec<Finding> {
+    Vec::deserialize(&written["health"]["findings"]).unwrap_or_default()
+}
+
+/// Describes the node's findings, except for those that a database in `status` has too.
+pub fn node_notes(written: &Json, status: &NodeStatus) -> String {
+    let mut out = String::new();
+    for Finding { code, what, hint, .. } in node_findings(written) {
+        let verdicts = status.databases.iter().flat_map(|database| &database.health);
+        if verdicts.flat_map(|it| &it.findings).all(|shown| shown.code != code) {
+            out += &format!("\n{}\n  hint: {}\n", printable(&what), printable(&hint));
+        }
+    }
+    out
 }
 
 /// The status as the node wrote it. Its databases are those of the configuration and the placed ones
@@ -152,6 +181,10 @@ fn lines(status: &Json) -> String {
             "copies": placed["copies"], "open": placed["open"], "unwell": unwell, "holding": placed["holding"],
         });
         out += &format!("{summary}\n");
+    }
+    if !node_findings(status).is_empty() {
+        let node = json!({"type": "node", "node": status["node"], "health": status["health"]});
+        out += &format!("{node}\n");
     }
     out
 }

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use super::exit::{Exit, Failure, Outcome};
 use super::followers;
 use super::output::{draw, printable, short, try_print};
-use super::status::{HEAD, fetch, notes, read, row, stale};
+use super::status::{HEAD, fetch, node_findings, node_notes, notes, read, row, stale};
 use crate::change::{Clock, SystemClock};
 use crate::client::{self, Client, DatabaseStatus, NodeStatus};
 
@@ -170,6 +170,9 @@ impl WatchState {
         if let Some(away) = self.back.take() {
             out += &format!("{at} the node is back after {} s\n", away.as_secs());
         }
+        for finding in node_findings(&self.written) {
+            out += &format!("{at} {}\n", printable(&finding.what));
+        }
         for database in self.status.iter().flat_map(|status| &status.databases) {
             let rate = self.histories.get(&database.name).map_or(0.0, |history| history.rate);
             out += &format!(
@@ -198,7 +201,7 @@ impl WatchState {
             None => {
                 let rates: BTreeMap<&String, f64> =
                     self.histories.iter().map(|(name, history)| (name, history.rate)).collect();
-                json!({"type": "status", "at": clock(), "node": self.written["node"],
+                json!({"type": "status", "at": clock(), "node": self.written["node"], "health": self.written["health"],
                        "databases": self.written["databases"], "commits_per_second": rates})
             }
         };
@@ -217,6 +220,7 @@ impl WatchState {
         let mut lines =
             vec![plain(&format!("node {}, {state}  (q quits)", status.node)), Vec::new()];
         lines.extend(self.table());
+        lines.extend(node_notes(&self.written, status).lines().map(plain));
         for database in &status.databases {
             let history = self.histories.get(&database.name);
             let strip = history.and_then(|history| history.strip(database));

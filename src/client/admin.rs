@@ -291,9 +291,13 @@ impl Client {
         self.get("/v1/cluster").await
     }
 
-    /// The same, with `name` among its databases however many there are.
-    pub(crate) async fn cluster_with(&self, name: &str) -> Result<ClusterStatus> {
-        self.get(&format!("/v1/cluster?database={}", encode(name))).await
+    /// The same, with `database` among its databases however many there are.
+    pub(crate) async fn cluster_with<T: DeserializeOwned>(
+        &self,
+        database: Option<&str>,
+    ) -> Result<T> {
+        let query = database.map(|name| format!("?database={}", encode(name))).unwrap_or_default();
+        self.get(&format!("/v1/cluster{query}")).await
     }
 
     pub(crate) async fn change_cluster(

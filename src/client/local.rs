@@ -11,7 +11,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use rustls::{ClientConnection, StreamOwned};
 
-use super::{Asked, Endpoint, Failure, Result, read, read_reasons};
+use super::{Asked, Endpoint, Failure, ReadyScope, Result, read, read_reasons};
 use crate::net::verification::{Verification, client_config};
 
 const LARGEST_RESPONSE: u64 = 1 << 20;
@@ -45,8 +45,8 @@ impl LocalProbe {
     }
 
     /// Like [`Client::unready`](super::Client::unready), but it blocks.
-    pub fn unready(&self, asked: &Asked, database: Option<&str>) -> Result<Vec<String>> {
-        let path = format!("/ready?{}", asked.query(database));
+    pub fn unready(&self, asked: &Asked, scope: ReadyScope<'_>) -> Result<Vec<String>> {
+        let path = format!("/ready?{}", asked.query(scope));
         let (status, body) = self.get(&path)?;
         read_reasons(&self.url(&path), status, &body)
     }

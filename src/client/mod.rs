@@ -182,16 +182,16 @@ impl Client {
 
     /// The reasons why the node is not ready as asked; empty if it is.
     pub async fn unready(&self, asked: &Asked) -> Result<Vec<String>> {
-        self.unready_in(asked, None).await
+        self.unready_in(asked, ReadyScope::Configured).await
     }
 
-    /// Like [`Client::unready`], but checks only `database` if one is given.
+    /// Like [`Client::unready`], but checks the databases of `scope`.
     pub(crate) async fn unready_in(
         &self,
         asked: &Asked,
-        database: Option<&str>,
+        scope: ReadyScope<'_>,
     ) -> Result<Vec<String>> {
-        let url = format!("{}/ready?{}", self.endpoint.base, asked.query(database));
+        let url = format!("{}/ready?{}", self.endpoint.base, asked.query(scope));
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
         read_reasons(&url, status, &bytes)
     }
@@ -286,12 +286,29 @@ pub struct Asked {
 }
 
 impl Asked {
-    fn query(&self, database: Option<&str>) -> String {
+    fn query(&self, scope: ReadyScope<'_>) -> String {
         let role = self.role.map(|role| format!("role={role}"));
         let max_stale = self.max_stale.map(|most| format!("max_stale={}ms", most.as_millis()));
-        let database = database.map(|name| format!("database={}", databases::encode(name)));
+        let database = match scope {
+            ReadyScope::Configured => None,
+            ReadyScope::OwnCopy(name) => Some(format!("database={}", databases::encode(name))),
+            ReadyScope::AnyCopy(name) => {
+                Some(format!("database={}&any_copy=true", databases::encode(name)))
+            }
+        };
         role.into_iter().chain(max_stale).chain(database).collect::<Vec<_>>().join("&")
     }
+}
+
+/// What a readiness probe checks.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum ReadyScope<'a> {
+    /// Every database of the node's configuration.
+    Configured,
+    /// The node's own copy of this database.
+    OwnCopy(&'a str),
+    /// This database, even if the node passes its requests on to another node.
+    AnyCopy(&'a str),
 }
 
 /// Parses the response of `/ready`.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
@@ -69,10 +70,10 @@ impl Peers {
         }
     }
 
-    /// When the first certificate of the file `ca` expires. May block.
-    pub(crate) fn ca_expires(&self) -> Option<SystemTime> {
+    /// When the first and the last certificate of the file `ca` expire. The first call may read the file.
+    pub(crate) fn ca_expiries(&self) -> Option<RangeInclusive<SystemTime>> {
         self.0.ca.as_ref()?;
-        self.authorities().as_ref().as_ref().ok()?.expires
+        self.authorities().as_ref().as_ref().ok()?.expires.clone()
     }
 
     fn authorities(&self) -> Arc<Result<Authorities, String>> {

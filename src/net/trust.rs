@@ -1,5 +1,6 @@
 //! Which certificates are trusted, and until when.
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -14,8 +15,8 @@ use x509_cert::der::Decode;
 /// The authorities that a client trusts.
 pub(super) struct Authorities {
     pub config: Arc<ClientConfig>,
-    /// When the first of them expires; none for the system's.
-    pub expires: Option<SystemTime>,
+    /// When the first and the last of them expire; none for the system's.
+    pub expires: Option<RangeInclusive<SystemTime>>,
 }
 
 impl Authorities {
@@ -26,8 +27,10 @@ impl Authorities {
     }
 }
 
-/// The certificates in a PEM file and their first expiry, or else the system's. Fails if there are none.
-pub(super) fn roots(file: Option<&Path>) -> Result<(RootCertStore, Option<SystemTime>), String> {
+/// The certificates in a PEM file and the range of their expiries, or else the system's. Fails if there are none.
+pub(super) fn roots(
+    file: Option<&Path>,
+) -> Result<(RootCertStore, Option<RangeInclusive<SystemTime>>), String> {
     let mut roots = RootCertStore::empty();
     let mut expires = None;
     match file {
@@ -38,7 +41,7 @@ pub(super) fn roots(file: Option<&Path>) -> Result<(RootCertStore, Option<System
             let certificates = CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
                 .map_err(|e| format!("{}: {e}", file.display()))?;
-            expires = first_expiry(&certificates);
+            expires = expiries(&certificates);
             for certificate in certificates {
                 roots.add(certificate).map_err(|e| e.to_string())?;
             }
@@ -53,8 +56,13 @@ pub(super) fn roots(file: Option<&Path>) -> Result<(RootCertStore, Option<System
 
 /// When the first of these expires. One that cannot be parsed is skipped: TLS decides what is usable.
 pub(crate) fn first_expiry(certificates: &[CertificateDer<'_>]) -> Option<SystemTime> {
+    expiries(certificates).map(|all| *all.start())
+}
+
+fn expiries(certificates: &[CertificateDer<'_>]) -> Option<RangeInclusive<SystemTime>> {
     let parsed = certificates.iter().filter_map(|der| Certificate::from_der(der).ok());
-    parsed.map(|it| it.tbs_certificate.validity.not_after.to_system_time()).min()
+    let times = parsed.map(|it| it.tbs_certificate.validity.not_after.to_system_time());
+    Some(times.clone().min()?..=times.max()?)
 }
 
 /// A TLS configuration that trusts no certificate, for a client that will not use TLS.

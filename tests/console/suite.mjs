@@ -271,6 +271,7 @@ async function ofACluster(browser, { folder }) {
     await b.stop("SIGKILL");
     await test("a voter without a database says what is wrong", { browser, url: c.admin }, async (page) => {
       await page.until(shows("#cluster-problems", "b is down"));
+      await page.until(shows("#verdict-title", "The cluster needs attention"));
       await page.until(shows("#cluster-problems", "no writes"));
     });
     await test("a member without a quorum shows no copy as well", { browser, url: a.admin, silent: false }, async (page) => {
@@ -356,6 +357,11 @@ async function ofPlacedDatabases(browser, { folder }) {
       await page.until(shows("#list tr", "zebra"));
       await wellMade(page);
       await picture(page, "databases-problem", WIDE, false);
+    });
+    await test("the top line of a healthy database shows the cluster's problem", { browser, url: a.admin, silent: false }, async (page) => {
+      await page.open(`${a.admin}/#tenant_10`);
+      await page.until(`document.title === "tenant_10 at a: The cluster needs attention"`);
+      await page.until(shows("#verdict-text", "c is down"));
     });
   } finally {
     await Promise.all([a, b, c].map((node) => node.stop("SIGKILL")));

@@ -6,6 +6,7 @@ import { showCluster } from "./cluster.js";
 import { showCopies } from "./copies.js";
 import { DatabasesPanel } from "./databases.js";
 import { by, el, list, mark, say, sayOrHide, show } from "./dom.js";
+import { headline, showHeadline } from "./headline.js";
 import { HeldPanel } from "./held.js";
 import { showLocks } from "./locks.js";
 import { showBackup } from "./backup.js";
@@ -46,13 +47,21 @@ async function look() {
   seen.at = Date.now();
   const current = database();
   const named = current ? `?database=${encodeURIComponent(current.name)}` : "";
-  seen.cluster = seen.status.cluster ? await ask(`/v1/cluster${named}`).catch(() => null) : null;
+  Object.assign(seen, await lookAtCluster(named));
   await databases.look(seen.status, seen.cluster);
   if (!current) return;
   await history(current.name);
   await lookAtHeld(current);
   await lookAtConflicts(current);
   if (current.role === "reader") compare(current.name);
+}
+
+async function lookAtCluster(query) {
+  try {
+    return { cluster: seen.status.cluster ? await ask(`/v1/cluster${query}`) : null, clusterError: null };
+  } catch (error) {
+    return { cluster: null, clusterError: error };
+  }
 }
 
 /** A database that was created at run time is in the status only if it is named. A refusal says which nodes have it. */
@@ -192,6 +201,7 @@ function showAll() {
   showTabs();
   mark(by("main"), "data-copy", String(Boolean(database())));
   if (!database()) {
+    showHeadline(headline(seen));
     document.title = `Syncline at ${status.node}`;
     return sayOrHide(by("elsewhere"), chosen && (seen.refusal?.name === chosen ? seen.refusal.text : `Opening ${chosen}…`));
   }
@@ -200,7 +210,9 @@ function showAll() {
   const samples = seen.histories.get(current.name) ?? [];
   const moves = samples.slice(-3).some((sample) => sample.applied > 0);
   const comparison = current.role === "reader" ? seen.comparisons.get(current.name) : undefined;
-  document.title = `${current.name} at ${status.node}: ${verdict(current, now(), comparison).title}`;
+  const line = headline(seen, verdict(current, now(), comparison));
+  showHeadline(line, current.replication?.note || current.note);
+  document.title = `${current.name} at ${status.node}: ${line.title}`;
   showTime(current.role, samples);
   showCopies({ status, database: current, comparison, now: now(), moves });
   showMirror(current);

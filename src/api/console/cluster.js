@@ -48,7 +48,12 @@ function showCopy(cell, copy, leader) {
   mark(cell, "class", copy ? `tell ${copyLevel(copy, leader)}` : "");
 }
 
-function sentence({ databases, more = 0, what, hint }) {
+/** The databases that a problem concerns, as a prefix for its message. */
+export function subjectOf({ databases, more = 0 }) {
   const subject = databases.length + more > 3 ? count(databases.length + more, "database", "databases") : databases.join(", ");
-  return `${subject && `${subject}: `}${what}. Next: ${hint.replaceAll("`", "")}`;
+  return subject && `${subject}: `;
+}
+
+function sentence(problem) {
+  return `${subjectOf(problem)}${problem.what}. Next: ${problem.hint.replaceAll("`", "")}`;
 }

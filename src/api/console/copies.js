@@ -1,22 +1,9 @@
 // Where the copies stand: the facts of this one, the picture, the readers, what HEAL did.
 
-import { by, cells, list, mark, say, sayOrHide, show, showGlyph } from "./dom.js";
+import { by, cells, list, mark, say, show, showGlyph } from "./dom.js";
 import { followerState } from "./followers.js";
 import { drawPicture } from "./picture.js";
-import { RUNGS, ago, count, followerSilence, followersOf, isAway, number, place, readersOf, span, time, verdict } from "./words.js";
-
-const SIGNS = { good: "✓", busy: "…", warn: "!", bad: "✗" };
-
-function showVerdict(database, now, comparison) {
-  const { level, title, text, todo } = verdict(database, now, comparison);
-  mark(by("verdict"), "data-level", level);
-  say(by("verdict-sign"), SIGNS[level]);
-  say(by("verdict-title"), title);
-  say(by("verdict-text"), text);
-  const note = database.replication?.note || database.note;
-  sayOrHide(by("verdict-note"), note && !text.toLowerCase().includes(note.toLowerCase()) ? `The node says: ${note}` : "");
-  sayOrHide(by("verdict-do"), todo && `What to do: ${todo}`);
-}
+import { RUNGS, ago, count, followerSilence, followersOf, isAway, number, place, readersOf, span, time } from "./words.js";
 
 function showFacts(database, now) {
   const { epoch, version, chain } = place(database.position);
@@ -90,7 +77,6 @@ function showHeal(database, now) {
 
 /** Shows all of it. */
 export function showCopies({ status, database, comparison, now, moves }) {
-  showVerdict(database, now, comparison);
   showFacts(database, now);
   const hidden = drawPicture(by("picture"), database, status.node, comparison, now, moves);
   say(by("picture-legend"), database.replication?.role === "leader"

@@ -55,6 +55,7 @@ const FILES: &[File] = &[
     ("databases.js", SCRIPT, include_bytes!("databases.js")),
     ("dom.js", SCRIPT, include_bytes!("dom.js")),
     ("followers.js", SCRIPT, include_bytes!("followers.js")),
+    ("headline.js", SCRIPT, include_bytes!("headline.js")),
     ("held.js", SCRIPT, include_bytes!("held.js")),
     ("locks.js", SCRIPT, include_bytes!("locks.js")),
     ("backup.js", SCRIPT, include_bytes!("backup.js")),

@@ -119,7 +119,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
             "this program records its metrics itself",
         )
     })?;
-    let databases: Vec<_> = node.databases.values().cloned().collect();
+    let databases: Vec<_> = node.databases.configured().values().cloned().collect();
     let look = |database: &Database| (database.status(), database.resource_usage());
     let peers = |database: &Database| {
         (database.options().name.clone(), database.replication_status().unwrap_or_default())
@@ -150,7 +150,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
         sites::render(&mut text, gateway).await;
     }
     let trust = node.peers.clone();
-    let ca_expires = blocking(move || Ok(trust.ca_expires())).await?;
+    let ca_expires = blocking(move || Ok(trust.ca_expiries().map(|all| *all.start()))).await?;
     certificates::render(&mut text, node.tls.as_ref().and_then(Tls::expires), ca_expires);
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))
@@ -158,6 +158,7 @@ pub(super) async fn render(node: &Node) -> ApiResult {
 
 fn observe_node(node: &Node, recorder: &Recorder) {
     recorder.process.collect();
+    gauge!("syncline_node_findings").set(super::findings::node_verdict(node).findings.len() as f64);
     gauge!("syncline_connections").set(node.connections.count() as f64);
     gauge!("syncline_streams").set(node.streams.count() as f64);
     gauge!("syncline_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);

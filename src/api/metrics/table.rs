@@ -129,6 +129,7 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_forwarded_total", Counter, &["outcome"], "Requests that this node sent on to a writer"),
     metric("syncline_connections", Gauge, &[], "Open HTTP connections"),
     metric("syncline_streams", Gauge, &[], "Open streams (SQL sessions of clients)"),
+    metric("syncline_node_findings", Gauge, &[], "Findings about the node as a whole, such as a full disk or an expired certificate"),
     metric("syncline_build_info", Gauge, &["version"], "Always 1; the label says which version runs"),
     metric("syncline_certificate_expiry_timestamp_seconds", Gauge, &["file"], "When the first certificate that this node has loaded from a file expires, in seconds since 1970"),
     metric("syncline_uptime_seconds", Gauge, &[], "Time since this process began to record metrics"),

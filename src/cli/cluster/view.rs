@@ -12,7 +12,7 @@ const MOST_NAMES: usize = 3;
 const MOST_PROBLEMS: usize = 20;
 
 /// The whole cluster. Placed databases get a row only if they have a problem.
-pub fn render(cluster: &ClusterStatus) -> String {
+pub fn render(cluster: &ClusterStatus, unchecked: &[String]) -> String {
     let has_problem = |database: &ClusterDatabase| {
         cluster.problems.iter().any(|problem| problem.databases.contains(&database.name))
     };
@@ -26,13 +26,16 @@ pub fn render(cluster: &ClusterStatus) -> String {
     if !cluster.prefer.is_empty() {
         out += &format!("leaders are preferred at {}\n", printable(&cluster.prefer.join(", ")));
     }
-    out + &unmanaged(cluster) + &problems(&cluster.problems)
+    out + &unmanaged(cluster) + &verdict(&cluster.problems, unchecked)
 }
 
 /// A cluster whose databases were narrowed to one.
-pub fn render_one(cluster: &ClusterStatus) -> String {
+pub fn render_one(cluster: &ClusterStatus, unchecked: &[String]) -> String {
     let databases: Vec<_> = cluster.databases.iter().collect();
-    nodes(cluster) + &table(&databases) + &unmanaged(cluster) + &problems(&cluster.problems)
+    nodes(cluster)
+        + &table(&databases)
+        + &unmanaged(cluster)
+        + &verdict(&cluster.problems, unchecked)
 }
 
 /// The columns ZONE and PLACED appear only in a cluster that has such things.
@@ -138,14 +141,25 @@ fn database_row(database: &ClusterDatabase) -> Vec<String> {
         .into()
 }
 
-fn problems(problems: &[ClusterProblem]) -> String {
-    if problems.is_empty() {
+/// `unchecked` names the nodes whose findings are unknown.
+fn verdict(problems: &[ClusterProblem], unchecked: &[String]) -> String {
+    if problems.is_empty() && unchecked.is_empty() {
         return "\nall is well\n".into();
     }
     let mut out = String::from("\n");
     out.extend(problems.iter().take(MOST_PROBLEMS).map(problem));
     if problems.len() > MOST_PROBLEMS {
         out += &format!("and {} more problems: --json shows all\n", problems.len() - MOST_PROBLEMS);
+    }
+    if problems.is_empty() {
+        out += "no problem is known\n";
+    }
+    if !unchecked.is_empty() {
+        out += &format!(
+            "not checked, because the cluster has nodes of an older version: {}\n  \
+             hint: until the upgrade is complete, run `syncline status` at each of these nodes\n",
+            printable(&unchecked.join(", "))
+        );
     }
     out
 }
@@ -166,6 +180,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
+    fn all_is_not_called_well_while_a_node_is_unchecked() {
+        let text = render(&ClusterStatus::default(), &["b".into()]);
+        assert!(text.contains("no problem is known") && text.contains("version: b\n"), "{text}");
+        assert!(!text.contains("all is well"), "{text}");
+    }
+
+    #[test]
     fn thousands_of_databases_fit_on_a_screen_with_their_problems_first() {
         let names: Vec<String> = (0..100).map(|n| format!("t{n:02}")).collect();
         let members = json!([{"node": "a", "state": "closed"}]);
@@ -184,7 +205,7 @@ mod tests {
             "prefer": ["a"],
             "problems": [{"databases": names[1..], "more": 2000, "what": "c is down", "hint": "start it"}],
         });
-        let text = render(&serde_json::from_value(cluster).unwrap());
+        let text = render(&serde_json::from_value(cluster).unwrap(), &[]);
         assert!(text.lines().count() <= 24, "{text}");
         for part in [
             "east  up, manager",

@@ -54,13 +54,13 @@ impl Election for ByManager {
     }
 
     fn judge(&self, state: &MemberState, verdict: &mut Verdict) {
-        let see_cluster = "`syncline cluster status` says more";
+        let see_cluster = Finding::SEE_CLUSTER_STATUS;
         if state.cluster.misses_leader && !state.leadership.leads() {
             let what = "this node knows of no confirmed leader";
             verdict.add(Finding::NO_LEADER, Grade::ReadOnly, what, see_cluster);
         }
         for (node, why) in &state.cluster.missing {
-            verdict.add("node-away", Grade::Degraded, format!("{node} {why}"), see_cluster);
+            verdict.add(Finding::NODE_AWAY, Grade::Degraded, format!("{node} {why}"), see_cluster);
         }
     }
 }

@@ -110,6 +110,14 @@ impl HostedSet {
         lock(&self.unmanaged).insert(database.options().name.clone(), database.clone());
     }
 
+    /// The databases of this node's configuration, managed or not.
+    pub fn all_configured(&self) -> Vec<Database> {
+        let managed = self.all().into_iter().filter(|hosted| !hosted.is_placed());
+        let mut all: Vec<_> = managed.map(|hosted| hosted.database.clone()).collect();
+        all.extend(lock(&self.unmanaged).values().cloned());
+        all
+    }
+
     /// The database of this name in this node's configuration.
     pub fn configured(&self, name: &str) -> Option<Database> {
         let managed = self.get(name).map(|hosted| hosted.database.clone());

@@ -12,12 +12,14 @@
 //! | `change_log` | which keys of the register or of the reports have changed |
 //! | `operations`, `requests` | what operators and other nodes ask for; the messages for that |
 //! | `status` | the cluster as this node sees it, with what is wrong and what to do |
+//! | `findings` | what each node finds wrong, and how that enters the status |
 //!
 //! Commits travel as they do between nodes that were joined by hand, through `engine::leader`.
 
 mod candidacy;
 mod change_log;
 mod election;
+mod findings;
 mod hosted;
 mod idle;
 pub(crate) mod manager;
@@ -36,6 +38,7 @@ pub(crate) use placed::{
     CreateRequest, ListQuery, LocalCopies, Placed, PlacedHandle, PlacedOptions,
 };
 pub(crate) use requests::{ClusterCommand, FillSource};
+pub(crate) use status::ClusterReport;
 pub use status::{
     ClusterDatabase, ClusterMember, ClusterNode, ClusterProblem, ClusterStatus, PlacedSummary,
 };

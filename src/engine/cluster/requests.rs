@@ -1,6 +1,6 @@
 //! What one node of a cluster asks another, apart from the manager's and the databases' own messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::manager::{MANAGER, Manager, call_json, changes_voters, from_json};
 use crate::change::Timestamp;
 use crate::change::member::Contact;
+use crate::engine::database::verdict::Finding;
 use crate::error::Result;
 use crate::wire_error::WireError;
 
@@ -73,6 +74,28 @@ pub(super) struct CopyDetail {
     /// Why a placed copy cannot be opened or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trouble: Option<WireError>,
+    /// Set only in the entry with the key [`NODE`]. Versions up to 0.3.0 do not send that entry, and ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<FindingsReport>,
+}
+
+/// Everything that one node finds wrong.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct FindingsReport {
+    /// The findings about the node as a whole.
+    pub node: Vec<Finding>,
+    pub databases: Vec<SharedFinding>,
+    /// Whether the node reaches the manager. A node that does not cannot become a leader.
+    pub has_manager: bool,
+    /// The nodes that this node does not reach, or that do not reach it.
+    pub disconnected: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct SharedFinding {
+    pub finding: Finding,
+    pub databases: BTreeSet<String>,
 }
 
 pub(super) type CopyDetails = BTreeMap<String, CopyDetail>;

@@ -1,6 +1,6 @@
-//! The cluster as one node sees it.
+//! The status of the cluster: what one node sees in the heartbeats, and the findings of all nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -10,7 +10,7 @@ use super::manager::duty::ElectionInput;
 use super::manager::presence::{OF_ANOTHER_CLUSTER, REJOIN};
 use super::manager::report::{Activity, Neighbour};
 use super::node::Cluster;
-use super::requests::CopyDetails;
+use super::requests::{CopyDetails, FindingsReport, NODE};
 use crate::change::member::{Contact, EPOCHS_PER_TERM};
 use crate::error::Kind;
 use crate::net::http_client::websocket::is_token_refused;
@@ -38,6 +38,17 @@ pub struct ClusterStatus {
     pub unmanaged: Vec<String>,
     /// Empty if all is well.
     pub problems: Vec<ClusterProblem>,
+}
+
+/// A status, with the limits of its evidence. A new field in [`ClusterStatus`] would break the code that builds one.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ClusterReport {
+    #[serde(flatten)]
+    pub status: ClusterStatus,
+    /// The nodes that are too old to report their findings. None if the node that was asked is too old to collect any.
+    ///
+    /// These are not problems, because a rolling upgrade waits for a status without problems after each node.
+    pub unchecked: Option<Vec<String>>,
 }
 
 /// How many databases that were created at run time there are.
@@ -141,17 +152,18 @@ pub struct ClusterProblem {
 
 /// Placed databases in a status, and databases in a problem.
 const MAX_NAMED: usize = 100;
+const MAX_PROBLEMS: usize = 200;
 
-type DetailsByNode = BTreeMap<String, CopyDetails>;
+pub(super) type DetailsByNode = BTreeMap<String, CopyDetails>;
 
 impl Cluster {
-    /// Asks the other nodes how far they are. It waits a lease at most.
+    /// Asks the other nodes how far they are, and what they find wrong. It waits a lease at most.
     pub async fn status(&self) -> ClusterStatus {
-        self.status_with(None).await
+        self.status_with(None).await.status
     }
 
     /// The same, and `database` is among the databases, however many there are.
-    pub(crate) async fn status_with(&self, database: Option<&str>) -> ClusterStatus {
+    pub(crate) async fn status_with(&self, database: Option<&str>) -> ClusterReport {
         let (manager, nodes) = (&self.0.manager, self.0.manager.presence.nodes());
         let others: Vec<_> = nodes[1..]
             .iter()
@@ -166,18 +178,29 @@ impl Cluster {
             join_all(others.into_iter().map(ask)).await.into_iter().flatten().collect();
         details.insert(manager.contact.name.clone(), self.details());
         let mut status = self.status_from(&nodes, &details, database);
-        // The heartbeats would show such a node as well for up to a lease.
+        let mut unchecked = Vec::new();
         for node in nodes.iter().filter(|node| node.answers && node.belongs()) {
             let name = &node.contact.name;
             if !details.contains_key(name) {
-                let hint = "it may have just failed or stalled, so its copies are shown as they were; ask again";
+                // The heartbeats would show such a node as well for up to a lease.
+                let hint = "it may have just failed or stalled, so its copies are shown as they were, and its findings are unknown; ask again";
                 status.note(None, &format!("{name} did not answer just now"), hint);
+            } else if findings_of(&details, name).is_none() {
+                unchecked.push(name.clone());
             }
         }
-        status
+        status.limit_problems(database);
+        ClusterReport { status, unchecked: Some(unchecked) }
     }
 
-    /// The same from the beats alone, without versions.
+    /// The manager's leader, if this node reaches both that leader and a majority of the voters.
+    pub(super) fn available_manager(&self, nodes: &[Neighbour]) -> Option<String> {
+        let name = self.0.manager.leader()?.name;
+        let answers = nodes.iter().any(|node| node.contact.name == name && node.answers);
+        (answers && self.0.manager.has_majority()).then_some(name)
+    }
+
+    /// The same from the beats alone, without versions and findings.
     pub(crate) fn known_status(&self) -> ClusterStatus {
         self.status_from(&self.0.manager.presence.nodes(), &DetailsByNode::new(), None)
     }
@@ -189,14 +212,9 @@ impl Cluster {
         asked: Option<&str>,
     ) -> ClusterStatus {
         let manager = &self.0.manager;
-        let answers =
-            |name: &String| nodes.iter().any(|node| node.contact.name == *name && node.answers);
         let mut status = ClusterStatus {
             node: manager.contact.name.clone(),
-            manager: manager
-                .leader()
-                .map(|leader| leader.name)
-                .filter(|name| answers(name) && manager.has_majority()),
+            manager: self.available_manager(nodes),
             ..ClusterStatus::default()
         };
         self.note_node_problems(nodes, &mut status);
@@ -229,14 +247,11 @@ impl Cluster {
             status.placed.moving += usize::from(record.is_moving());
             status.placed.unavailable += usize::from(database.leader.is_none());
             status.placed.lacking_copies += usize::from(lacks_copies(situation));
-            let urgency =
-                (asked != Some(&database.name), database.leader.is_some(), problems.is_empty());
-            placed.push((urgency, database));
+            placed.push(database);
         }
-        placed.sort_by_key(|(urgency, _)| *urgency);
-        status.databases.extend(placed.into_iter().take(MAX_NAMED).map(|(_, database)| database));
-        status.databases.sort_by(|a, b| a.name.cmp(&b.name));
         self.note_placed_problems(nodes, &records, &mut status);
+        status.note_findings(nodes, details);
+        status.list_placed(placed, asked);
 
         let node = |node: &Neighbour| {
             let name = &node.contact.name;
@@ -384,14 +399,57 @@ impl Cluster {
     }
 }
 
+pub(super) fn findings_of<'a>(
+    details: &'a DetailsByNode,
+    node: &str,
+) -> Option<&'a FindingsReport> {
+    details.get(node)?.get(NODE)?.findings.as_ref()
+}
+
 impl ClusterStatus {
+    pub(super) fn databases_with_problems(&self) -> BTreeSet<String> {
+        self.problems.iter().flat_map(|problem| &problem.databases).cloned().collect()
+    }
+
+    /// Adds the most urgent of the placed databases to the list.
+    fn list_placed(&mut self, mut placed: Vec<ClusterDatabase>, asked: Option<&str>) {
+        let troubled = self.databases_with_problems();
+        placed.sort_by_cached_key(|it| {
+            (asked != Some(&it.name), it.leader.is_some(), !troubled.contains(&it.name))
+        });
+        self.databases.extend(placed.into_iter().take(MAX_NAMED));
+        self.databases.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+
+    /// Bounds the problems and the names in each. The database `asked` is kept, because callers filter by its name.
+    pub(super) fn limit_problems(&mut self, asked: Option<&str>) {
+        let is_asked = |name: &String| asked == Some(name);
+        if self.problems.len() > MAX_PROBLEMS {
+            self.problems.sort_by_cached_key(|it| {
+                (!it.databases.iter().any(is_asked), !it.databases.is_empty())
+            });
+            let rest = self.problems.split_off(MAX_PROBLEMS);
+            let what = format!("{} more problems are not listed", rest.len());
+            let databases: BTreeSet<_> = rest.into_iter().flat_map(|it| it.databases).collect();
+            self.problems.push(ClusterProblem {
+                databases: Vec::from_iter(databases),
+                more: 0,
+                what,
+                hint: "`syncline cluster status --database NAME` shows those of one database"
+                    .into(),
+            });
+        }
+        for problem in self.problems.iter_mut().filter(|it| it.databases.len() > MAX_NAMED) {
+            problem.databases.sort_by_key(|name| !is_asked(name));
+            problem.more = problem.databases.len() - MAX_NAMED;
+            problem.databases.truncate(MAX_NAMED);
+        }
+    }
+
     /// Databases with the same problem share an entry.
-    fn note(&mut self, database: Option<&str>, what: &str, hint: &str) {
+    pub(super) fn note(&mut self, database: Option<&str>, what: &str, hint: &str) {
         let database = database.map(String::from);
         match self.problems.iter_mut().find(|problem| problem.what == what) {
-            Some(known) if known.databases.len() >= MAX_NAMED => {
-                known.more += usize::from(database.is_some())
-            }
             Some(known) => known.databases.extend(database),
             None => self.problems.push(ClusterProblem {
                 databases: Vec::from_iter(database),

@@ -20,7 +20,7 @@ use super::manager::presence::Watched;
 use super::manager::report::{Activity, CopyReport, Neighbour};
 use crate::change::Version;
 use crate::change::member::{Contact, MemberId, term_of};
-use crate::engine::state::leadership::latest_shared;
+use crate::engine::state::leadership::{FOLLOWER_SILENCE, latest_shared};
 use crate::protocol::order::grant::EpochRecord;
 
 const TURNS_PER_LEASE: u32 = 10;
@@ -98,7 +98,8 @@ pub(super) async fn supervise(
         let pause =
             if all.len() > MANY_DATABASES { supervisor.manager.presence.interval() } else { turn };
         if is_full {
-            next_full_turn = Instant::now() + pause;
+            // However long the lease is, an idle leader must hear of its followers before it reports them as silent.
+            next_full_turn = Instant::now() + pause.min(FOLLOWER_SILENCE / 3);
         }
         let mut changes = register.clone();
         tokio::select! {
@@ -169,7 +170,8 @@ impl Supervisor {
         let earlier =
             |(name, sent): (String, Instant)| Some((name, sent.checked_sub(presence.interval())?));
         self.reported = presence.answered().into_iter().filter_map(earlier).collect();
-        // Likewise, or a process that is paused in between would take old reports for new ones.
+        // Read the clock before the reports too. Otherwise a process that is paused in between would treat old
+        // reports as new.
         let now = Instant::now();
         let known = std::mem::replace(&mut self.nodes, presence.nodes());
         // Comparing thousands of reports is slow, so it comes last.
@@ -257,15 +259,14 @@ impl Supervisor {
         // An operator's `promote` runs outside this loop.
         let is_busy =
             one.work.is_some() || one.report.is_some_and(|own| own.activity == Activity::Candidate);
-        if is_busy
-            || matches!(duty, ElectionAction::FetchResponse(_, after) if now < since + after + pause)
+        if is_busy || matches!(duty, ElectionAction::Stand(_, after) if now < since + after + pause)
         {
             return;
         }
         let Ok(permit) = self.candidacies.clone().try_acquire_owned() else { return };
         let candidacy = match duty {
             ElectionAction::StepDown => None,
-            ElectionAction::FetchResponse(mandate, _) => Some(Candidacy {
+            ElectionAction::Stand(mandate, _) => Some(Candidacy {
                 may_lag: one.confirming.is_none() && now >= since + whole_line,
                 ..one.hosted.candidacy(situation, one.revision, mandate)
             }),

@@ -65,12 +65,17 @@ impl Finding {
     pub(crate) const DISK_STALLED: &str = "disk-stalled";
     pub(crate) const DISPUTED: &str = "disputed";
     pub(crate) const HELD: &str = "held";
+    pub(crate) const LEADER_READ_ONLY: &str = "leader-read-only";
+    pub(crate) const NODE_AWAY: &str = "node-away";
     pub(crate) const NO_LEADER: &str = "no-leader";
     pub(crate) const NO_QUORUM: &str = "no-quorum";
     pub(crate) const PREPARED: &str = "prepared";
+
+    /// A hint that `cluster status` itself replaces.
+    pub(crate) const SEE_CLUSTER_STATUS: &str = "`syncline cluster status` says more";
 }
 
-/// A database's health at this node.
+/// The health of a database at this node, or of the node as a whole.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Verdict {
@@ -83,13 +88,7 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    pub(in crate::engine) fn add(
-        &mut self,
-        code: &str,
-        grade: Grade,
-        what: impl Into<String>,
-        hint: &str,
-    ) {
+    pub(crate) fn add(&mut self, code: &str, grade: Grade, what: impl Into<String>, hint: &str) {
         assert!(grade > Grade::Ok, "a finding is bad news");
         self.grade = self.grade.max(grade);
         let place = self.findings.partition_point(|known| known.grade >= grade);
@@ -97,6 +96,25 @@ impl Verdict {
             place,
             Finding { code: code.into(), grade, what: what.into(), hint: hint.into() },
         );
+    }
+
+    pub(in crate::engine) fn add_disk(&mut self, is_stalled: bool, is_low: bool, grade: Grade) {
+        if is_stalled {
+            self.add(
+                Finding::DISK_STALLED,
+                grade,
+                "this node's disk has stopped syncing",
+                "check that disk; the node resumes automatically afterwards",
+            );
+        }
+        if is_low {
+            self.add(
+                Finding::DISK_LOW,
+                grade,
+                "this node's disk is full, except for its reserve",
+                "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
+            );
+        }
     }
 
     pub(in crate::engine) fn add_stuck_transaction(&mut self) {
@@ -143,20 +161,5 @@ impl Verdict {
 pub(in crate::engine) fn judge_disk(shared: &Shared, state: &MemberState, verdict: &mut Verdict) {
     let membership = &shared.membership;
     let grade = if shared.role() == Role::Writer { Grade::ReadOnly } else { Grade::Degraded };
-    if membership.is_stalled(state) {
-        verdict.add(
-            Finding::DISK_STALLED,
-            grade,
-            "this node's disk has stopped syncing",
-            "check that disk; the node resumes automatically afterwards",
-        );
-    }
-    if membership.disk.is_low() {
-        verdict.add(
-            Finding::DISK_LOW,
-            grade,
-            "this node's disk is full, except for its reserve",
-            "enlarge the disk or free space on it; DELETE and DROP still work, in small batches",
-        );
-    }
+    verdict.add_disk(membership.is_stalled(state), membership.disk.is_low(), grade);
 }

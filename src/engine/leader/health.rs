@@ -91,7 +91,7 @@ pub(in crate::engine) fn judge_dispute(state: &MemberState, verdict: &mut Verdic
 pub(in crate::engine) fn judge_source(state: &MemberState, verdict: &mut Verdict) {
     if state.is_leader_read_only && state.source.is_some() {
         verdict.add(
-            "leader-read-only",
+            Finding::LEADER_READ_ONLY,
             Grade::ReadOnly,
             "the leader can acknowledge no writes",
             "`syncline status` at the leader says why",

@@ -7,3 +7,4 @@ mod members;
 mod operating;
 mod placed;
 mod rotation;
+mod verdict;

@@ -295,6 +295,58 @@ fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
     assert_eq!(place.sql(&follower, "SELECT n FROM t"), "n\n1\n");
 }
 
+/// The nodes' connections are older than the expiry, so their heartbeats continue.
+#[test]
+fn an_expired_certificate_is_a_problem_of_a_cluster() {
+    let place = Place::new();
+    let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));
+    let members = format!("a={},b={},c={}", url(&nodes[0]), url(&nodes[1]), url(&nodes[2]));
+    let (cert, key) = (place.file("c-cert.pem"), place.file("c-key.pem"));
+    place.authority.certify(&cert, &key);
+    let mut environment =
+        vec![("SYNCLINE__CLUSTER__MEMBERS", members), ("SYNCLINE__CLUSTER__LEASE", "5s".into())];
+    nodes[0].start_with(&environment);
+    nodes[1].start_with(&environment);
+    environment.push(("SYNCLINE__TLS__CERT", cert.display().to_string()));
+    environment.push(("SYNCLINE__TLS__KEY", key.display().to_string()));
+    nodes[2].start_with(&environment);
+    let wait_status = |part: &str| {
+        retry(part, || {
+            let mut status =
+                command(&["cluster", "status", &format!("https://{}", nodes[0].admin)]);
+            status.env("SYNCLINE_TOKEN", &place.token).env("SSL_CERT_FILE", &place.authority.file);
+            let text = String::from_utf8(status.output().unwrap().stdout).unwrap();
+            if text.contains(part) { Ok(()) } else { Err(text) }
+        })
+    };
+    wait_status("all is well");
+    place.authority.certify_until(2001, &cert, &key);
+    wait_status("at c: the certificate in tls.cert has expired");
+    place
+        .run(&["health", "--local", &format!("{}/main", url(&nodes[2]))], &place.authority.file)
+        .unwrap();
+    place.authority.certify(&cert, &key);
+    wait_status("all is well");
+}
+
+#[test]
+fn an_expired_ca_is_a_finding_unless_the_file_has_a_valid_one() {
+    let place = Place::new();
+    let mut params = rcgen::CertificateParams::default();
+    params.not_after = rcgen::date_time_ymd(2001, 1, 1);
+    let expired = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+    let trusted = place.authority.pem();
+    std::fs::write(&place.authority.file, format!("{expired}{trusted}")).unwrap();
+    let node = place.start("a", "");
+    let client = HttpsClient { trusted, token: place.token.clone(), host: "localhost" };
+    let get = |line| retry(line, || client.request(node.admin, line, ""));
+    assert!(get("GET /metrics").contains("syncline_node_findings 0"));
+
+    std::fs::write(&place.authority.file, expired).unwrap();
+    wait_until("the status has the finding", || get("GET /v1/status").contains("ca-expired"));
+    assert!(get("GET /metrics").contains("syncline_node_findings 1"));
+}
+
 #[test]
 fn a_cluster_forms_over_tls_and_drops_its_channels_when_their_token_is_revoked() {
     let place = Place::new();

@@ -153,6 +153,16 @@ impl Placed {
         self.entry_of(&key)
     }
 
+    /// Why no copy of this database serves clients, not even for reads. Opens no copy.
+    pub(crate) async fn why_unavailable(&self, name: &str) -> Result<Option<String>> {
+        let (key, placed) = self.lookup(name).await?.ok_or_else(|| unknown_database(name))?;
+        if placed.placement().existence == Existence::Filling {
+            return Ok(Some("its creation has not finished".into()));
+        }
+        let entry = self.entry(&key, &placed, &self.manager.presence.nodes());
+        Ok(entry.leader.is_none().then(|| "no leader is confirmed".into()))
+    }
+
     pub(super) fn entry_of(&self, key: &str) -> Result<DatabaseEntry> {
         let placed = self
             .manager

@@ -129,7 +129,7 @@ fn each_spelling_selects_the_database() {
         for &(path, arguments, ..) in ON_SHOP {
             let (code, text) = finish(invocation(&single, path, arguments, &target));
             let is_expected = match (path, spelling) {
-                ("health" | "status", "URL/NAME") => code == 0,
+                ("status", "URL/NAME") => code == 0,
                 _ => {
                     code != 0
                         && text.lines().any(|it| it.contains("absent") && !it.starts_with("note:"))
