@@ -11,9 +11,12 @@ from known import KNOWN_FAULTS
 PRESETS = {"readers": 1, "leader": 2, "quorum": 4, "relay": 1, "writers": 1.5, "mirror": 1.5}  # with their weights
 # Each feature with what it needs. A condition refers only to the preset and to features above it.
 FEATURES = {
+    # One node runs the last release. "!previous", here or at an action, avoids a fault that was fixed since then.
+    # Remove those conditions after the next release.
+    "previous": "",
     "placed": "quorum",
     "fourth_node": "quorum",
-    "concurrent": "!mirror",
+    "concurrent": "!mirror !previous",
     "backup": "",
     "queue": "!relay !writers !placed",
     "copy_file": "!placed !readers",
@@ -21,7 +24,6 @@ FEATURES = {
     "websocket": "",
     "locks": "!mirror !writers",
     "spanning": "!mirror !writers",
-    "previous": "",
 }
 STEPS = 6
 

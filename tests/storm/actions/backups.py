@@ -118,7 +118,7 @@ def empty_backup(world):
     world.backups.rename(world.folder / world.unique("deleted"))
 
 
-@action("backup", alone=True)
+@action("backup !previous", alone=True)
 def break_backup(world):
     """The backup location is unusable for a while."""
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))

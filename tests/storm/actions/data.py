@@ -75,7 +75,7 @@ def mend(world, node, request):
     return True
 
 
-@action("!mirror", commits="Adopt")
+@action("!mirror !previous", commits="Adopt")
 def adopt_edit(world):
     request = edit_file(world, world.leader)
     try:

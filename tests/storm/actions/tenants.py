@@ -46,7 +46,7 @@ def resume_feed(world):
         eventually(f"the feed resumes at {node.name}", partial(node.client.lines, path))
 
 
-@action("placed")
+@action("placed !previous")
 def drop_by_mistake(world):
     node = world.any_member()
 
