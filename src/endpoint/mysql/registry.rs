@@ -25,7 +25,6 @@ impl RecordStore for MysqlEndpoint {
                 "UPDATE _syncline_sync SET value = ? WHERE name = ? AND value = ?",
                 vec![new, name, old],
             ),
-            Swap::Delete => ("DELETE FROM _syncline_sync WHERE name = ?", vec![name]),
         };
         let changed = self.session.execute(sql, arguments.into_iter().map(Into::into).collect())?;
         // The server may be configured without autocommit.

@@ -34,7 +34,6 @@ impl RecordStore for PostgresEndpoint {
                 quote(new),
                 quote(old)
             ),
-            Swap::Delete => format!("DELETE FROM _syncline_sync WHERE name = {name}"),
         };
         Ok(retry_while_locked(WRITE_RETRY_LIMIT, || session.execute(&sql, &[]))? == 1)
     }

@@ -63,8 +63,6 @@ pub(super) enum Swap<'a> {
         old: &'a str,
         new: &'a str,
     },
-    /// Expects an entry with any value.
-    Delete,
 }
 
 pub(super) fn answer(
@@ -74,8 +72,9 @@ pub(super) fn answer(
     store.end()?;
     match &request.0 {
         Operation::List(site) => list(store, site.as_ref()).map(reply),
-        Operation::Claim(site, claim) => update(store, site, |record, now| ClaimReply {
-            verdict: record.ownership.claim(claim, now),
+        Operation::Claim(site, claim) => update(store, site, |record, now| {
+            record.is_forgotten = false;
+            ClaimReply { verdict: record.ownership.claim(claim, now) }
         }),
         Operation::Report(site, report) => {
             update(store, site, |record, now| record.report(report, now))
@@ -86,8 +85,7 @@ pub(super) fn answer(
         }
         Operation::Forget(site) => {
             require_record(store, site)?;
-            store.swap(&entry_name(site), Swap::Delete)?;
-            Ok(reply(()))
+            update(store, site, |record, _| record.forget())
         }
     }
 }
@@ -103,7 +101,9 @@ fn entry_name(site: &Site) -> String {
 
 fn list(store: &mut dyn RecordStore, site: Option<&Site>) -> Result<SiteList> {
     let entries = store.state(&site.map_or(PREFIX.to_owned(), entry_name))?;
-    let sites = entries.iter().map(|(name, text)| parse(name, text)).collect::<Result<_>>()?;
+    let mut sites =
+        entries.iter().map(|(name, text)| parse(name, text)).collect::<Result<Vec<_>>>()?;
+    sites.retain(|record| !record.is_forgotten);
     Ok(SiteList { now: store.clock()?, sites })
 }
 

@@ -26,6 +26,9 @@ pub(crate) struct SiteRecord {
     /// The syncs whose last round failed, oldest first. A sync of other tables does not clear their errors.
     #[serde(default)]
     failed_syncs: Vec<FailedSync>,
+    /// The site is not listed until it syncs again.
+    #[serde(default)]
+    pub is_forgotten: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,13 +75,23 @@ impl SiteRecord {
             last_error: None,
             is_failing: false,
             failed_syncs: Vec::new(),
+            is_forgotten: false,
         }
+    }
+
+    /// Drops the site's rounds and errors. The owner stays as long as the rows do, so that a clone cannot replace them.
+    pub fn forget(&mut self) {
+        let ownership = std::mem::take(&mut self.ownership);
+        *self = SiteRecord { ownership, is_forgotten: true, ..SiteRecord::new(self.site.clone()) };
     }
 
     pub fn report(&mut self, report: &SiteReport, now: u64) {
         let is_owner = self.ownership.has_lease(&report.process);
         if is_owner {
             self.ownership.renew(&report.process, report.lease_seconds, now);
+        }
+        if !matches!(report.outcome, RoundOutcome::Stopped) {
+            self.is_forgotten = false;
         }
         let selection = bounded(&report.selection);
         match &report.outcome {

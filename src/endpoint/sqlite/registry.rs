@@ -25,9 +25,6 @@ impl RecordStore for SqliteEndpoint {
                 "UPDATE _syncline_sync SET value = ? WHERE name = ? AND value = ?",
                 [new, name, old],
             ),
-            Swap::Delete => {
-                transaction.execute("DELETE FROM _syncline_sync WHERE name = ?", [name])
-            }
         };
         let changed = changed.map_err(failed)?;
         transaction.commit().map_err(failed)?;

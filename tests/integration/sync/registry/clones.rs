@@ -64,6 +64,9 @@ fn move_after_release(company: &Company, note: impl Fn() -> String) {
     assert!(fs::read(company.path("north.db")).unwrap() == before, "A was written");
     company.expect(0, "sites B --site site=north --forget", "forgotten");
     company.expect(1, "sites B", "no record");
+    company.expect(4, NORTH, "SITE_TAKEN");
+    assert_eq!(note().trim(), "clone");
+    company.expect(1, "sites B", "second-source");
 }
 
 #[test]
