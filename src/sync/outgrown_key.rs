@@ -40,10 +40,12 @@ pub(super) fn displaced_rows(ends: &mut Ends<'_>, job: &TableJob<'_>) -> Result<
         "{} has the key ({of_a}) in A but ({site}{of_b}) in B, so B could lose rows that A still has",
         pair.name()
     );
-    let hint = format!(
-        "fill any new key columns in B's rows, and then change B's primary key to ({site}{of_a})"
-    );
+    let hint = change_key_hint(&format!("{site}{of_a}"));
     Ok(Some(Error::invalid(codes::KEYS_DIFFER, message).hint(hint)))
+}
+
+pub(super) fn change_key_hint(key: &str) -> String {
+    format!("fill any new key columns in B's rows, and then change B's primary key to ({key})")
 }
 
 /// Whether two rows have equal values, none of them NULL, at these positions.

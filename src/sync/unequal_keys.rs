@@ -5,13 +5,14 @@
 
 use crate::change::Value;
 use crate::codes;
+use crate::endpoint::site::Site;
 use crate::endpoint::{Key, Plan, canon};
 use crate::error::{Error, Result};
 
 use super::compare::{Ends, LOOKED_UP, rows_of};
 use super::held::show_key;
 use super::job::TableJob;
-use super::outgrown_key::outgrown_key;
+use super::outgrown_key::{change_key_hint, outgrown_key};
 use super::pair::{Pair, ignores_own_key};
 
 /// A warning for a table without a common key, if that has an effect that the user may not expect.
@@ -45,10 +46,13 @@ pub(super) fn lossy_update(ends: &mut Ends<'_>, job: &mut TableJob<'_>) -> Resul
     if !has_unused_key || unsynced_columns(pair).is_empty() {
         return Ok(None);
     }
+    let site = ends.1.site().cloned();
+    let refusal = |row: &str| refusal(pair, site.as_ref(), row);
+    let has_inserts = job.work.counts.only_in_a > 0;
     let place = |name: &String| plan.columns.iter().position(|column| column.name == *name);
     let Some(places) = key_of_a(pair).iter().map(place).collect::<Option<Vec<_>>>() else {
         // A's key is not synced, so any insert may be the other half of an update.
-        return Ok((job.work.counts.only_in_a > 0).then(|| refusal(pair, "a changed row")));
+        return Ok(has_inserts.then(|| refusal("a changed row")));
     };
     let mut group = Vec::new();
     let mut found = None;
@@ -58,21 +62,22 @@ pub(super) fn lossy_update(ends: &mut Ends<'_>, job: &mut TableJob<'_>) -> Resul
         if found.is_none() {
             group.push(key);
             if left == 0 || group.len() == LOOKED_UP {
-                found = still_in_a(ends, pair, &places, &std::mem::take(&mut group))?;
+                found = still_in_a(ends, pair, &places, &std::mem::take(&mut group), has_inserts)?;
             }
         }
         Ok(())
     })?;
-    Ok(found.map(|key| refusal(pair, &format!("row {}", show_key(&key)))))
+    Ok(found.as_deref().map(refusal))
 }
 
-/// Looks up rows of B in A, by A's own key, whose columns are at `places` in the plan. Returns the first key found.
+/// Looks up rows of B in A, by A's own key, whose columns are at `places` in the plan. Describes the first one found.
 fn still_in_a(
     ends: &mut Ends<'_>,
     pair: &Pair,
     places: &[usize],
     deletes: &[Key],
-) -> Result<Option<Key>> {
+    has_inserts: bool,
+) -> Result<Option<String>> {
     let plan = pair.plan(0);
     let mut keys = Vec::new();
     ends.1.rows(pair.plan(1), deletes, &mut |_, row| {
@@ -80,17 +85,20 @@ fn still_in_a(
         keys.push(canon::encode_key(places.iter().map(|at| values[*at].as_ref())));
         Ok(())
     })?;
-    if outgrown_key(pair).is_some() {
-        // A new key column is still NULL in B, so the lookup would miss a row that A has.
+    if has_inserts && !pair.a.key.is_empty() {
+        // A new or renamed key column is still NULL in B, so the lookup would miss a row that A has.
         for key in &keys {
             if canon::decode_key(key)?.contains(&Value::Null) {
-                return Ok(Some(key.clone()));
+                return Ok(Some("a row without that key in B".to_owned()));
             }
         }
     }
     let columns = places.iter().map(|at| plan.columns[*at].clone()).collect();
     let by_own_key = Plan { columns, key: places.len(), version: None, ..plan.clone() };
-    Ok(rows_of(ends.0, &by_own_key, &keys)?.into_keys().min())
+    Ok(rows_of(ends.0, &by_own_key, &keys)?
+        .into_keys()
+        .min()
+        .map(|key| format!("row {}", show_key(&key))))
 }
 
 /// A's key, or else a unique key that permits NULL in A and is the key in B. One NULL turns a SQLite primary key into that.
@@ -107,7 +115,7 @@ fn unsynced_columns(pair: &Pair) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-fn refusal(pair: &Pair, row: &str) -> Error {
+fn refusal(pair: &Pair, site: Option<&Site>, row: &str) -> Error {
     let key = key_of_a(pair).join(", ");
     if pair.a.key.is_empty() {
         let what = format!(
@@ -123,7 +131,11 @@ fn refusal(pair: &Pair, row: &str) -> Error {
         pair.name(),
         unsynced_columns(pair)
     );
-    Error::invalid(codes::KEYS_DIFFER, what).hint(format!(
-        "if B collects several sources, use --site; otherwise make ({key}) NOT NULL and unique in B, or update the row in B yourself"
-    ))
+    let hint = match site {
+        Some(site) => change_key_hint(&format!("{}, {key}", site.column)),
+        None => format!(
+            "if B collects several sources, use --site; otherwise make ({key}) NOT NULL and unique in B, or update the row in B yourself"
+        ),
+    };
+    Error::invalid(codes::KEYS_DIFFER, what).hint(hint)
 }

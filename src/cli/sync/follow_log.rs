@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use serde_json::{Value as Json, json};
 
-use super::report::{sentence, table_line};
+use super::report::{sentence, table_line, uncompared_columns};
 use crate::cli::comparison::not_compared;
 use crate::cli::output::{note, print_line, printable};
 use crate::error::Result;
@@ -43,7 +43,7 @@ impl FollowLog {
 
     pub fn print_round(&mut self, report: &SyncReport) -> Result<()> {
         let left_out: Vec<_> = report.left_out().cloned().collect();
-        for line in not_compared(&left_out, &[]).lines() {
+        for line in not_compared(&left_out, &uncompared_columns(report)).lines() {
             if self.notes.insert(line) {
                 note(format_args!("{} → {}: {line}", self.a, self.b));
             }

@@ -207,8 +207,10 @@ fn leftovers(report: &SyncReport) -> String {
         let columns = table.columns_only_b.join(", ");
         out += &format!("{}: only B has {columns}, which stays as it is\n", table.table);
     }
-    let tables = report.tables.iter();
-    let columns: Vec<_> =
-        tables.map(|t| (&*t.table, &*t.columns_computed, &*t.columns_central)).collect();
-    out + &not_compared(&report.not_synced, &columns)
+    out + &not_compared(&report.not_synced, &uncompared_columns(report))
+}
+
+/// Each table's name, its computed columns, and the columns that only the centre has.
+pub(super) fn uncompared_columns(report: &SyncReport) -> Vec<(&str, &[String], &[String])> {
+    report.tables.iter().map(|t| (&*t.table, &*t.columns_computed, &*t.columns_central)).collect()
 }

@@ -33,6 +33,25 @@ fn a_wider_key_at_a_site_is_refused_until_the_centre_has_it() {
 }
 
 #[test]
+fn a_renamed_or_new_key_at_a_site_replaces_no_central_rows() {
+    let keyless = "CREATE TABLE t (id INTEGER, v INTEGER); INSERT INTO t VALUES (1, 10), (2, 20)";
+    let cases = [
+        (SOURCE, "ALTER TABLE t RENAME id TO n", "(site, n)"),
+        (keyless, WIDEN, "(site, id, line)"),
+    ];
+    for (schema, migration, key) in cases {
+        for centre in Centre::of_each_engine() {
+            centre.run(0, "sync", &centre.source("a", schema), SITE);
+            centre.execute("ALTER TABLE t ADD own int; UPDATE t SET own = 9");
+            let a = centre.source("a", migration);
+            let text = centre.run(2, "sync", &a, &[SITE, &["--yes"]].concat());
+            assert!(text.contains(&format!("key to {key}")), "{text}");
+            assert_eq!(centre.rows("id, v, own", "t"), ["1 10 9", "2 20 9"]);
+        }
+    }
+}
+
+#[test]
 fn without_a_site_a_wider_key_is_refused_only_if_data_would_be_lost() {
     let centre = Centre::new(Engine::Sqlite).unwrap();
     let options = ["--create", "--yes"];
