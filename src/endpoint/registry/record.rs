@@ -158,6 +158,7 @@ impl SiteRecord {
                 self.is_failing || self.open_error().is_some_and(|error| is_recent(error.at)),
             ),
             ("overdue", !self.last_round().is_some_and(is_recent)),
+            ("released", self.ownership.owner.is_none() && !self.syncs.is_empty()),
             ("paused", self.paused_tables().next().is_some()),
             ("held", self.held_rows() > 0),
             ("differs", self.tables().any(|table| !table.paused && table.held == 0)),

@@ -57,6 +57,7 @@ fn move_after_release(company: &Company, note: impl Fn() -> String) {
     assert_eq!(note().trim(), "north");
     company.expect(0, NORTH, "");
     company.expect(0, "sites B --site site=north --release", "released");
+    company.expect(1, "sites B", "released");
     company.expect(0, CLONE, "");
     company.expect(0, "sites B", "ok");
     company.expect(4, NORTH, "SITE_TAKEN");
