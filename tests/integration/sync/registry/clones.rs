@@ -57,6 +57,7 @@ fn move_after_release(company: &Company, note: impl Fn() -> String) {
     assert_eq!(note().trim(), "north");
     company.expect(0, NORTH, "");
     company.expect(0, "sites B --site site=north --release", "released");
+    company.expect(1, "sites B", "released");
     company.expect(0, CLONE, "");
     company.expect(0, "sites B", "ok");
     company.expect(4, NORTH, "SITE_TAKEN");
@@ -64,6 +65,9 @@ fn move_after_release(company: &Company, note: impl Fn() -> String) {
     assert!(fs::read(company.path("north.db")).unwrap() == before, "A was written");
     company.expect(0, "sites B --site site=north --forget", "forgotten");
     company.expect(1, "sites B", "no record");
+    company.expect(4, NORTH, "SITE_TAKEN");
+    assert_eq!(note().trim(), "clone");
+    company.expect(1, "sites B", "second-source");
 }
 
 #[test]
