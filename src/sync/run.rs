@@ -149,7 +149,7 @@ pub(super) fn sync_reporting_waits(
     let mut unreported = UnreportedWrites::default();
     let mut attempt = |ends: &mut Ends<'_>, pauses: &mut Pauses| {
         give_way::retry(ends, stop, events, on_wait, |ends, events| {
-            round(ends, options, pauses, &mut unreported, stop, events, on_wait)
+            round(ends, RunContext { options, stop, on_wait }, pauses, &mut unreported, events)
         })
     };
     let mut report = pauses.run(ends, options, &mut attempt)?;
@@ -189,14 +189,20 @@ fn unfinished(report: &SyncReport) -> bool {
     report.tables.iter().any(|table| changed(table) || table.is_doubted)
 }
 
+/// What the caller passes to every round of a run.
+#[derive(Clone, Copy)]
+struct RunContext<'a> {
+    options: &'a SyncOptions,
+    stop: &'a AtomicBool,
+    on_wait: OnWait<'a>,
+}
+
 fn round(
     ends: &mut Ends<'_>,
-    options: &SyncOptions,
+    RunContext { options, stop, on_wait }: Caller<'_>,
     pauses: &mut Pauses,
     unreported: &mut UnreportedWrites,
-    stop: &AtomicBool,
     events: &mut Events<'_>,
-    on_wait: OnWait<'_>,
 ) -> Result<SyncReport> {
     let rate = Rate::apply_to(ends, options.limit_rate);
     let pairs = prepare(ends, options, pauses, events)?;
