@@ -211,8 +211,10 @@ impl World {
             self.take_sample();
             if step % 3 == 0 {
                 let site = &self.sites[self.random.below(self.sites.len())];
-                self.probed_values +=
-                    isolation::check_text(site, &site.diff(&self.probe, &self.gateway));
+                self.probed_values += isolation::check_text(
+                    site,
+                    &site.diff(&self.probe, self.gateway.address.port()),
+                );
             }
             thread::sleep(STEP.saturating_sub(began.elapsed()));
         }
@@ -305,6 +307,9 @@ impl World {
             isolation::check_audit(&self.sites, &self.centre);
         }
         isolation::check_own_columns(&self.sites, &self.centre, reviewed);
+        // A sync mostly receives hashes, while `diff` certainly receives rows.
+        let site = &self.sites[0];
+        isolation::check_text(site, &site.diff(&self.probe, site.line.port));
         let recognized: usize = self.sites.iter().map(isolation::check_received).sum();
         // A check that sees none of a site's own data would not see another site's either.
         assert!(recognized > 0, "no compressed frame was understood");

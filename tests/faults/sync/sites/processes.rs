@@ -145,10 +145,11 @@ impl Site {
         Site { name, application, sync, line, token }
     }
 
-    /// Compares `file` with the centre as this site, with no slow line, and returns all that `diff` prints.
-    pub fn diff(&self, file: &Path, gateway: &Gateway) -> String {
+    /// Compares `file` with the centre as this site, and returns all that `diff` prints. The port is that of the
+    /// gateway, or of a line to the gateway.
+    pub fn diff(&self, file: &Path, port: u16) -> String {
         let mut diff = command(&["diff", "--rows", "0", "--tables", "customers,orders,visits"]);
-        diff.arg(file).arg(format!("http://{}", gateway.address));
+        diff.arg(file).arg(format!("http://127.0.0.1:{port}"));
         diff.arg(format!("--site=site={}", self.name)).env("SYNCLINE_TOKEN", &self.token);
         let output = diff.output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
