@@ -199,7 +199,7 @@ struct RunContext<'a> {
 
 fn round(
     ends: &mut Ends<'_>,
-    RunContext { options, stop, on_wait }: Caller<'_>,
+    RunContext { options, stop, on_wait }: RunContext<'_>,
     pauses: &mut Pauses,
     unreported: &mut UnreportedWrites,
     events: &mut Events<'_>,
