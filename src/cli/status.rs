@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 use super::arguments::{HealthArgs, NodeRole, StatusArgs};
 use super::comparison::number;
 use super::exit::{Exit, Failure, Outcome};
-use super::output::{print, print_line, printable};
+use super::output::{note, print, print_line, printable};
 use super::runtime::block_on;
 use super::shell::table;
 use super::{admin, followers, target, watch};
@@ -24,8 +24,18 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Asks whether a node is alive, or whether it may be used as asked.
 pub fn health(arguments: &HealthArgs) -> Outcome {
     block_on(async {
-        let endpoint = arguments.node.endpoint()?;
-        let problems = probe(arguments, &endpoint).await?;
+        let mut endpoint = arguments.node.endpoint()?;
+        let mut problems = probe(arguments, &endpoint).await?;
+        // A node hides its databases from a caller without a token, and probes written for 0.3.0 have none.
+        if matches!(problems, Err(client::Failure::Refused(_)))
+            && arguments.node.database.is_none()
+            && endpoint.database.is_some()
+            && lacks_token(arguments, &endpoint).await?
+        {
+            note("the database in the URL is not checked, because that needs SYNCLINE_TOKEN");
+            endpoint.database = None;
+            problems = probe(arguments, &endpoint).await?;
+        }
         let reasons = match problems {
             Err(crate::client::Failure::Refused(refusal)) => vec![refusal.message],
             reasons => reasons?,
@@ -37,6 +47,18 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
         print_line(format_args!("unhealthy: {}", reasons.join("; ")))?;
         Ok(Exit::No)
     })
+}
+
+/// Whether the node requires a token, and none is set.
+async fn lacks_token(arguments: &HealthArgs, endpoint: &Endpoint) -> Result<bool, Failure> {
+    if Login::from_environment()?.token.is_some() {
+        return Ok(false);
+    }
+    if arguments.local {
+        return Ok(LocalProbe::new(endpoint, None, TIMEOUT)?.is_unauthorized());
+    }
+    let status = target::client(endpoint.clone(), TIMEOUT)?.status_json().await;
+    Ok(matches!(status, Err(client::Failure::Refused(refusal)) if refusal.status == 401))
 }
 
 /// The node's reasons for being unhealthy. The outer error means that no request could be made.

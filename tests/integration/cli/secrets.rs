@@ -126,6 +126,29 @@ fn assert_silent(said: &str, secrets: &[&str]) {
 }
 
 #[test]
+fn a_probe_without_a_token_passes_and_reveals_no_database_name() {
+    let jwt = format!("mode = 'jwt'\njwt_algorithm = 'HS256'\njwt_key = '{JWT}'");
+    let mut node = Watched::start(&jwt, "");
+    let url = format!("http://{}", node.listen);
+    wait_until("it serves", || node.run(&["health", &url, "--role", "writer"]));
+    let mut outputs = Vec::new();
+    for name in ["main", "absent"] {
+        for options in [&[][..], &["--local"], &["--role", "writer"]] {
+            outputs.push(
+                command(&["health", &format!("{url}/{name}")]).args(options).output().unwrap(),
+            );
+        }
+    }
+    let passes_with_wrong_token = node.run(&["health", &format!("{url}/main")]);
+    node.all();
+    assert!(!passes_with_wrong_token);
+    for output in outputs {
+        let warning = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && warning.contains("is not checked"), "{output:?}");
+    }
+}
+
+#[test]
 fn no_secret_of_those_who_come_in_is_written_or_answered() {
     let jwt = format!("mode = 'jwt'\njwt_algorithm = 'HS256'\njwt_key = '{JWT}'");
     let dir = tempfile::tempdir().unwrap();
