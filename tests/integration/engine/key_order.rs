@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use syncline::change::Value;
 use syncline::engine::{
     Database, DatabaseOptions, Limits, RequestOptions, Session, TransactionMode,
@@ -358,11 +359,13 @@ fn a_batch_with_begin_exclusive_does_not_wait() {
     let mut session = node.0.session();
     let batch = program(&["BEGIN EXCLUSIVE", APPEND, "COMMIT"]);
     let options = RequestOptions::default();
-    let answer = queued(&mut session, batch, &options);
+    let mut answer = Box::pin(session.run(batch, &options));
+    // Nothing blocks the batch, so it may finish during the poll that sends it.
+    let early = answer.as_mut().now_or_never();
     // This write is queued behind the batch, whereas a COMMIT could go first.
     node.send(&[ADD_TO_1]);
     assert!(!commits(&mut earlier, &[]));
-    assert_eq!(codes(wait(answer)), [""; 0]);
+    assert_eq!(codes(early.unwrap_or_else(|| wait(answer))), [""; 0]);
 }
 
 /// The slow client reaches the shared row only after faster clients with later keys would have changed it.
