@@ -130,10 +130,10 @@ fn a_probe_without_a_token_passes_and_reveals_no_database_name() {
     let jwt = format!("mode = 'jwt'\njwt_algorithm = 'HS256'\njwt_key = '{JWT}'");
     let mut node = Watched::start(&jwt, "");
     let url = format!("http://{}", node.listen);
-    wait_until("it serves", || node.run(&["health", &url, "--role", "writer"]));
+    wait_until("it serves", || node.run(&["health", &url]));
     let mut outputs = Vec::new();
     for name in ["main", "absent"] {
-        for options in [&[][..], &["--local"], &["--role", "writer"]] {
+        for options in [&[][..], &["--local"]] {
             outputs.push(
                 command(&["health", &format!("{url}/{name}")]).args(options).output().unwrap(),
             );
