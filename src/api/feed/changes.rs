@@ -45,19 +45,11 @@ pub(in crate::api) async fn changes(
     let form = if events { FeedFormat::Events } else { FeedFormat::Lines };
     let (schema, known_tables) = FeedSchema::at(&node.feeds, database, after).await?;
     let tables = TableFilter::of(&head.uri);
-    let unknown_tables = match resumes_after {
-        Some(_) => tables.check_resumed(&known_tables),
-        None => tables.ensure_known(&known_tables).map(|()| None),
-    };
-    if unknown_tables.is_err() {
-        // A mirror that is still loading does not know its tables yet.
-        database.shared().ensure_source_is_loaded()?;
-    }
     let feed = Subscription {
         node: node.clone(),
         database: database.clone(),
         form,
-        changes: ChangeEncoder::new(schema, tables),
+        changes: ChangeEncoder::new(schema, tables.clone()),
         at: after,
         progress: None,
         until,
@@ -69,10 +61,7 @@ pub(in crate::api) async fn changes(
     let first = stream::iter(first?.filter(|chunk| !chunk.is_empty()));
     let rest = stream::unfold(Some(feed), async |feed| feed?.next().await);
     let mut response = reply::stream(form.kind(), body(first.chain(rest), node.stage.clone()));
-    // This comes last, because a position from another history explains a missing table, and is the better error.
-    if let Some(names) = unknown_tables? {
-        response.headers_mut().insert("syncline-unknown-tables", names);
-    }
+    tables.report_unknown(&known_tables, response.headers_mut());
     Ok(response)
 }
 

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 
 use hyper::Uri;
-use hyper::header::HeaderValue;
+use hyper::header::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::api::http::params::query;
 use crate::change::layout::is_system_table;
-use crate::codes;
-use crate::error::{Error, Result};
 
 const ESCAPED_IN_HEADER: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The requested names in lower case. Without any, the client wants all but Syncline's own tables.
+#[derive(Clone)]
 pub(super) struct TableFilter(BTreeSet<String>);
 
 impl TableFilter {
@@ -34,35 +33,18 @@ impl TableFilter {
         self.0.contains(&table.to_ascii_lowercase())
     }
 
-    /// Fails if a requested table is not among the `known` ones.
-    pub fn ensure_known(&self, known: &[String]) -> Result<()> {
-        let unknown = self.unknown(known);
-        if unknown.is_empty() { Ok(()) } else { Err(not_found(&unknown)) }
-    }
-
-    /// The check for a consumer that resumes. Dropping one of its tables must not cut it off from the others, so this fails
-    /// only if all are unknown. Otherwise it returns the unknown ones, if any, as the value of a header.
-    pub fn check_resumed(&self, known: &[String]) -> Result<Option<HeaderValue>> {
-        let unknown = self.unknown(known);
-        if unknown.is_empty() {
-            return Ok(None);
-        }
-        if unknown.len() == self.0.len() {
-            return Err(not_found(&unknown));
-        }
-        let list = utf8_percent_encode(&unknown.join(","), ESCAPED_IN_HEADER).to_string();
-        Ok(Some(HeaderValue::try_from(list).expect("the list is escaped")))
-    }
-
-    /// Syncline creates its own tables at their first use, so they always count as known.
-    fn unknown(&self, known: &[String]) -> Vec<&str> {
+    /// Lists the requested tables that are not among the `known` ones in a header of the response. They are not refused,
+    /// because a consumer may subscribe before its table is created.
+    pub fn report_unknown(&self, known: &[String], headers: &mut HeaderMap) {
         let known: BTreeSet<String> = known.iter().map(|name| name.to_ascii_lowercase()).collect();
         let requested = self.0.iter().map(String::as_str);
-        requested.filter(|name| !known.contains(*name) && !is_system_table(name)).collect()
+        // Syncline creates its own tables at their first use, so they always count as known.
+        let unknown: Vec<&str> =
+            requested.filter(|name| !known.contains(*name) && !is_system_table(name)).collect();
+        if !unknown.is_empty() {
+            let list = utf8_percent_encode(&unknown.join(","), ESCAPED_IN_HEADER).to_string();
+            let list = HeaderValue::try_from(list).expect("the list is escaped");
+            headers.insert("syncline-unknown-tables", list);
+        }
     }
-}
-
-fn not_found(tables: &[&str]) -> Error {
-    Error::invalid(codes::TABLE_NOT_FOUND, format!("there is no table {}", tables.join(" or ")))
-        .hint("check the spelling in `tables=`, or create the table first")
 }

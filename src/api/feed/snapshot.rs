@@ -40,7 +40,9 @@ pub(in crate::api) async fn snapshot(
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
-    let (database, tables) = (database.clone(), TableFilter::of(&call.head.uri));
+    let known_tables = table_names(database.clone()).await?;
+    let requested = TableFilter::of(&call.head.uri);
+    let (database, tables) = (database.clone(), requested.clone());
     let sent = tokio::spawn(blocking(move || {
         let _turn = permit;
         send(&database, &tables, &mut reauthorizer, &sender)
@@ -54,7 +56,14 @@ pub(in crate::api) async fn snapshot(
     };
     let rest = stream::poll_fn(move |context| chunks.poll_recv(context));
     let all = stream::iter([first]).chain(rest);
-    Ok(reply::stream("application/jsonl", body(all, node.stage.clone())))
+    let mut response = reply::stream("application/jsonl", body(all, node.stage.clone()));
+    requested.report_unknown(&known_tables, response.headers_mut());
+    Ok(response)
+}
+
+async fn table_names(database: Database) -> Result<Vec<String>> {
+    let (_, objects) = blocking(move || database.schema()).await?;
+    Ok(objects.into_iter().map(|object| object.table).collect())
 }
 
 fn send(
@@ -63,9 +72,6 @@ fn send(
     reauthorizer: &mut Reauthorizer,
     sender: &mpsc::Sender<Bytes>,
 ) -> Result<()> {
-    let (_, objects) = database.schema()?;
-    let known_tables: Vec<String> = objects.into_iter().map(|object| object.table).collect();
-    tables.ensure_known(&known_tables)?;
     let mut schema = FeedSchema::new(&[]);
     let mut buffer = Vec::new();
     let flush = |buffer: Vec<u8>| sender.blocking_send(buffer.into()).map_err(|_| client_gone());

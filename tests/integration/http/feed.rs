@@ -225,8 +225,8 @@ async fn an_unknown_table_is_reported() {
     let resumed = format!("changes?after={begin}&tables=odrers");
     for path in ["changes?tables=orders,odrers", "snapshot?tables=orders,odrers", &resumed] {
         let answer = node.get(path, "").await;
-        assert_eq!((answer.status, answer.code().as_str()), (400, "TABLE_NOT_FOUND"), "{path}");
-        assert_eq!(answer.json()["error"]["message"], "there is no table odrers");
+        assert_eq!(answer.status, 200, "{path}");
+        assert_eq!(answer.header("syncline-unknown-tables"), Some("odrers"), "{path}");
     }
     let in_history = format!("changes?after={begin}&tables=old,gone");
     for path in ["changes?tables=ORDERS,", "snapshot?tables=orders", &in_history] {
