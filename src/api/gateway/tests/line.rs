@@ -142,16 +142,18 @@ fn asked(url: &str) -> Result<(Vec<Vec<Chunk>>, Vec<Key>, u64)> {
 #[test]
 fn a_bad_line_is_an_error_and_never_a_wrong_answer() {
     let directory = tempfile::tempdir().unwrap();
-    let served = Served::file(&customers(directory.path(), "a.db", 40));
-    let (digest, keys, bytes) = asked(&served.url()).unwrap();
+    let file = customers(directory.path(), "a.db", 40);
+    let (digest, keys, bytes) = asked(&Served::file(&file).url()).unwrap();
     let errors = AtomicUsize::new(0);
     let stride = crate::support::tier::scenario_size(8, 1, 1);
     std::thread::scope(|scope| {
         for worker in 0..8 {
-            let (served, errors, digest, keys) = (&served, &errors, &digest, &keys);
+            let (file, errors, digest, keys) = (&file, &errors, &digest, &keys);
             scope.spawn(move || {
-                let proxy = Proxy::before(served.address);
                 for place in (worker..bytes).step_by(8 * stride) {
+                    // A damaged request can leave its session open. Those sessions would fill a shared gateway.
+                    let served = Served::file(file);
+                    let proxy = Proxy::before(served.address);
                     for (there, back) in harms(place) {
                         proxy.harm_once(there, back);
                         match asked(&proxy.url()) {

@@ -29,6 +29,15 @@ pub(super) struct Proxy {
     bytes: Arc<AtomicU64>,
     harm: Arc<Mutex<Schedule>>,
     closes: Arc<AtomicBool>,
+    is_stopped: Arc<AtomicBool>,
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.is_stopped.store(true, Ordering::SeqCst);
+        // Wakes the listening thread.
+        drop(TcpStream::connect(self.address));
+    }
 }
 
 impl Proxy {
@@ -38,10 +47,16 @@ impl Proxy {
         let bytes = Arc::<AtomicU64>::default();
         let harm = Arc::new(Mutex::new(Schedule { next: [Harm::None; 2], later: [Harm::None; 2] }));
         let closes = Arc::<AtomicBool>::default();
-        let proxy =
-            Proxy { address, bytes: bytes.clone(), harm: harm.clone(), closes: closes.clone() };
+        let is_stopped = Arc::<AtomicBool>::default();
+        let proxy = Proxy {
+            address,
+            bytes: bytes.clone(),
+            harm: harm.clone(),
+            closes: closes.clone(),
+            is_stopped: is_stopped.clone(),
+        };
         std::thread::spawn(move || {
-            for client in listener.incoming() {
+            for client in listener.incoming().take_while(|_| !is_stopped.load(Ordering::SeqCst)) {
                 let client = client.unwrap();
                 let Ok(server) = TcpStream::connect(server) else { return };
                 let schedule = &mut *harm.lock().unwrap();
