@@ -19,9 +19,9 @@ def checkpoint(world):
     for database in world.databases:
         check_nodes(world, database, probes[database])
     check_complete(world.ledger, {number for oracle in world.oracles.values() for number in oracle.applied})
-    while world.ledger.unchecked_reads:
-        read = world.ledger.unchecked_reads.pop()
+    for read in sorted(world.ledger.unchecked_reads, key=lambda read: read.began):
         world.oracles[read.database].check_read(read)
+    world.ledger.unchecked_reads.clear()
     for database in world.databases:
         source = world.any_member().url(database)
         check_file(world, database, "an export", *eventually("an export succeeds", partial(export, world, source)))
@@ -31,7 +31,7 @@ def checkpoint(world):
 
 
 def find_leader(world):
-    world.members[0].state(DATABASE)  # opens an idle database
+    world.members[0].state(DATABASE, "BEGIN")  # opens an idle database at its leader
     return next(iter(runbook.leaders(world.statuses(DATABASE))), None)
 
 

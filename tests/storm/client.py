@@ -9,6 +9,8 @@ from ledger import Failed
 from websocket import WebSocket
 
 TIMEOUT = 20
+# A follower forwards every other transaction to the leader.
+BEGIN_LOCAL = "BEGIN TRANSACTION READONLY"
 
 
 class Address:
@@ -36,7 +38,7 @@ class Address:
         headers = {"Content-Type": "application/json", **self.headers, **(headers or {})}
         with closing(self.connect()) as connection:
             try:
-                connection.request(method, path, body and json.dumps(body), headers)
+                connection.request(method, path, None if body is None else json.dumps(body), headers)
                 response = connection.getresponse()
                 lines = [json.loads(line) for line in response.read().splitlines()]
             except (OSError, http.client.HTTPException) as error:
@@ -84,9 +86,9 @@ class Session:
                 raise failure(error)
         return [rows_of(step) for step in result["step_results"][1:-2]]
 
-    def interactive(self, statements, pause=0):
+    def interactive(self, statements, pause=0, begin="BEGIN"):
         try:
-            answers = [self.execute(sql) for sql in ["BEGIN", *statements]]
+            answers = [self.execute(sql) for sql in [begin, *statements]]
         except Failed as error:
             raise Failed("NEVER_COMMITTED", error) from None
         time.sleep(pause)

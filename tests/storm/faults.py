@@ -1,7 +1,6 @@
 """Failures that strike while clients and an operator are at work. Each function undoes its failure at the end."""
 
 import itertools
-import signal
 import time
 
 import runbook
@@ -29,10 +28,8 @@ def stop(world, victim, random):
 
 
 def pause(world, victim, random):
-    world.note(f"pause {victim.name}")
-    victim.process.send_signal(signal.SIGSTOP)
-    outage(world, victim, random)
-    victim.process.send_signal(signal.SIGCONT)
+    with victim.paused():
+        outage(world, victim, random)
 
 
 def isolate(world, victim, random):

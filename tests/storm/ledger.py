@@ -63,6 +63,8 @@ class Request:
     outcome: Outcome = Outcome.REFUSED
     error: str = ""
     receipt: Position | None = None
+    receipt_text: str | None = None
+    missed_at: str = ""  # a node that was given the receipt, and did not show the write
     answers: list | None = None  # the rows of each statement
     fence: int | None = None  # the token of the lock that the client believed it held
     requires: int | None = None  # a request without which this one must not take effect
@@ -73,6 +75,7 @@ class Request:
             self.outcome = Outcome.DONE
             self.acknowledged = time.monotonic()
             self.answers = answers
+            self.receipt_text = receipt
             self.receipt = Position.parse(receipt) if receipt else None
 
     def fail(self, error):
@@ -88,8 +91,10 @@ class Read:
     database: str
     node: str
     began: float
+    ended: float
     counters: list
     position: Position | None = None  # a read without a position is linearizable
+    disk: str | None = None  # identifies the copy that has answered, if that is known
 
 
 class Ledger:

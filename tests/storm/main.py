@@ -1,4 +1,4 @@
-"""Tests the whole product. Without options, runs the six fixed setups. Prints "ok", "skip" or "FAIL" for each setup."""
+"""Tests the whole product. Without options, runs the fixed setups. Prints "ok", "skip" or "FAIL" for each setup."""
 
 import argparse
 import itertools
@@ -17,7 +17,7 @@ from dataclasses import replace
 import known
 import pairs
 import scenario
-from setups import FIXED, Setup, draw
+from setups import FAILOVERS, FIXED, Setup, draw
 from shrinking import shrink
 
 
@@ -31,6 +31,7 @@ def parse_options():
     parser.add_argument("--jobs", type=int, default=2, help="how many setups run at once (default: 2)")
     parser.add_argument("--previous", type=os.path.abspath, help="the program of an earlier release, for one node")
     parser.add_argument("--shrink", action="store_true", help="reduce each failing setup")
+    parser.add_argument("--expect", metavar="KIND,...", help="succeed at the first such violation, or else fail")
     parser.add_argument("--strict", action="store_true", help="fail for known faults too")
     parser.add_argument("--pairs", action="store_true", help="list how often each pair of features has met")
     options = parser.parse_args()
@@ -46,7 +47,7 @@ def chosen_setups(options):
         seeds = itertools.islice(itertools.count(options.seed or 0), options.count or 1)
         return (Setup.parse(seed, text) for seed in seeds for text in options.setup)
     if options.seed is None and not options.count and not options.minutes:
-        return (Setup.parse(0, text) for text in FIXED)
+        return (Setup.parse(0, text) for text in FIXED + FAILOVERS)
     seeds = itertools.count(random.randrange(10**9) if options.seed is None else options.seed)
     if options.minutes:
         end = time.monotonic() + 60 * options.minutes
@@ -92,9 +93,21 @@ def reduce_failure(failure, options):
         print(f"storm: still fails with {arguments(setup)}")
 
 
+def find_expected(setups, options):
+    for attempt, setup in enumerate(setups, 1):
+        result = run(setup, options)
+        shutil.rmtree(result.folder)
+        print(f"storm: attempt {attempt}, {arguments(setup)}: {result.violation or 'no violation'}")
+        if result.kind in options.expect.split(","):
+            return 0
+    return 1
+
+
 def main():
     options = parse_options()
     setups = chosen_setups(options)
+    if options.expect:
+        return find_expected(setups, options)
     lock = threading.Lock()
     counts = Counter()
     failures = []

@@ -37,6 +37,7 @@ class Network:
     def __init__(self):
         self._delayed = set()
         self._broken = set()
+        self._unreachable = None
         self._servers = {}
         self._owners = {}
         self._tasks = set()
@@ -52,6 +53,15 @@ class Network:
             yield
         finally:
             cuts.difference_update(links)
+
+    @contextmanager
+    def unreachable(self, node):
+        """Breaks the connections to a node, but not those that it has opened itself."""
+        self._unreachable = node
+        try:
+            yield
+        finally:
+            self._unreachable = None
 
     def open(self, node):
         async def listen():
@@ -81,20 +91,21 @@ class Network:
             caller = f"socket:[{inode}]"
             from_target, to_target = await asyncio.open_connection("127.0.0.1", target.client.port)
             await asyncio.gather(
-                self._copy(reader, to_target, lambda: (self._owner(caller), target)),
-                self._copy(from_target, writer, lambda: (target, self._owner(caller))),
+                self._copy(target, reader, to_target, lambda: (self._owner(caller), target)),
+                self._copy(target, from_target, writer, lambda: (target, self._owner(caller))),
             )
         writer.close()
         self._tasks.discard(asyncio.current_task())
 
-    async def _copy(self, reader, writer, link):
+    async def _copy(self, target, reader, writer, link):
         """Calling `link` is slow, so that happens only during a cut. Data of an unidentified caller is cut too."""
         with suppress(OSError):
             while True:
                 data = await reader.read(65536)
                 while self._delayed and (link() in self._delayed or None in link()):
                     await asyncio.sleep(0.05)
-                if not data or (self._broken and (link() in self._broken or None in link())):
+                is_broken = self._broken and (link() in self._broken or None in link())
+                if not data or is_broken or target is self._unreachable:
                     break
                 writer.write(data)
                 await writer.drain()

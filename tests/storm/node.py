@@ -4,9 +4,10 @@ import shutil
 import signal
 import socket
 import subprocess
+from contextlib import contextmanager
 
 import configuration
-from client import Address, HttpSession
+from client import BEGIN_LOCAL, Address, HttpSession
 from ledger import Failed, Violation
 from tables import QUERIES, state_of_rows
 from waiting import PATIENCE, eventually
@@ -21,6 +22,7 @@ class Node:
         self.file = world.folder / f"{name}.toml"
         self.log = world.folder / f"{name}.log"
         self.overrides = {}  # configuration keys that an operator has changed; None removes a key
+        self.disk = world.unique("disk")
         self.process = None
         self.running = False
         self._reservations = []
@@ -77,8 +79,18 @@ class Node:
     def kill(self):
         self.stop(signal.SIGKILL)
 
+    @contextmanager
+    def paused(self):
+        self.world.note(f"pause {self.name}")
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
+
     def lose_disk(self):
         self.kill()
+        self.disk = self.world.unique("disk")
         shutil.rmtree(self.folder)
 
     def url(self, database):
@@ -90,8 +102,8 @@ class Node:
                 return status
         raise Failed("NO_COPY", f"{self.name} has no open copy of {database}")
 
-    def state(self, database):
-        return state_of_rows(*HttpSession(self.client, database).batch(QUERIES, begin="BEGIN"))
+    def state(self, database, begin=BEGIN_LOCAL):
+        return state_of_rows(*HttpSession(self.client, database).batch(QUERIES, begin))
 
     def copy_file(self, database):
         """The path of the setting `copy_file`, if this node has that setting."""

@@ -28,6 +28,8 @@ def check_complete(ledger, applied):
     for request in ledger.requests.values():
         if request.outcome == Outcome.DONE and request.id not in applied:
             raise Violation("lost", request)
+        if request.outcome == Outcome.DONE and request.missed_at:
+            raise Violation("stale-read", f"a read at {request.missed_at} with the receipt of {request} misses it")
         if request.id in applied and request.requires and request.requires not in applied:
             raise Violation("torn", f"{request} took effect without {ledger.requests[request.requires]}")
 
@@ -64,6 +66,7 @@ class Oracle:
         self._subscriber = new_database()
         self._states = {}
         self._chains = {}
+        self._reads = {}  # for each disk, and for linearizable reads: the reads, and the versions that they saw
         self._latest_start = 0
         self._highest_fence = 0
         self.advance(position)
@@ -142,18 +145,35 @@ class Oracle:
         expect_equal("copy", f"{source} at version {version}", self._states[version], state)
 
     def check_read(self, read):
-        if read.position:
-            # Such a read may show a commit that a failover has undone.
-            if self.knows(read.position) and read.counters != self._states[read.position.version]["counters"]:
+        """Takes reads in the order in which they began."""
+        if not read.position:
+            self._check_linearizable(read)
+        # Other reads may show a commit that a failover has undone.
+        elif self.knows(read.position):
+            if read.counters != self._states[read.position.version]["counters"]:
                 raise Violation("answer", f"{read} differs from the replay")
-            return
+            if read.disk:
+                self._check_monotonic(read.disk, read, [read.position.version])
+
+    def _check_linearizable(self, read):
         versions = [version for version, state in self._states.items() if state["counters"] == read.counters]
         if not versions:
             raise Violation("dirty-read", read)
-        newest = max(versions)
         for number, version in self.applied.items():
-            if version > newest and self.ledger.requests[number].acknowledged < read.began:
-                raise Violation("stale-read", f"{read} misses {self.ledger.requests[number]}")
+            request = self.ledger.requests[number]
+            if version > max(versions) and request.acknowledged < read.began:
+                raise Violation("stale-read", f"{read} misses {request}")
+            if version <= min(versions) and request.began > read.ended:
+                raise Violation("dirty-read", f"{read} shows a state that came only after {request}")
+        self._check_monotonic("linearizable", read, versions)
+
+    def _check_monotonic(self, source, read, versions):
+        """`read` saw one of `versions`."""
+        reads = self._reads.setdefault(source, [])
+        for earlier, version in reads:
+            if earlier.ended < read.began and version > max(versions):
+                raise Violation("stale-read", f"{read} shows older data than {earlier}")
+        reads.append((read, min(versions)))
 
 
 class MergeOracle:

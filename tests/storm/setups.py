@@ -35,6 +35,12 @@ FIXED = [
     "writers backup websocket: replay_conflict migrate+isolate adopt_edit undo_delete",
     "mirror backup copy_file secure: migrate+kill restart_application vacuum+pause move_application",
 ]
+# These run with the fixed setups. `tests/planted` shows that their steps find bugs.
+FAILOVERS = [
+    "quorum: depose_killed depose_paused depose_isolated depose_unreachable",
+    "leader: promote depose_paused depose_isolated promote_lagging",
+    "readers: crash_writer backfill+twice",
+]
 
 
 class Step(NamedTuple):

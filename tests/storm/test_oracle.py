@@ -1,5 +1,6 @@
 """Shows the oracle a correct history, and then each kind of violation."""
 
+import math
 import time
 import unittest
 from contextlib import contextmanager
@@ -56,9 +57,10 @@ class Case(unittest.TestCase):
         """The keys are 100, 101 and so on, unlike those of plain SQLite."""
         self.feed(insert("requests", id=100 + self.oracle.version, request=request.id), *changes)
 
-    def read(self, value, position=None):
+    def read(self, value, position=None, disk=None, at=None):
         counters = [(0, value), (1, 0), (2, 0), (3, 0)]
-        self.oracle.check_read(Read("db", "a", time.monotonic(), counters, position))
+        at = at or time.monotonic()
+        self.oracle.check_read(Read("db", "a", at, at, counters, position, disk))
 
     @contextmanager
     def violates(self, kind):
@@ -175,6 +177,30 @@ class OneOrder(Case):
         for request, position in [(second, None), (first, Position(2, "x")), (first, Position(1, "y"))]:
             with self.violates("copy"):
                 self.oracle.check_copy("a", state_after(request), position)
+
+    def test_reads_that_go_back(self):
+        self.commit(self.done(INCREMENT), counter(0, 1))
+        self.ledger.requests[1].acknowledged = math.inf
+        self.read(0)
+        self.read(1)
+        with self.violates("stale-read"):
+            self.read(0)
+        self.read(1, Position(1, "x"), "disk")
+        self.read(0, Position(0, "x"), "another disk")
+        with self.violates("stale-read"):
+            self.read(0, Position(0, "x"), "disk")
+
+    def test_a_read_of_a_later_write(self):
+        request = self.done(INCREMENT)
+        self.commit(request, counter(0, 1))
+        with self.violates("dirty-read"):
+            self.read(1, at=request.began - 1)
+
+    def test_a_read_that_ignores_a_receipt(self):
+        request = self.done()
+        request.missed_at = "a"
+        with self.violates("stale-read"):
+            check_complete(self.ledger, {request.id})
 
     def test_a_stale_read(self):
         self.commit(self.done(INCREMENT), counter(0, 1))

@@ -4,7 +4,7 @@ import unittest
 
 from known import KNOWN_FAULTS, explanation
 from pairs import pairs_of, possible_pairs
-from setups import FEATURES, FIXED, PRESETS, Setup, draw
+from setups import FAILOVERS, FEATURES, FIXED, PRESETS, Setup, draw
 from shrinking import shrink
 
 
@@ -26,7 +26,7 @@ class Setups(unittest.TestCase):
         setups = [Setup.parse(0, text) for text in FIXED]
         self.assertCountEqual([setup.preset for setup in setups], PRESETS)
         self.assertEqual({feature for setup in setups for feature in setup.features}, set(FEATURES) - {"previous"})
-        for setup in setups:
+        for setup in setups + [Setup.parse(0, text) for text in FAILOVERS]:
             self.assertTrue(setup.is_valid())
             self.assertFalse(any(fault.threatens(setup, step.action) for fault in KNOWN_FAULTS for step in setup.steps))
 

@@ -6,8 +6,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 
+import reads
 from client import HttpSession, SocketSession, rows_of
-from ledger import Failed, Position, Read
+from ledger import Failed
 from tables import COUNTERS
 from waiting import retry
 from world import DATABASE
@@ -66,8 +67,11 @@ class Client:
             self.batch: "!mirror",
             self.interactive: "!mirror",
             self.without_generated_keys: "concurrent !writers",
+            self.without_answers: "concurrent !writers",
             self.retried: "!mirror !writers",
-            self.read: "!writers",
+            self.read_linearizable: "!writers",
+            self.read_snapshot: "!writers",
+            self.read_own_write: "!mirror",
             self.fenced: "locks",
             self.spanning: "spanning",
         }
@@ -124,6 +128,15 @@ class Client:
         ]
         submit(request, self.session(self.address(), database), pause=self.random.uniform(0.001, 0.15))
 
+    def without_answers(self, database):
+        """No answer can cause a conflict, so only one look-up or one scan orders the keys of these notes."""
+        counter = self.random.randrange(2)
+        note = "INSERT INTO notes (author, counter, text) VALUES (last_insert_rowid(), {}, {})"
+        look_up = [note.format(counter, "''"), f"UPDATE counters SET value = value + 1 WHERE id = {counter}"]
+        scan = [note.format(COUNTERS, f"(SELECT count(*) FROM notes WHERE counter = {COUNTERS})")]
+        request = self.world.ledger.begin(database, "without answers", self.random.choice([look_up, scan]))
+        submit(request, self.session(self.address(), database), pause=self.random.uniform(0.001, 0.3))
+
     def retried(self, database):
         request = self.begin(database, "retried")
         for _ in range(2):
@@ -131,18 +144,20 @@ class Client:
                 headers = {"Idempotency-Key": f"{self.name}, {request.id}"}
                 submit(request, HttpSession(self.address(), database, headers))
 
-    def read(self, database):
+    def read_linearizable(self, database):
+        for node in self.random.sample(self.world.servers, 2):
+            reads.linearizable(node, database)
+
+    def read_snapshot(self, database):
         node = self.random.choice(self.world.servers)
-        mode = self.random.choice(["any", "linearizable"])
-        began = time.monotonic()
-        with closing(self.session(node.client, database, {"Syncline-Read": mode})) as session:
-            if mode == "linearizable":
-                read = Read(database, node.name, began, session.execute("SELECT * FROM counters", last=True))
-            else:
-                # The position is exact only if an earlier request has taken the snapshot.
-                rows, [(position,)] = session.interactive(["SELECT * FROM counters", "SELECT syncline_position()"])
-                read = Read(database, node.name, began, rows, Position.parse(position))
-        self.world.ledger.unchecked_reads.append(read)
+        reads.snapshot(node, database)
+        reads.snapshot(node, database, "BEGIN")
+
+    def read_own_write(self, database):
+        node, other = self.random.sample(self.world.servers, 2)
+        request = submit(self.begin(database, "read afterwards"), HttpSession(node.client, database))
+        # One of many writers knows only its own receipts.
+        reads.after(node if "writers" in self.world.setup else other, request)
 
     def fenced(self, _database):
         """Writes under a lock, and then again with a token that this client has held before."""

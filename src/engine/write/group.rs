@@ -290,6 +290,11 @@ impl Commit<'_> {
         if crate::planted("commit-before-sync") {
             self.answer_transactions_early();
         }
+        #[cfg(feature = "planted")]
+        if crate::planted("answer-before-commit") {
+            self.answer_all();
+            std::thread::sleep(Duration::from_millis(50));
+        }
         let begun_commit = Instant::now();
         if let Err(error) = self.leader.commit(self.group.level) {
             let undone = self.leader.store().rollback();

@@ -88,6 +88,8 @@ pub fn in_cluster(
         let is_complete = is_complete || crate::planted("tried-epoch-counts");
         let needed = asked.map(|level| needed(level, roster)).or(roster.granted);
         let confirmed = confirmations.names(roster, evidence.wanted).count();
+        #[cfg(feature = "planted")]
+        let confirmed = confirmed + usize::from(crate::planted("leader-counts-twice"));
         if is_complete && needed.is_some_and(|needed| confirmed >= needed) {
             return Decision::Acknowledged;
         }

@@ -94,7 +94,7 @@ def lose_everything(world):
         node.overrides = {}
     node = world.members[0]
     for database, oracle in world.oracles.items():
-        state = checkpoint.expect_working(world, "the database is back", partial(node.state, database))
+        state = checkpoint.expect_working(world, "the database is back", partial(node.state, database, "BEGIN"))
         expect_equal("lost", "the restored database", oracle.state, state)
         oracle.advance(checkpoint.snapshot_position(node, database))
 

@@ -45,7 +45,17 @@ def migrate(world):
     if world.application:
         world.application.write("migrate", statements)
         return
-    request = world.ledger.begin(DATABASE, "migrate", statements)
+    run_script(world, name, statements)
+
+
+@action("!mirror !writers")
+def backfill(world):
+    """Unlike a migration, this script would succeed if it ran again."""
+    run_script(world, world.unique("backfill"), ["UPDATE counters SET value = value + 1"])
+
+
+def run_script(world, name, statements):
+    request = world.ledger.begin(DATABASE, "script", statements)
     script = ";\n".join(request.statements)
     url = world.any_member().admin.url
     world.operate("database run", url, "--match", DATABASE, "--name", name, script, request=request)
