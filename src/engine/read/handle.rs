@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::position;
 use crate::change::{Position, Value};
 use crate::engine::state::Shared;
 use crate::error::Result;
@@ -38,7 +39,12 @@ impl ReadHandle {
         arguments: &[Value],
         each: impl FnMut(&Row<'_>) -> Result<()>,
     ) -> Result<()> {
-        self.current()?.query(sql, arguments, each)
+        let reader = self.current()?;
+        if !position::is_mentioned_in(sql) {
+            return reader.query(sql, arguments, each);
+        }
+        let ran = position::begin_snapshot(reader).and_then(|_| reader.query(sql, arguments, each));
+        position::end_snapshot(reader).and(ran)
     }
 
     /// The first row, as `read` takes it; none if there is none.

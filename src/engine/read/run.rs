@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::position;
 use super::row_stream::RowStream;
 use super::transaction::OpenRead;
 use crate::engine::options::TransactionMode;
@@ -37,7 +38,8 @@ impl ReadRun<'_> {
     /// Runs the steps whose conditions hold.
     pub fn program(&mut self, program: &ClassifiedProgram) -> Result<Vec<StepOutcome>> {
         let snapshot = self.open.as_ref().and_then(|open| open.snapshot);
-        let position = snapshot.unwrap_or_else(|| self.shared.position());
+        // Without a snapshot, the step that takes one sets the position.
+        let position = snapshot.unwrap_or_default();
         let context = self.reader.context.clone();
         self.stream.enter(&context, &self.shared.options.node, position);
         self.reader.db.set_last_insert_rowid(self.stream.last_insert_rowid);
@@ -118,6 +120,10 @@ impl ReadRun<'_> {
                 return self.run_and_record(index, statement);
             }
             open.journal.give_up();
+        } else if position::is_mentioned_in(&statement.sql) {
+            let ran = position::begin_snapshot(self.reader)
+                .and_then(|_| self.run(index, statement, None));
+            return position::end_snapshot(self.reader).and(ran);
         }
         self.run(index, statement, None)
     }
@@ -214,9 +220,6 @@ impl ReadRun<'_> {
     fn end(&mut self) -> Result<()> {
         self.open = None;
         self.stream.defer_next = false;
-        match self.reader.db.is_autocommit() {
-            true => Ok(()),
-            false => self.reader.db.execute_batch("ROLLBACK"),
-        }
+        position::end_snapshot(self.reader)
     }
 }

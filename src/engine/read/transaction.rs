@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::position;
 use super::slots::Slot;
 use crate::change::Position;
 use crate::engine::sql::journal::{Counters, Entry, Journal};
@@ -78,10 +79,7 @@ impl OpenRead {
     /// To be called before each read: the first one takes the snapshot.
     pub(super) fn take_snapshot(&mut self, reader: &ReadConnection) -> Result<()> {
         if self.snapshot.is_none() {
-            if reader.db.is_autocommit() {
-                reader.db.execute_batch("BEGIN")?;
-            }
-            self.snapshot = Some(reader.position()?);
+            self.snapshot = Some(position::begin_snapshot(reader)?);
         }
         Ok(())
     }

@@ -214,3 +214,31 @@ fn a_linearizable_read_is_answered_by_the_writer_alone() {
     pair.close();
     other.close();
 }
+
+/// A commit lands after the program's first snapshot. Later statements see its row, so they must report its position.
+#[test]
+fn the_position_is_that_of_the_rows_that_its_statement_reads() {
+    const READ: &str = "SELECT Syncline_Position(), count(*) FROM t";
+    let dir = tempfile::tempdir().unwrap();
+    let database = Database::open(options(dir.path())).unwrap();
+    let mut writing = database.session();
+    ok(&mut writing, &["CREATE TABLE t (id INTEGER PRIMARY KEY)"]);
+    let position = || Value::Text(database.position().to_string());
+
+    for (count, steps) in [(1, &["COMMIT", READ][..]), (2, &["COMMIT", "BEGIN", READ])] {
+        let mut reading = database.session();
+        ok(&mut reading, &["BEGIN", READ]);
+        ok(&mut writing, &["INSERT INTO t DEFAULT VALUES"]);
+        let mut outcome = wait(reading.run(program(steps), &RequestOptions::default())).unwrap();
+        let Some(StepOutcome::Done(read)) = outcome.steps.pop() else { panic!("{steps:?}") };
+        assert_eq!(read.rows, [[position(), Value::Integer(count)]], "{steps:?}");
+    }
+
+    // A statement that fails must not keep its snapshot.
+    let mut handle = database.reader().unwrap();
+    handle.query("SELECT syncline_position() FROM missing", &[], |_| Ok(())).unwrap_err();
+    ok(&mut writing, &["INSERT INTO t DEFAULT VALUES"]);
+    let read = handle.query_row(READ, &[], |row| Ok(row.get(0)?.to_owned()));
+    assert_eq!(read.unwrap(), Some(position()));
+    database.close();
+}
