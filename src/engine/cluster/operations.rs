@@ -12,6 +12,7 @@ use super::manager::duty::ElectionInput;
 use super::manager::report::Neighbour;
 use super::manager::{MANAGER, check_reachable, from_json, to_json, unknown_node};
 use super::node::Cluster;
+use super::raft::Swap;
 use super::requests::{CopyDetail, CopyDetails, NODE, NodeRequest};
 use crate::change::Position;
 use crate::change::member::Contact;
@@ -45,6 +46,14 @@ fn promotion_failed(node: &str, mut error: WireError) -> Error {
     }
     error.message = format!("{node} refused the request: {}", error.message);
     error.into_error()
+}
+
+/// The removal has committed, so this error must not claim that nothing was done.
+fn drain_not_ended(node: &str, cause: &Error) -> Error {
+    let message =
+        format!("{node} was removed, but its name may still be drained: {}", cause.message());
+    Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
+        .hint("if you add a node of this name again, run `syncline cluster drain --undo` for it")
 }
 
 impl Cluster {
@@ -289,7 +298,8 @@ impl Cluster {
         manager.remove(name).await?;
         // A later node of this name starts afresh.
         if manager.directory().settings().drained.contains(name) {
-            manager.change_settings(|settings| _ = settings.drained.remove(name)).await?;
+            let ended = manager.change_settings(|settings| _ = settings.drained.remove(name)).await;
+            ended.map_err(|error| drain_not_ended(name, &error))?;
         }
         Ok(())
     }
@@ -390,9 +400,15 @@ impl Cluster {
             (Some(_), None) => {}
         }
         let acknowledge = level.map(|level| level.to_string());
-        manager
-            .swap(database, revision, &EpochRecord { acknowledge: acknowledge.clone(), ..record })
-            .await?;
+        let wanted = EpochRecord { acknowledge: acknowledge.clone(), ..record };
+        if let Err(error) = manager.submit_and_learn(Swap::new(database, revision, &wanted)).await {
+            // If a response was lost, the retry can be overtaken by the epoch that this very change started.
+            let is_recorded = error.code() == codes::EPOCH_OVERTAKEN
+                && manager.record(database)?.1.acknowledge == acknowledge;
+            if !is_recorded {
+                return Err(error);
+            }
+        }
         let (Some(level), began) = (acknowledge, Instant::now()) else { return Ok(()) };
         while manager
             .record(database)?

@@ -6,7 +6,18 @@ use syncline::engine::ClusterStatus;
 
 use crate::support::group::Group;
 use crate::support::process::Node;
+use crate::support::retry;
+use crate::support::sickness::Sickness;
 use crate::support::voters::{QUORUM, Voters};
+
+/// Repeats a command until it fails with this text.
+#[track_caller]
+fn wait_refusal(voters: &Voters, node: usize, command: &str, text: &str) {
+    retry(text, || match voters.cli(node, command) {
+        (exit, printed) if exit != 0 && printed.contains(text) => Ok(()),
+        (_, printed) => Err(printed),
+    });
+}
 
 fn members(status: &ClusterStatus) -> Vec<&str> {
     let settled = status.databases.iter().filter(|_| status.problems.is_empty());
@@ -133,6 +144,8 @@ fn a_node_joins_and_the_leader_is_removed_and_added_again() {
     assert_eq!(status.databases[0].needed, 1);
     voters.insert(3, 1);
     voters.assert_refused(3, "cluster remove URL n0", "MEMBER_UNKNOWN");
+    voters.wait(0, "no voter calls it", |status| status.manager.is_none());
+    wait_refusal(&voters, 0, "cluster set URL --acknowledge quorum", "was removed");
     let address = voters.group.nodes[0].listen;
     voters.assert_refused(3, &format!("cluster add URL n9=http://{address}"), "is called n0");
 
@@ -199,4 +212,26 @@ fn without_most_of_its_voters_a_cluster_is_formed_anew_around_the_last_copy() {
     let voters = voters.started();
     voters.insert(0, 2);
     voters.all().for_each(|i| voters.wait_rows(i, &[1, 2]));
+}
+
+/// The other voters answer but cannot sync, so the change stays in the manager's log, and could commit at any time.
+#[test]
+fn a_submitted_change_is_unknown_and_only_an_unsubmitted_one_is_unavailable() {
+    const CHANGE: &str = "cluster set URL --acknowledge all";
+    let mut voters = Voters::steady(&[QUORUM; 3]).with_faults().started();
+    let status = voters.wait(0, "a manager", |status| status.manager.is_some());
+    let manager: usize = status.manager.unwrap()[1..].parse().unwrap();
+    let others = [(manager + 1) % 3, (manager + 2) % 3];
+    for other in others {
+        Sickness::SyncsHang.begin(&voters.group.nodes[other]);
+    }
+    wait_refusal(&voters, manager, CHANGE, "OUTCOME_UNKNOWN");
+
+    for other in others {
+        voters.kill(other);
+    }
+    voters.wait(manager, "it is alone", |status| {
+        status.nodes.iter().filter(|node| node.answers).count() == 1
+    });
+    voters.assert_refused(manager, CHANGE, "MANAGER_UNAVAILABLE");
 }

@@ -7,8 +7,12 @@
 //! swap, add, remove ─► change: retries ─► change_at: here or forwarded ─► commit: Raft
 //! ```
 //!
-//! A change that fails with `MANAGER_UNAVAILABLE` may still take effect, since its entry may be in a log. So every change
-//! is one that may be repeated: a swap names the revision that it replaces, and adding or removing names the result.
+//! A change fails with `MANAGER_UNAVAILABLE` only if it was never submitted. After that, its entry may be in a log and
+//! commit later, so it fails with `OUTCOME_UNKNOWN`. Every change may be repeated: a swap names the revision that it
+//! replaces, and adding or removing names the result.
+//!
+//! A repeated swap also fails with `EPOCH_OVERTAKEN` if its first attempt committed and another swap followed. So a
+//! caller reads the record again before it tells an operator that nothing was changed.
 //!
 //! `voters` changes who belongs to the group.
 
@@ -34,7 +38,7 @@ use crate::change::member::Contact;
 use crate::codes;
 use crate::engine::cluster::raft::{RaftFile, RaftStorage, RaftTypes, Register, Swap};
 use crate::engine::state::lock;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::protocol::order::grant::EpochRecord;
 use crate::transport::channel::Channels;
 use crate::transport::message::refused;
@@ -90,6 +94,14 @@ pub(super) fn unavailable(why: impl Display) -> Error {
         format!("the cluster's manager has not confirmed the change: {why}"),
     )
     .hint("it needs more than half of the voters; `syncline cluster status` shows which answer")
+}
+
+/// The error for a change that may be in the group's log.
+fn outcome_unknown(why: impl Display) -> Error {
+    let message = format!("the change may or may not take effect: {why}");
+    Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(
+        "when more than half of the voters answer, check `syncline cluster status`, and repeat the change if it is still needed",
+    )
 }
 
 fn failed(why: impl Display) -> Error {
@@ -218,7 +230,23 @@ impl Manager {
     }
 
     pub fn ensure_majority(&self) -> Result<()> {
-        if self.has_majority() { Ok(()) } else { Err(unavailable("too few voters answer")) }
+        if self.has_majority() {
+            return Ok(());
+        }
+        let nodes = self.presence.nodes();
+        let voters = || nodes.iter().filter(|node| node.is_voter);
+        let answering = voters().filter(|node| node.answers && !node.is_replaced).count();
+        // The log may stop reaching a node before the entry that removes it. It then only sees that no voter calls it.
+        let why = if !nodes[0].belongs() {
+            "this node has not joined the cluster, or was removed"
+        } else if 2 * answering > voters().count() {
+            "the voters answer, but too few connect to this node; it is unreachable, or was removed"
+        } else {
+            return Err(unavailable("too few voters answer"));
+        };
+        Err(unavailable(why).hint(
+            "use another node, and check `syncline cluster status` there; `syncline cluster add` brings a removed node back",
+        ))
     }
 
     /// 0 for a database without a record.
@@ -276,7 +304,10 @@ impl Manager {
                 let has_it = |now: &Register| now.get(&key).is_some_and(|(at, _)| at >= *next);
                 let _ = timeout(self.channels.lease, register.wait_for(has_it)).await;
             }
-            Err(error) if error.code() == codes::EPOCH_OVERTAKEN => self.catch_up().await?,
+            Err(error) if error.code() == codes::EPOCH_OVERTAKEN => {
+                // Only the current record shows whether an earlier attempt committed.
+                self.catch_up().await.map_err(|error| outcome_unknown(error.message()))?;
+            }
             Err(_) => {}
         }
         submitted
@@ -322,20 +353,26 @@ impl Manager {
     /// Returns the next revision if the change is a swap, and that succeeded.
     pub(super) async fn change(&self, change: GroupChange) -> Result<Option<u64>> {
         let deadline = Instant::now() + self.channels.lease * CHANGE_LEASES;
-        let mut why = String::from("the group has no leader");
+        // Why the last attempt failed. Any attempt may have left an entry in a log.
+        let mut unconfirmed: Option<String> = None;
         while Instant::now() < deadline {
             // Entries that cannot commit would pile up in the log, and take effect when no node wants them any more.
-            self.ensure_majority()?;
+            match self.ensure_majority() {
+                Err(error) if unconfirmed.is_some() => {
+                    return Err(outcome_unknown(error.message()));
+                }
+                checked => checked?,
+            }
             if let Some(leader) = self.leader() {
                 match timeout_at(deadline, self.change_at(&leader, change.clone())).await {
                     Ok(Ok(result)) => return Ok(result),
-                    Ok(Err(error)) => why = error.message().into(),
-                    Err(_) => why = format!("{} did not answer in time", leader.name),
+                    Ok(Err(error)) => unconfirmed = Some(error.message().into()),
+                    Err(_) => unconfirmed = Some(format!("{} did not answer in time", leader.name)),
                 }
             }
             sleep(self.channels.lease / 50).await;
         }
-        Err(unavailable(why))
+        Err(unconfirmed.map_or_else(|| unavailable("the group has no leader"), outcome_unknown))
     }
 
     async fn change_at(&self, leader: &Contact, change: GroupChange) -> Result<Option<u64>> {

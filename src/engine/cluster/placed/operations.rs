@@ -520,12 +520,15 @@ fn ensure_no_node_leaves(placement: &Placement, next: &[String]) -> Result<()> {
     ))
 }
 
-/// A change that the manager has not confirmed may still take effect.
+/// The error of a command with several steps, of which this one or an earlier one may have taken effect.
 pub(super) fn outcome_unknown(name: &str, error: Error) -> Error {
+    const HINT: &str = "look at `syncline database list`, and repeat it if it is still needed";
+    if error.code() == codes::OUTCOME_UNKNOWN {
+        return error.hint(HINT);
+    }
     if error.kind() != Kind::Unavailable {
         return error;
     }
     let message = format!("the change of {name} may or may not take effect: {}", error.message());
-    Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
-        .hint("look at `syncline database list`, and repeat it if it is still needed")
+    Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(HINT)
 }
