@@ -14,7 +14,8 @@ use crate::cli::output::{note, print, printable, short};
 use crate::cli::shell::table::align;
 use crate::engine::DatabaseEntry;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// For one page. A node that waits for a frozen manager answers well within this time.
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// A pipe gets all rows, so that `grep` misses none.
 const ROWS_AT_A_TERMINAL: usize = 40;
 

@@ -1,5 +1,7 @@
 //! The list of databases, and of this node's copies.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Patience, Placed, unknown_database};
@@ -13,6 +15,9 @@ use crate::engine::state::lock;
 use crate::error::Result;
 use crate::net::discreet;
 use crate::protocol::order::placement::{Existence, Placement, name_in};
+
+/// However long the lease is, a frozen manager must not delay `database list` until that command times out.
+const MAX_REFRESH_WAIT: Duration = Duration::from_secs(5);
 
 /// A database in `GET /v1/databases`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -136,7 +141,7 @@ impl Placed {
     /// Makes this node's register current, as far as it can be. A list is of use without the manager, too.
     pub(crate) async fn refresh(&self) {
         if self.manager.has_majority() {
-            let _ = self.manager.catch_up().await;
+            let _ = tokio::time::timeout(MAX_REFRESH_WAIT, self.manager.catch_up()).await;
         }
         let patience = Patience::of(3 * self.lease());
         while self.is_alone && self.has_unrecorded_copies() && patience.pause().await {}
