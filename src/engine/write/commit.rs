@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `commit_as` runs all of these steps for a commit that has a group to itself. Clients' transactions share one sync, so
-//! `run` calls [`admit`] and the preset's stamp for each of them, and their sessions wait for the acknowledgement.
+//! `run` calls [`admit`] and the preset's stamp for each of them, and their sessions wait for the acknowledgement. Locks and
+//! the phases of a spanning transaction are such transactions: they need a session's scheduling and idempotency key.
 //!
 //! Left out: changes that are not a unit of the leader's own copy. A mirror's fill, and adopting or repairing rows in
 //! PostgreSQL, use another database's transaction. They pass the admission, and an adoption is acknowledged as usual.

@@ -48,7 +48,10 @@ impl dyn Leader {
             // The usual hint suggests `--adopt`.
             Err(error) if error.code() == codes::REPAIR_IMPOSSIBLE && !may_adopt => Err(error
                 .hint(
-                    "undo the change with the program that made it, or promote a verified follower",
+                    "undo the change with the program that made it, or promote a verified follower. Without followers, \
+                     rebuild from another writer that passes `syncline verify`: stop this writer's clients, wait until \
+                     `syncline status` shows nothing unconfirmed here, stop this node, move this database's files \
+                     aside, and start it again",
                 )),
             Err(error) => Err(error),
         }

@@ -115,3 +115,28 @@ fn a_full_disk_refuses_a_command_before_it_writes() {
     retry("there is space again", || verify(&a, "adopt"));
     a.kill();
 }
+
+/// No client is told of the switch, so it may be lost in a failover, as long as the next leader repeats it.
+#[test]
+fn the_format_switch_needs_no_follower_and_the_next_leader_repeats_it() {
+    const SWITCHED: &str = "switched to format 2";
+    let site = Site::new();
+    let mut a = site.leader("format_upgrade = 'never'");
+    let mut b = site.follower("b", &a, "format_upgrade = 'now'");
+    a.wait_counted(1);
+    a.insert(1);
+    b.stop();
+    a.reconfigure("'never'", "'now'");
+    a.kill();
+    a.start();
+    wait_until("the leader switches alone", || a.logged().contains(SWITCHED));
+    a.kill();
+
+    b.restart();
+    b.promote(true).unwrap();
+    wait_until("the next leader switches", || b.logged().contains(SWITCHED));
+    a.restart();
+    b.wait_counted(1);
+    b.insert(2);
+    assert_eq!(equal(&[&a, &b]), [1, 2]);
+}

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use syncline::acknowledge::Level;
 use syncline::change::Value;
-use syncline::engine::{Confirmation, RequestOptions, Resolution, StepOutcome, VerifyMode};
+use syncline::engine::{Confirmation, RequestOptions, Resolution, Role, StepOutcome, VerifyMode};
 
 use crate::support::brokers::finish;
 use crate::support::engine::{behind_its_back, program};
+use crate::support::hosted::Hosted;
 use crate::support::writers::{A, B, C, NAMES, Writers};
-use crate::support::{Random, sized, wait_until};
+use crate::support::{Random, retry, sized, wait_until};
 
 const CUSTOMERS: &str = "SELECT id, name, mail FROM customers";
 
@@ -267,4 +268,85 @@ fn changed_rows_cannot_be_adopted_and_a_repair_keeps_the_writers_together() {
     writers[A].sql("INSERT INTO hits VALUES ('/', 2)");
     writers.wait_equal();
     assert_eq!(writers.text(B, "SELECT * FROM hits"), "/ 2");
+}
+
+/// Neither the log nor the stream has the old rows, and one write has not left the writer. The test follows the hint.
+#[test]
+fn a_writer_that_cannot_repair_its_rows_is_rebuilt_from_another_without_loss() {
+    const D: usize = 3;
+    let mut writers = Writers::start();
+    writers.add(|options| {
+        options.log_keep_for = Duration::ZERO;
+        options.mark_every = Duration::from_millis(5);
+    });
+    writers.wait_equal();
+    let options = writers[D].options();
+    let file = behind_its_back(&*options.disk, options.backing.file().unwrap());
+    wait_until("the log is trimmed", || {
+        let first_commits = "SELECT count(*) FROM _syncline_log WHERE first = 1";
+        file.query_row(first_commits, [], |row| row.get::<_, i64>(0)).unwrap() == 0
+    });
+    writers.queue.lies().cut_off = vec![NAMES[D]];
+    writers[D].sql("INSERT INTO hits VALUES ('/before', 1)");
+    retry("the file is changed", || {
+        file.execute_batch("DELETE FROM customers WHERE id = 2").map_err(|error| error.to_string())
+    });
+    drop(file);
+    let error = writers[D].verify(VerifyMode::Repair).unwrap_err();
+    assert_eq!(error.code(), "REPAIR_IMPOSSIBLE");
+    assert!(error.hint_text().contains("rebuild from another writer"), "{error}");
+
+    assert!(writers.status(D).unconfirmed > 0);
+    writers.queue.lies().cut_off.clear();
+    wait_until("nothing is unconfirmed", || writers.status(D).unconfirmed == 0);
+    drop(writers.all.pop());
+    wait_until("the write arrives", || writers.text(A, "SELECT page FROM hits") == "/before");
+    writers.wait_merged();
+    let end = writers.queue.end();
+    writers.queue.lies().oldest = end;
+    writers.add(|_| ());
+    writers.wait_equal();
+    writers[D].sql("INSERT INTO hits VALUES ('/after', 1)");
+    writers.wait_equal();
+    assert_eq!(writers.text(D, CUSTOMERS), "1 one x, 2 two y");
+    assert_eq!(writers.text(D, "SELECT page FROM hits"), "/after, /before");
+    assert!(writers[D].verify(VerifyMode::Report).unwrap().equal);
+}
+
+/// Merging needs no follower, because the stream can repeat it. An operator's decision exists only at this writer.
+#[test]
+fn a_decision_about_a_held_transaction_waits_for_the_writers_follower() {
+    const D: usize = 3;
+    let mut writers = Writers::start();
+    writers.race(
+        A,
+        &[
+            (A, "INSERT INTO customers (id, mail) VALUES (3, 'z')"),
+            (A, "INSERT INTO customers (id, mail) VALUES (4, 'w')"),
+            (B, "INSERT INTO customers (id, mail) VALUES (5, 'z'), (6, 'w')"),
+        ],
+    );
+    writers[B].sql("DELETE FROM customers WHERE id > 4");
+    writers.add(|options| {
+        options.acknowledge = Level::Followers(1);
+        options.limits.busy_timeout = Duration::from_millis(300);
+    });
+    writers.wait_merged();
+
+    let held = writers[D].held_list().unwrap();
+    let replayed = finish(writers[D].held_replay(held[0].id)).unwrap_err();
+    assert!(replayed.contains("not confirmed at followers(1)"), "{replayed}");
+    let discarded = writers[D].held_discard(held[1].id).unwrap_err();
+    assert_eq!(discarded.code(), "OUTCOME_UNKNOWN");
+    assert!(discarded.message().contains("not confirmed at followers(1)"), "{discarded}");
+
+    let follower = Hosted::start("standby", "shop", &writers.queue, |options| {
+        options.role = Role::Reader;
+        options.replication = writers[D].options().replication.clone();
+        options.replication.follow = vec![writers[D].options().advertise.clone()];
+    });
+    writers.wait_merged();
+    assert_eq!(writers.text(A, "SELECT id FROM customers ORDER BY id"), "1, 2, 3");
+    assert!(writers[A].held_list().unwrap().is_empty());
+    wait_until("the follower has both decisions", || follower.position() == writers[D].position());
 }

@@ -96,7 +96,8 @@ impl Placed {
         Ok(())
     }
 
-    /// The source's leader has every acknowledged write.
+    /// The source's leader has every acknowledged write. `Databases::locate` would stop at this node's follower, and does
+    /// not know the databases that only other nodes have in their configuration.
     async fn rows_of(&self, name: &str) -> Result<Rows> {
         let source = match self.hosted.configured(name) {
             Some(database) => database,
