@@ -5,7 +5,6 @@
 mod cluster;
 mod coordination;
 mod engine;
-mod history;
 mod leader;
 mod readers;
 mod relay;

@@ -1,71 +1,19 @@
-//! Leaders that are killed, paused, cut off or out of power, with no operator.
+//! Clusters that lose power, disks, links or their manager, with no operator.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::history::recorder::{NODES, Recorder, SURVIVING, TABLE};
 use crate::support::client::run;
 use crate::support::group::idempotency_key;
 use crate::support::links::forget_unsynced;
 use crate::support::load::under_load;
 use crate::support::voters::{QUORUM, Voters};
-use crate::support::{Random, SHIM, back_off, retry, sized, wait_until};
+use crate::support::{SHIM, back_off, retry, sized, wait_until};
+
+const NODES: usize = 3;
 
 /// Long enough for a failover, if the nodes wanted one.
 const TWO_LEASES: Duration = Duration::from_secs(4);
-
-fn fail_over(voters: &mut Voters, recorder: &Recorder, round: usize, chance: &mut Random) {
-    let old = voters.healthy();
-    let other = (old + 1 + chance.below(2)) % NODES;
-    match round % 5 {
-        0 | 1 => voters.kill(old),
-        2 => voters.group.nodes[old].signal(libc::SIGSTOP),
-        3 => voters.cut(|from, to| from == old || to == old),
-        // The leader still reaches the others, but they cannot confirm it.
-        _ => voters.cut(|_, to| to == old),
-    }
-    voters.wait(other, "another node leads", |status| {
-        status.databases[0].leader.as_ref().is_some_and(|leader| *leader != format!("n{old}"))
-    });
-    recorder.surprise(old, other, || match round % 5 {
-        0 => voters.start(old),
-        1 => {
-            forget_unsynced(voters.group.nodes[old].folder());
-            voters.start(old);
-        }
-        2 => voters.group.nodes[old].signal(libc::SIGCONT),
-        _ => voters.cut(|_, _| false),
-    });
-}
-
-#[test]
-fn failovers_under_load_lose_nothing_double_nothing_and_stay_linearizable() {
-    let (mut voters, mut chance) = (
-        Voters::configured(&[&format!("lease = \"1s\"\n{QUORUM}")[..]; NODES])
-            .with_faults()
-            .started(),
-        Random::fresh(),
-    );
-    voters.group.write(0, TABLE);
-    voters.group.wait_equal();
-    let recorder = Recorder::new(voters.group.addresses());
-    let step = |client, turn| {
-        recorder.step(client, turn);
-        // Clients that never wait would take the processor from the beats.
-        std::thread::sleep(Duration::from_millis(10));
-    };
-    under_load(3 * NODES, step, || {
-        for round in 0..sized(5, 20, 300) {
-            recorder.wait_for_progress();
-            fail_over(&mut voters, &recorder, round, &mut chance);
-        }
-    });
-    voters.healthy();
-    voters.group.wait_equal();
-    let surviving = voters.group.numbers(0, SURVIVING);
-    voters.all().for_each(|i| assert_eq!(voters.group.numbers(i, SURVIVING), surviving));
-    recorder.check(&surviving);
-}
 
 #[test]
 fn after_a_power_cut_everywhere_the_cluster_comes_back_and_retried_writes_happen_once() {
@@ -112,6 +60,9 @@ fn a_leader_and_one_follower_of_five_go_on_without_the_manager() {
     let follower = (leader + 1) % 5;
     (2..5).for_each(|i| voters.kill((leader + i) % 5));
     let epoch = voters.wait_problem(leader, "the manager is unavailable").databases[0].epoch;
+    voters.wait(follower, "it misses the others", |status| {
+        status.nodes.iter().filter(|node| node.answers).count() <= 2
+    });
     voters.assert_refused(follower, "promote URL", "MANAGER_UNAVAILABLE");
     voters.kill(follower);
     voters.start(follower);

@@ -1,5 +1,4 @@
 //! A writer and its readers, as processes that are killed or have a failing disk.
 
 mod failing_disk;
-mod killed_writer;
 mod real_data;

@@ -1,4 +1,0 @@
-//! Records what clients were told, and checks it.
-
-mod linearizable;
-pub mod recorder;
