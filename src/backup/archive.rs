@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use super::cipher::{Key, MAGIC};
 use super::history::{Listing, Stored};
-use super::name::{DatabaseId, ObjectName};
-use super::objects::{Objects, Place};
+use super::name::{DatabaseId, NoteName, ObjectName};
+use super::objects::{Listed, Objects, Place};
 use super::scratch::scratch_failed;
 use crate::codes;
 use crate::error::{Error, Result};
@@ -25,7 +25,7 @@ pub(crate) struct Archive {
 
 /// What a place holds.
 pub(super) struct Contents {
-    /// None if it has no backup.
+    /// None if it has no snapshot or segment.
     pub database: Option<DatabaseId>,
     pub listing: Listing,
     /// The folders directly below it that hold backups.
@@ -39,22 +39,20 @@ impl Archive {
         Ok(Archive { objects: place.open()?, key, place: place.clone() })
     }
 
-    /// Whether the place has no object of any backup, also below it.
-    pub fn is_empty(&self) -> Result<bool> {
-        let contents = self.contents()?;
-        Ok(contents.database.is_none() && contents.nested.is_empty())
-    }
-
     pub(super) fn contents(&self) -> Result<Contents> {
-        let mut names = self.objects.list()?;
+        let mut names = self.objects.list("")?;
         // A store may repeat a name on the next page of its listing.
-        names.sort();
-        names.dedup_by(|one, other| one.0 == other.0);
+        names.sort_by(|one, other| one.name.cmp(&other.name));
+        names.dedup_by(|one, other| one.name == other.name);
 
         let mut databases = BTreeSet::new();
         let mut listing = Listing::default();
         let mut nested = BTreeSet::new();
-        for (text, bytes) in names {
+        for Listed { name: text, bytes, modified } in names {
+            if let Some(name) = NoteName::parse(&text) {
+                listing.notes.push(Stored { name, bytes, modified });
+                continue;
+            }
             let Some(name) = ObjectName::parse(&text) else {
                 let below = text.split_once('/').filter(|it| ObjectName::parse(it.1).is_some());
                 nested.extend(below.map(|(folder, _)| folder.to_owned()));
@@ -62,8 +60,12 @@ impl Archive {
             };
             databases.insert(name.database());
             match name {
-                ObjectName::Snapshot(name) => listing.snapshots.push(Stored { name, bytes }),
-                ObjectName::Segment(name) => listing.segments.push(Stored { name, bytes }),
+                ObjectName::Snapshot(name) => {
+                    listing.snapshots.push(Stored { name, bytes, modified })
+                }
+                ObjectName::Segment(name) => {
+                    listing.segments.push(Stored { name, bytes, modified })
+                }
             }
         }
         if databases.len() > 1 {
@@ -76,14 +78,17 @@ impl Archive {
             return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
                 .hint("move each of these folders to a separate backup location"));
         }
-        Ok(Contents { database: databases.pop_first(), listing, nested })
+        let database = databases.pop_first();
+        // A database that was lost before its first snapshot has left only a note.
+        listing.notes.retain(|note| database.is_none_or(|id| id == note.name.database));
+        Ok(Contents { database, listing, nested })
     }
 
-    pub(super) fn put(&self, name: &str, content: impl Read) -> Result<()> {
+    pub(super) fn put(&self, name: &str, content: impl Read, size_hint: u64) -> Result<()> {
         let mut packed = compress(content, LEVEL).map_err(scratch_failed)?;
         match &self.key {
-            Some(key) => self.objects.put(name, &mut key.seal(name, packed)),
-            None => self.objects.put(name, &mut packed),
+            Some(key) => self.objects.put(name, &mut key.seal(name, packed), size_hint),
+            None => self.objects.put(name, &mut packed, size_hint),
         }
     }
 

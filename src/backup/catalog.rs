@@ -1,9 +1,10 @@
 //! A backup as one listing shows it, and its commits in order, across their segments.
 
-use super::archive::{Archive, Contents};
+use super::archive::Archive;
 use super::history::{Gap, History, Listing, Range, Span};
-use super::name::epoch_at;
+use super::name::{BranchId, epoch_at};
 use super::segment::SegmentReader;
+use super::survey::{Survey, read_lineage};
 use crate::change::{Chain, Commit, Lineage, Version};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -20,31 +21,27 @@ pub(crate) struct Catalog {
     pub history: History,
 }
 
+impl Survey {
+    /// The branch with this id, or else the only one that stands. Fails if it can restore nothing.
+    pub fn catalog(&self, id: Option<BranchId>) -> Result<Catalog> {
+        let branch = self.choose(id)?;
+        let mut lineage = branch.lineage();
+        if lineage.0.is_empty() {
+            // This names the damaged segment.
+            lineage = read_lineage(&self.archive, &self.listing, branch.id)?;
+        }
+        let catalog = Catalog::under(self.archive.clone(), self.listing.clone(), lineage);
+        if catalog.history.ranges.is_empty() {
+            return Err(self.lacks_snapshot());
+        }
+        Ok(catalog)
+    }
+}
+
 impl Catalog {
-    /// Lists a backup, and judges it by its own highest epoch. Fails if it can restore nothing.
+    /// Lists a backup. Fails unless exactly one branch stands, and can be restored.
     pub fn load(archive: Archive) -> Result<Catalog> {
-        let Contents { database, listing, nested } = archive.contents()?;
-        let empty =
-            |why: &str| Error::invalid(codes::BACKUP_EMPTY, format!("{} {why}", archive.place));
-        if database.is_none() {
-            let nested: Vec<String> = nested.into_iter().map(|it| format!("/{it}")).collect();
-            let hint = if nested.is_empty() {
-                "check the backup location; `syncline status` at the leader shows where its backup goes"
-                    .into()
-            } else {
-                format!("there are backups below it: append {}", nested.join(" or "))
-            };
-            return Err(empty("holds no backup").hint(hint));
-        }
-        let lineage = deciding_lineage(&archive, &listing)?;
-        let history = History::of(&listing, &lineage);
-        if history.ranges.is_empty() {
-            return Err(empty(
-                "lacks a snapshot, or the segment that records which snapshots are valid",
-            )
-            .hint("a running backup stores both; a first snapshot takes a while"));
-        }
-        Ok(Catalog { archive, listing, lineage, history })
+        Survey::load(archive)?.catalog(None)
     }
 
     /// Judges a listing by the lineage of a leader.
@@ -153,20 +150,4 @@ impl Catalog {
 pub(super) fn lineage_up_to(lineage: &Lineage, version: Version) -> Lineage {
     let last = epoch_at(lineage, version).map(|entry| entry.epoch);
     Lineage(lineage.0.iter().copied().filter(|entry| Some(entry.epoch) <= last).collect())
-}
-
-/// The lineage of the highest epoch, from any of its segments that is whole. Empty if there is no segment.
-pub(super) fn deciding_lineage(archive: &Archive, listing: &Listing) -> Result<Lineage> {
-    let mut first_error = None;
-    for name in listing.deciding_segments() {
-        let read = SegmentReader::open(archive, name).and_then(|mut segment| {
-            while segment.next_commit()?.is_some() {}
-            Ok(segment.lineage)
-        });
-        match read {
-            Err(error) if error.kind() == Kind::Corrupt => first_error.get_or_insert(error),
-            read => return read,
-        };
-    }
-    first_error.map_or(Ok(Lineage::default()), Err)
 }

@@ -3,9 +3,12 @@
 //! ```text
 //! DATABASE/snapshots/EPOCH-TAG-VERSION-CHAIN-AT.db.zst
 //! DATABASE/commits/EPOCH-TAG-AFTER-LAST-LATEST.zst
+//! DATABASE/notes/EPOCH-TAG.KIND
 //! ```
 
+use std::cmp::Ordering;
 use std::fmt;
+use std::str::FromStr;
 
 use crate::change::{Chain, Epoch, Lineage, LineageEntry, Tag, Timestamp, Version};
 
@@ -18,6 +21,50 @@ pub(crate) struct DatabaseId(pub u64);
 impl fmt::Display for DatabaseId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
+    }
+}
+
+/// An epoch with its tag, since clones repeat an epoch's number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct BranchId {
+    pub epoch: Epoch,
+    pub tag: Tag,
+}
+
+impl BranchId {
+    pub fn of(entry: &LineageEntry) -> BranchId {
+        BranchId { epoch: entry.epoch, tag: entry.tag }
+    }
+}
+
+impl Ord for BranchId {
+    fn cmp(&self, other: &BranchId) -> Ordering {
+        (self.epoch, self.tag.0).cmp(&(other.epoch, other.tag.0))
+    }
+}
+
+impl PartialOrd for BranchId {
+    fn partial_cmp(&self, other: &BranchId) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl fmt::Display for BranchId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08}-{:016x}", self.epoch.0, self.tag.0)
+    }
+}
+
+impl FromStr for BranchId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<BranchId, Self::Err> {
+        let parse = || {
+            let (epoch, tag) = text.split_once('-')?;
+            let tag = Tag(u64::from_str_radix(tag, 16).ok()?);
+            Some(BranchId { epoch: Epoch(epoch.parse().ok()?), tag })
+        };
+        parse().ok_or("write EPOCH-TAG, as `syncline backup list` shows it")
     }
 }
 
@@ -50,7 +97,17 @@ pub(crate) struct SegmentName {
     pub latest: Timestamp,
 }
 
+impl SnapshotName {
+    pub fn branch(&self) -> BranchId {
+        BranchId { epoch: self.epoch, tag: self.tag }
+    }
+}
+
 impl SegmentName {
+    pub fn branch(&self) -> BranchId {
+        BranchId { epoch: self.epoch, tag: self.tag }
+    }
+
     pub(super) fn is_of(&self, entry: &LineageEntry) -> bool {
         (self.epoch, self.tag) == (entry.epoch, entry.tag)
     }
@@ -105,6 +162,45 @@ impl ObjectName {
             ObjectName::Snapshot(name) => name.database,
             ObjectName::Segment(name) => name.database,
         }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NoteKind {
+    /// A writer is about to store this epoch.
+    Begun,
+    /// A higher epoch does not replace this one.
+    Claimed,
+    /// This epoch no longer counts for a default restore.
+    Closed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NoteName {
+    pub database: DatabaseId,
+    pub branch: BranchId,
+    pub kind: NoteKind,
+}
+
+impl NoteName {
+    /// None for a name that Syncline does not write.
+    pub(super) fn parse(text: &str) -> Option<NoteName> {
+        let (database, file) = text.split_once("/notes/")?;
+        let database = DatabaseId(u64::from_str_radix(database, 16).ok()?);
+        let branch = file.split_once('.')?.0.parse().ok()?;
+        let kinds = [NoteKind::Begun, NoteKind::Claimed, NoteKind::Closed].into_iter();
+        kinds.map(|kind| NoteName { database, branch, kind }).find(|name| name.to_string() == text)
+    }
+}
+
+impl fmt::Display for NoteName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.kind {
+            NoteKind::Begun => "begun",
+            NoteKind::Claimed => "claimed",
+            NoteKind::Closed => "closed",
+        };
+        write!(f, "{}/notes/{}.{kind}", self.database, self.branch)
     }
 }
 

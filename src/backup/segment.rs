@@ -71,9 +71,22 @@ impl SegmentWriter {
     pub fn store(self, archive: &Archive) -> Result<SegmentName> {
         let mut content =
             self.content.into_inner().map_err(|it| scratch_failed(it.into_error()))?;
+        let size = content.stream_position().map_err(scratch_failed)?;
         content.rewind().map_err(scratch_failed)?;
-        archive.put(&self.name.to_string(), content)?;
+        archive.put(&self.name.to_string(), content, size)?;
         Ok(self.name)
+    }
+}
+
+impl Archive {
+    /// Stores a segment without commits, which records that the last epoch of `lineage` has reached `version`.
+    pub fn put_epoch(
+        &self,
+        database: DatabaseId,
+        lineage: Lineage,
+        version: Version,
+    ) -> Result<()> {
+        SegmentWriter::new(database, lineage, version)?.store(self).map(drop)
     }
 }
 

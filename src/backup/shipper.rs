@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::catalog::{Catalog, deciding_lineage, lineage_up_to};
-use super::maintenance::BackupJob;
-use super::name::DatabaseId;
+use super::catalog::{Catalog, lineage_up_to};
+use super::claims::{Claimant, epoch_changed};
+use super::maintenance::{BackupJob, Maintenance};
 use super::origin::{BackupReport, LogSlice, Progress, ReadRequest, Tip};
 use super::segment::SegmentWriter;
-use crate::background::{Background, StopSignal};
+use super::standing::Verdict;
 use crate::change::{Commit, Lineage, Version};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -16,88 +16,194 @@ use crate::store::frames;
 /// After so many new segments, the place is listed and maintained.
 const MAINTAIN_AFTER: u32 = 300;
 const RETRY_MAINTENANCE: Duration = Duration::from_secs(60);
+/// The notes are read within this time after an upload.
+const REVIEW_WITHIN: Duration = Duration::from_secs(10);
+/// However short `keep_for` is, an idle database is not listed more often.
+const MIN_IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the last listing has established.
 struct Session {
-    database: DatabaseId,
+    claimant: Claimant,
     lineage: Lineage,
     /// Whether a segment has this lineage. Until then a restore would judge by an older one.
     is_epoch_stored: bool,
     listed_at: Instant,
     new_segments: u32,
+    /// When the notes were last read.
+    reviewed_at: Instant,
+    has_unreviewed_upload: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// The leader shows this backup, and keeps its log for it.
+    Continuous,
+    /// A continuous backup stores its last commits, and starts no maintenance.
+    Stopping,
+    OneOff,
 }
 
 pub(crate) struct Shipper {
     job: BackupJob,
-    /// Whether the leader is to show this backup, and to keep its log for it.
-    is_continuous: bool,
+    mode: Mode,
+    /// The pause between two readings of the notes.
+    pub(super) review_every: Duration,
     session: Option<Session>,
     tip: Option<Tip>,
     failure: Option<String>,
-    maintenance: Option<Background<Result<()>>>,
-    maintenance_failure: Option<String>,
-}
-
-impl Drop for Shipper {
-    fn drop(&mut self) {
-        // It may be waiting for the store.
-        drop(self.maintenance.take().map(Background::detach));
-    }
+    /// Why this database's branch does not stand alone. It outlasts a session, until the next one has a verdict.
+    displacement: Option<String>,
+    maintenance: Maintenance,
 }
 
 impl Shipper {
     pub fn continuous(job: BackupJob) -> Shipper {
         Shipper {
             job,
-            is_continuous: true,
+            mode: Mode::Continuous,
+            review_every: REVIEW_WITHIN,
             session: None,
             tip: None,
             failure: None,
-            maintenance: None,
-            maintenance_failure: None,
+            displacement: None,
+            maintenance: Maintenance::default(),
         }
+    }
+
+    /// States the caller's pause between steps. A step reads the notes if the next one would be too late for that.
+    pub fn every(mut self, pause: Duration) -> Shipper {
+        self.review_every = REVIEW_WITHIN.saturating_sub(pause);
+        self
     }
 
     /// Stores all that is acknowledged now, and maintains the place.
     pub fn once(job: BackupJob, progress: Progress<'_>) -> Result<Tip> {
-        let mut shipper = Shipper::continuous(job);
-        shipper.is_continuous = false;
-        let head = shipper.job.origin.read(&ReadRequest::default())?.head.version;
-        while shipper.step(progress)? {
-            let stored = shipper.tip.map(|tip| tip.version).unwrap_or_default();
-            let is_epoch_stored = shipper.session.as_ref().is_some_and(|it| it.is_epoch_stored);
-            if is_epoch_stored && stored >= head {
-                break;
-            }
-            progress("commits", stored.0, head.0)?;
+        let mut shipper = Shipper::continuous(job.clone());
+        shipper.mode = Mode::OneOff;
+        let (tip, _) = match shipper.store_all(progress) {
+            Err(error) if job.make_room(&error) => shipper.store_all(progress)?,
+            stored => stored?,
+        };
+        let session = shipper.session.take().expect("a step has succeeded");
+        if let Some(error) = session.claimant.displacement(&job) {
+            return Err(error);
         }
-        let catalog = Catalog::load(shipper.job.archive.clone())?;
-        shipper.job.maintain(catalog, progress)?;
-        Ok(shipper.tip.expect("a step has succeeded"))
+        let listing = job.archive.contents()?.listing;
+        job.maintain(Catalog::under(job.archive.clone(), listing, session.lineage), progress)?;
+        Ok(tip)
+    }
+
+    /// For a clean stop: stores all that is acknowledged now. Fails unless a default restore has those commits.
+    pub fn finish(&mut self, progress: Progress<'_>) -> Result<Tip> {
+        let mode = std::mem::replace(&mut self.mode, Mode::Stopping);
+        let stored = self.store_all(progress);
+        self.mode = mode;
+        self.record(stored.as_ref().err());
+        match stored? {
+            (tip, Verdict::Alone | Verdict::Continued(_)) => Ok(tip),
+            (_, Verdict::Disputed(_) | Verdict::Closed) => {
+                let session = self.session.as_ref().expect("it has given the verdict");
+                Err(session.claimant.displacement(&self.job).expect("it does not stand alone"))
+            }
+        }
+    }
+
+    /// Stores all that is acknowledged now, and reads the notes afterwards.
+    fn store_all(&mut self, progress: Progress<'_>) -> Result<(Tip, Verdict)> {
+        let head = self.read(None, false)?.head.version;
+        // The second round refills a place that the first has found emptied.
+        for _ in 0..2 {
+            while self.upload(progress)? {
+                let stored = self.tip.map(|tip| tip.version).unwrap_or_default();
+                let is_epoch_stored = self.session.as_ref().is_some_and(|it| it.is_epoch_stored);
+                if is_epoch_stored && stored >= head {
+                    break;
+                }
+                progress("commits", stored.0, head.0)?;
+            }
+            self.review()?;
+            if let (Some(session), Some(tip)) = (&self.session, self.tip) {
+                return Ok((tip, session.claimant.verdict.clone()));
+            }
+        }
+        let message = format!("{} keeps losing objects", self.job.archive.place);
+        Err(Error::unavailable(codes::BACKUP_UNAVAILABLE, message)
+            .hint("check that nothing else deletes objects there"))
     }
 
     pub fn report(&self) -> BackupReport {
-        let problem = self.failure.clone().or_else(|| self.maintenance_failure.clone());
+        let own_problem = self.failure.as_ref().or(self.displacement.as_ref());
+        let problem = own_problem.cloned().or_else(|| self.maintenance.failure());
         BackupReport { place: self.job.archive.place.to_string(), stored: self.tip, problem }
     }
 
-    /// Stores the next commits, and returns whether more are waiting. It sends no request to the place if there are none.
+    /// What to do while the configured `keep_for` is shorter than the one in force.
+    pub fn retention_advice(&self) -> Option<String> {
+        self.maintenance.advice()
+    }
+
+    /// Stores the next commits, and checks the place if that is due. Returns whether more work is waiting.
     pub fn step(&mut self, progress: Progress<'_>) -> Result<bool> {
-        if let Some(mut finished) = self.maintenance.take_if(|thread| thread.is_finished()) {
-            self.maintenance_failure =
-                finished.join().and_then(Result::err).map(|it| it.to_string());
+        let uploaded = self.upload(progress);
+        // An earlier upload needs its review even if this one has failed.
+        let reviewed = if self.is_review_due() { self.review() } else { Ok(()) };
+        let stepped = uploaded.and_then(|is_behind| reviewed.map(|()| is_behind));
+        self.record(stepped.as_ref().err());
+        self.maintenance.after_step(&self.job, stepped.as_ref().err());
+        let is_behind = stepped?;
+        if !is_behind && self.is_listing_due() {
+            self.session = None;
         }
-        let stepped = self.try_step(progress);
-        self.failure = stepped.as_ref().err().map(Error::to_string);
-        stepped
+        Ok(is_behind || self.tip.is_none())
+    }
+
+    fn record(&mut self, failure: Option<&Error>) {
+        self.failure = failure.map(Error::to_string);
+        if let Some(session) = &self.session {
+            self.displacement = session.claimant.displacement(&self.job).map(|it| it.to_string());
+        }
+    }
+
+    /// A displaced writer keeps looking, so that it notices `backup keep` even while it is idle.
+    fn is_review_due(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| {
+            (session.has_unreviewed_upload || session.claimant.verdict != Verdict::Alone)
+                && session.reviewed_at.elapsed() >= self.review_every
+        })
+    }
+
+    fn review(&mut self) -> Result<()> {
+        let session = self.session.as_mut().expect("only a session reviews");
+        let began = Instant::now();
+        if session.claimant.review(&self.job)? {
+            session.reviewed_at = began;
+            session.has_unreviewed_upload = false;
+        } else {
+            tracing::warn!(location = %self.job.archive.place, "the backup has lost objects; storing them again");
+            self.session = None;
+            self.tip = None;
+        }
+        Ok(())
+    }
+
+    /// A full listing finds objects that were lost, and starts the maintenance.
+    fn is_listing_due(&self) -> bool {
+        let Some(session) = &self.session else { return false };
+        let elapsed = session.listed_at.elapsed();
+        let is_old = elapsed >= self.job.snapshot_every()
+            && (session.new_segments > 0 || elapsed >= MIN_IDLE_INTERVAL);
+        let is_retry_due = self.maintenance.failure().is_some() && elapsed >= RETRY_MAINTENANCE;
+        (session.new_segments >= MAINTAIN_AFTER || is_old || is_retry_due)
+            && !self.maintenance.is_running()
     }
 
     fn read(&self, after: Option<Version>, wants_commits: bool) -> Result<LogSlice> {
-        let report = self.is_continuous.then(|| self.report());
+        let report = (self.mode != Mode::OneOff).then(|| self.report());
         self.job.origin.read(&ReadRequest { after, wants_commits, report })
     }
 
-    fn try_step(&mut self, progress: Progress<'_>) -> Result<bool> {
+    /// Returns whether more commits are waiting.
+    fn upload(&mut self, progress: Progress<'_>) -> Result<bool> {
         let (Some(session), Some(tip)) = (&self.session, self.tip) else {
             self.resume(progress)?;
             return Ok(true);
@@ -105,7 +211,7 @@ impl Shipper {
         let slice = self.read(Some(tip.version), true)?;
 
         // After a failover, other nodes may have written here, and the tip may be undone.
-        let goes_on = slice.database == session.database
+        let goes_on = slice.database == session.claimant.database
             && slice.lineage == session.lineage
             && slice.chain == Some(tip.chain);
         if !goes_on {
@@ -121,22 +227,9 @@ impl Shipper {
         let is_behind = stored < slice.head.version;
         let session = self.session.as_mut().expect("it was there above");
         if !is_behind && !session.is_epoch_stored {
-            SegmentWriter::new(slice.database, slice.lineage, stored)?.store(&self.job.archive)?;
+            self.job.archive.put_epoch(slice.database, slice.lineage, stored)?;
             session.is_epoch_stored = true;
-        }
-
-        // Only a database that is written to lists its place again. That also finds objects that were lost.
-        let is_due = session.new_segments >= MAINTAIN_AFTER
-            || (session.new_segments > 0
-                && session.listed_at.elapsed() >= self.job.snapshot_every());
-        let is_retry_due =
-            self.maintenance_failure.is_some() && session.listed_at.elapsed() >= RETRY_MAINTENANCE;
-        if (is_due || is_retry_due)
-            && self.is_continuous
-            && !is_behind
-            && self.maintenance.is_none()
-        {
-            self.session = None;
+            session.has_unreviewed_upload = true;
         }
         Ok(is_behind)
     }
@@ -157,6 +250,8 @@ impl Shipper {
         let session = self.session.as_mut().expect("only a session stores");
         session.is_epoch_stored |= is_current_epoch;
         session.new_segments += 1;
+        session.has_unreviewed_upload = true;
+        session.claimant.own.last = slice.head.version;
         Ok(())
     }
 
@@ -166,64 +261,50 @@ impl Shipper {
         if self.failure.is_some() || self.tip.is_none() {
             self.read(None, false)?;
         }
-        // The leader answers after the listing, so it has every commit that another node has stored there.
-        let archive = self.job.archive.clone();
-        let contents = archive.contents()?;
-        let leader = self.read(None, false)?;
-        if contents.database.is_some_and(|id| id != leader.database) {
-            self.tip = None;
-            let message = format!("{} holds the backup of another database", archive.place);
-            return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
-                .hint("choose an empty backup location; under the preset `writers`, each writer needs its own"));
-        }
-        // This checks the key. A damaged segment must not keep newer commits out.
-        match deciding_lineage(&archive, &contents.listing) {
-            Err(error) if error.kind() != Kind::Corrupt => return Err(error),
-            _ => {}
-        }
-
-        let current = *leader.lineage.last().expect("a leader has an epoch");
-        let highest = contents.listing.deciding_segments();
-        let is_superseded = highest.iter().any(|name| {
-            name.epoch >= current.epoch
-                && (!name.is_of(&current) || name.last > leader.head.version)
-        });
-        if is_superseded {
-            self.tip = None;
-            let message = format!(
-                "{} has epoch {}, which is ahead of this database at {}",
-                archive.place, highest[0].epoch, leader.head
-            );
-            return Err(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(
-                "if this leader was replaced, no action is needed; if the database was restored from an \
-                 older file, choose a new backup location",
-            ));
-        }
-
-        let mut session = Session {
-            database: leader.database,
-            is_epoch_stored: highest.iter().any(|name| name.is_of(&current)),
-            lineage: leader.lineage.clone(),
-            listed_at: Instant::now(),
-            new_segments: 0,
-        };
-        let mut catalog = Catalog::under(archive, contents.listing, leader.lineage);
+        let (mut session, mut catalog) = self.enter()?;
         self.tip = self.find_tip(&mut catalog)?;
         if self.tip.is_none() {
-            let snapshot = self.job.take_snapshot(session.database, progress)?;
+            let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
             let name = snapshot.name;
-            session.lineage = snapshot.vouched.lineage.clone();
+            // An epoch that has begun meanwhile needs its own announcement.
+            if snapshot.vouched.lineage != session.lineage {
+                (session, _) = self.enter()?;
+            }
+            if snapshot.vouched.lineage != session.lineage {
+                return Err(epoch_changed());
+            }
             // First the lineage that says whether the snapshot stands.
-            SegmentWriter::new(name.database, session.lineage.clone(), name.version)?
-                .store(&self.job.archive)?;
+            self.job.archive.put_epoch(name.database, session.lineage.clone(), name.version)?;
+            session.claimant.own.last = snapshot.vouched.head.version;
             snapshot.store(&self.job.archive)?;
             session.is_epoch_stored = true;
+            session.has_unreviewed_upload = true;
             self.tip = Some(Tip { version: name.version, chain: name.chain, at: name.at });
-        } else if self.is_continuous && self.maintenance.is_none() {
-            self.start_maintenance(catalog);
+        } else if self.mode == Mode::Continuous {
+            self.maintenance.start(&self.job, catalog);
         }
         self.session = Some(session);
         Ok(())
+    }
+
+    fn enter(&mut self) -> Result<(Session, Catalog)> {
+        let began = Instant::now();
+        let (claimant, listing) = Claimant::enter(&self.job).inspect_err(|error| {
+            if matches!(error.code(), codes::BACKUP_FOREIGN | codes::BACKUP_SUPERSEDED) {
+                self.tip = None;
+            }
+        })?;
+        let lineage = claimant.own.lineage();
+        let session = Session {
+            is_epoch_stored: listing.segments.iter().any(|it| it.name.branch() == claimant.own.id),
+            claimant,
+            lineage: lineage.clone(),
+            listed_at: Instant::now(),
+            new_segments: 0,
+            reviewed_at: began,
+            has_unreviewed_upload: false,
+        };
+        Ok((session, Catalog::under(self.job.archive.clone(), listing, lineage)))
     }
 
     /// The end of the oldest range that the log continues. So the log also closes every gap that it reaches.
@@ -244,22 +325,6 @@ impl Shipper {
 
     #[cfg(test)]
     pub fn wait_for_maintenance(&self) {
-        while self.maintenance.as_ref().is_some_and(|thread| !thread.is_finished()) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
-    }
-
-    fn start_maintenance(&mut self, catalog: Catalog) {
-        let job = self.job.clone();
-        let work = move |stop: StopSignal| {
-            let stopped = || Error::retry(codes::BACKUP_INTERRUPTED, "the backup is stopping");
-            job.maintain(catalog, &mut |_, _, _| {
-                if stop.is_set() { Err(stopped()) } else { Ok(()) }
-            })
-        };
-        match Background::spawn("syncline-snapshot", work) {
-            Ok(thread) => self.maintenance = Some(thread),
-            Err(error) => self.maintenance_failure = Some(format!("no thread can start: {error}")),
-        }
+        self.maintenance.wait();
     }
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::objects::Objects;
-use super::origin::{DatabaseId, LogSlice, Origin, Progress, ReadRequest};
+use super::objects::{Listed, Objects};
+use super::origin::{DatabaseId, LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
 use super::restore::Moment;
 use super::{Archive, BackupJob, Catalog, Place, Scratch, Shipper, verify};
+use crate::change::member::{EPOCHS_PER_TERM, term_of};
 use crate::change::{Clock, Epoch, Position, Tag, Timestamp, Version};
 use crate::codes;
 use crate::error::{Error, Result};
@@ -28,6 +30,7 @@ struct Leader {
     now: Mutex<Timestamp>,
     /// What each version of its present history was, and when. The first is version 0.
     truth: Mutex<Vec<(Position, Timestamp)>>,
+    is_deposed: AtomicBool,
     folder: tempfile::TempDir,
 }
 
@@ -43,6 +46,7 @@ impl Leader {
             store: Mutex::new(store),
             now: Mutex::new(Timestamp(1000 * SECOND)),
             truth: Mutex::new(vec![(position, Timestamp(0))]),
+            is_deposed: AtomicBool::new(false),
             folder,
         };
         leader.write(1, "NULL");
@@ -70,7 +74,8 @@ impl Leader {
         let Position { epoch, version, .. } = store.position();
         let kept = version.0.saturating_sub(lost).max(1);
         store.rewind(Version(kept), "undone", Timestamp(0)).unwrap();
-        store.begin_epoch(epoch, Tag(77 + epoch.0)).unwrap();
+        let floor = Epoch((term_of(epoch) + 1) * EPOCHS_PER_TERM - 1);
+        store.begin_epoch(floor, Tag(77 + epoch.0)).unwrap();
         self.truth.lock().unwrap().truncate(kept as usize + 1);
     }
 
@@ -106,6 +111,17 @@ impl Origin for Leader {
         self.store.lock().unwrap().part(version, index)
     }
 
+    fn leader(&self) -> Result<LeaderInfo> {
+        Ok(LeaderInfo { may_lose_commits: true, ..LeaderInfo::default() })
+    }
+
+    fn ensure_still_leads(&self) -> Result<()> {
+        if self.is_deposed.load(Ordering::Relaxed) {
+            return Err(Error::retry(codes::NOT_WRITER, "on purpose"));
+        }
+        Ok(())
+    }
+
     fn snapshot(&self, file: &Path, _: Progress<'_>) -> Result<()> {
         let disk: Arc<dyn Disk> = Arc::new(NativeDisk);
         let mut reader = ReadConnection::open(&disk, &self.folder.path().join("main.db"))?;
@@ -119,6 +135,8 @@ struct FaultyPlace(Mutex<PlaceState>);
 
 struct PlaceState {
     objects: BTreeMap<String, Vec<u8>>,
+    modified: BTreeMap<String, Timestamp>,
+    clock: Option<Arc<Leader>>,
     requests: u64,
     failing_percent: usize,
     random: Random,
@@ -127,8 +145,14 @@ struct PlaceState {
 impl FaultyPlace {
     fn new(seed: u64) -> Arc<FaultyPlace> {
         let random = Random::new(seed);
-        let state =
-            PlaceState { objects: BTreeMap::new(), requests: 0, failing_percent: 0, random };
+        let state = PlaceState {
+            objects: BTreeMap::new(),
+            modified: BTreeMap::new(),
+            clock: None,
+            requests: 0,
+            failing_percent: 0,
+            random,
+        };
         Arc::new(FaultyPlace(Mutex::new(state)))
     }
 
@@ -151,20 +175,31 @@ impl FaultyPlace {
 
 impl Objects for FaultyPlace {
     /// It gives every name twice.
-    fn list(&self) -> Result<Vec<(String, u64)>> {
-        self.request(|objects| {
-            let twice = objects.iter().rev().chain(objects.iter());
-            twice.map(|(name, bytes)| (name.clone(), bytes.len() as u64)).collect()
-        })
+    fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
+        let objects = self.request(|objects| objects.clone())?;
+        let state = self.state();
+        let listed = |(name, bytes): (&String, &Vec<u8>)| Listed {
+            name: name.clone(),
+            bytes: bytes.len() as u64,
+            modified: state.modified[name],
+        };
+        let twice = objects.iter().rev().chain(objects.iter());
+        Ok(twice.filter(|(name, _)| name.starts_with(prefix)).map(listed).collect())
     }
 
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {
         self.request(|objects| Some(Box::new(Cursor::new(objects.get(name)?.clone())) as _))
     }
 
-    fn put(&self, name: &str, content: &mut dyn Read) -> Result<()> {
+    fn put(&self, name: &str, content: &mut dyn Read, _: u64) -> Result<()> {
         let mut bytes = Vec::new();
         content.read_to_end(&mut bytes).unwrap();
+        let mut state = self.state();
+        if !state.objects.contains_key(name) {
+            let now = state.clock.as_ref().expect("a job has set it").now();
+            state.modified.insert(name.into(), now);
+        }
+        drop(state);
         self.request(|objects| _ = objects.entry(name.into()).or_insert(bytes))
     }
 
@@ -176,8 +211,15 @@ impl Objects for FaultyPlace {
 fn job(leader: &Arc<Leader>, place: &Arc<FaultyPlace>, keep_for: Duration) -> BackupJob {
     let mut archive = Archive::open(&Place::Folder("place".into()), None).unwrap();
     archive.objects = place.clone();
+    place.state().clock.get_or_insert_with(|| leader.clone());
     let scratch = leader.folder.path().to_owned();
-    BackupJob { origin: leader.clone(), archive, keep_for, scratch, clock: leader.clone() }
+    BackupJob {
+        origin: leader.clone(),
+        archive,
+        keep_for: Some(keep_for),
+        scratch,
+        clock: leader.clone(),
+    }
 }
 
 fn catch_up(shipper: &mut Shipper) -> Result<()> {
@@ -332,7 +374,7 @@ fn a_lost_segment_is_no_reason_to_restore_an_earlier_moment_and_the_log_replaces
 
     back_up(&job).unwrap();
     assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(leader.truth()[9].0));
-    assert_eq!(place.state().objects.len(), 2, "one snapshot, and one merged segment");
+    assert_eq!(place.state().objects.len(), 3, "a note, a snapshot, and a merged segment");
 }
 
 #[test]
@@ -367,12 +409,17 @@ fn a_restore_follows_a_merge_that_overtakes_it() {
 #[test]
 fn an_idle_database_makes_no_request_and_a_busy_one_one_a_step() {
     let (leader, place, _job, mut shipper) = small_backup();
+    shipper.review_every = FOREVER;
     let before = place.state().requests;
     (0..10).for_each(|_| catch_up(&mut shipper).unwrap());
     assert_eq!(place.state().requests, before);
     leader.write(1, "random()");
     catch_up(&mut shipper).unwrap();
     assert_eq!(place.state().requests, before + 1);
+
+    shipper.review_every = Duration::ZERO;
+    (0..10).for_each(|_| catch_up(&mut shipper).unwrap());
+    assert_eq!(place.state().requests, before + 2, "the notes are listed once after an upload");
 }
 
 #[test]
@@ -396,6 +443,28 @@ fn where_the_log_does_not_reach_a_new_snapshot_begins_a_new_range() {
     assert_eq!(restored(&job, Moment::Newest).unwrap(), without_epoch(truth[12].0));
     assert_eq!(restored(&job, Moment::At(truth[8].1)).unwrap(), without_epoch(truth[8].0));
     assert_eq!(restored(&job, Moment::At(truth[11].1)).unwrap_err().code(), "BACKUP_MISSING");
+}
+
+/// The old leader's last upload arrives after its successor has begun.
+#[test]
+fn only_a_leader_that_is_not_deposed_claims_its_late_commits() {
+    let place = FaultyPlace::new(0);
+    let [old, new] = [1, 1].map(Leader::new);
+    let [old_job, new_job] = [&old, &new].map(|leader| job(leader, &place, FOREVER));
+    let mut shipper = Shipper::continuous(old_job).every(FOREVER);
+    catch_up(&mut shipper).unwrap();
+    new.fail_over(0);
+    new.write(1, "'new'");
+    back_up(&new_job).unwrap();
+
+    old.is_deposed.store(true, Ordering::Relaxed);
+    old.write(1, "'late'");
+    catch_up(&mut shipper).unwrap();
+    assert_eq!(restored(&new_job, Moment::Newest).unwrap(), without_epoch(new.truth()[2].0));
+
+    old.is_deposed.store(false, Ordering::Relaxed);
+    assert_eq!(shipper.finish(&mut |_, _, _| Ok(())).unwrap_err().code(), "BACKUP_SUPERSEDED");
+    assert_eq!(restored(&new_job, Moment::Newest).unwrap_err().code(), "BACKUP_BRANCHED");
 }
 
 #[test]

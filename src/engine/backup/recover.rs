@@ -1,46 +1,58 @@
-//! Starts a database from its backup after the loss of every copy: `restore = "if-empty"`.
+//! Starts a database of which no copy exists from a backup: `restore = "if-empty"`, or `restore_from`.
 //!
 //! The newest moment is built in the scratch folder, and gets an epoch above all in the backup. Only then does it become
 //! the node's copy, by a rename. From there on it is an existing database to every preset.
 //!
 //! # Invariants
 //!
-//! - Only a place that was listed, and has no object of any database, lets a database start empty.
+//! - Only a place that was listed, and has no snapshot or segment of any database, lets a database start empty.
 //! - A crash leaves no copy, or the whole one with its new epoch.
+//! - A node that continues a backup announces its epoch before the last listing. So it either restores another writer's
+//!   upload, or that writer finds the announcement afterwards.
+//! - Nothing is written to `restore_from`, and its writer is not contacted.
 
 use std::fs::File;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use super::other_writers::{backup_in_use, has_written, running_writer};
+use crate::backup::origin::Progress;
 use crate::backup::restore::Moment;
-use crate::backup::{Archive, Catalog, Place, Scratch, scratch_failed};
+use crate::backup::{Archive, Begun, BranchId, Catalog, Place, Scratch, Survey, scratch_failed};
 use crate::change::member::{NodeView, epoch_after_recovery};
 use crate::change::{Epoch, Tag};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::transitions::{HELLO_TIMEOUT, ask};
-use crate::engine::options::{BackupOptions, DatabaseOptions, Role};
+use crate::engine::options::{DatabaseOptions, Role};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
     copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
 };
 use crate::error::{Error, Result};
 use crate::store::Store;
+use crate::store::sqlite::SqliteStore;
 use crate::transport::message::PeerRequest;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-fn wanted(options: &DatabaseOptions) -> Option<&BackupOptions> {
-    options.backup.as_ref().filter(|backup| backup.restore_if_empty)
+fn continues_own_backup(options: &DatabaseOptions) -> bool {
+    options.backup.as_ref().is_some_and(|backup| backup.restore_if_empty)
+}
+
+fn is_wanted(options: &DatabaseOptions) -> bool {
+    continues_own_backup(options) || options.restore_from.is_some()
 }
 
 /// For a node outside a cluster, before it opens its copy. Blocks on the place and on other nodes.
 pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let shared = database.shared();
     let options = database.options();
-    let Some(backup) = wanted(options) else { return Ok(()) };
+    if !is_wanted(options) {
+        return Ok(());
+    }
     if options.backing.file().is_none() || options.replication.writers.is_some() {
-        let message = "backup.restore = \"if-empty\" needs one leader with a SQLite file";
+        let message = "backup.restore = \"if-empty\" or backup.restore_from needs one leader with a SQLite file";
         return Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
             "remove that key; `syncline restore --into` fills an empty database under every preset",
         ));
@@ -60,7 +72,7 @@ pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let scratch =
         Scratch::below(&folder.map_or_else(|| database.scratch_folder(), |it| Ok(it.into()))?)?;
     let built = scratch.file("recovered.db");
-    if build(database, backup, &built)? {
+    if build(database, &built)? {
         make_current(options, 0)?;
         // The WAL of a lost file must not be applied to this one.
         remove_database(options.disk.as_ref(), &path);
@@ -91,10 +103,12 @@ fn are_others_empty(database: &Database) -> Result<bool> {
 /// For the candidate of a cluster's first epoch, after every member has answered that it is empty. Returns whether this
 /// node has a copy now. Blocks on the place.
 pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<bool> {
-    let Some(backup) = wanted(database.options()) else { return Ok(false) };
+    if !is_wanted(database.options()) {
+        return Ok(false);
+    }
     let scratch = Scratch::below(&database.scratch_folder()?)?;
     let built = scratch.file("recovered.db");
-    if !build(database, backup, &built)? {
+    if !build(database, &built)? {
         return Ok(false);
     }
     database.with_follower(move |follower| {
@@ -107,40 +121,150 @@ pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<boo
     Ok(true)
 }
 
-/// Builds and syncs the newest moment. Returns false if the place is empty.
-fn build(database: &Database, backup: &BackupOptions, file: &Path) -> Result<bool> {
+/// Builds and syncs the newest moment. Returns false if the database is to start without a copy.
+fn build(database: &Database, file: &Path) -> Result<bool> {
     let options = database.options();
-    let place = Place::parse(&backup.to)?;
-    let archive = Archive::open(&place, backup.key_file.as_deref())?;
     let name = &options.name;
-    if archive.is_empty()? {
-        tracing::info!(database = %name, %place, "there is no backup yet; starting empty");
-        return Ok(false);
+    let mut own_backup = None;
+    if let Some(backup) = &options.backup {
+        let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+        own_backup = Survey::unless_empty(archive)?;
     }
-    let mut catalog = Catalog::load(archive)?;
-    let version = catalog.find(Moment::Newest)?;
-    tracing::warn!(database = %name, %place, version = version.0, "no copy exists; restoring the backup");
+    if let Some(survey) = &own_backup
+        && let Some(url) = running_writer(database, survey)?
+    {
+        return rejoin(database, survey, url).map(|()| false);
+    }
+
     let mut logged = Instant::now();
-    let mut store = catalog.build(version, file, &mut |what, done, _| {
+    let progress: Progress<'_> = &mut |what, done, _| {
         if logged.elapsed() >= LOG_EVERY {
             logged = Instant::now();
             tracing::info!(database = %name, "restoring: {done} {what}");
         }
         Ok(())
-    })?;
-
-    let highest = catalog.lineage.last().expect("a backup has an epoch").epoch;
-    let epoch = epoch_after_recovery(highest);
-    // Two candidates of a cluster may restore at once, and must get one history. No commit is written in this epoch.
-    let tag = if database.shared().membership.is_managed() {
-        store.position().chain.0 as u64
-    } else {
-        random()?
     };
-    let position = store.begin_epoch(Epoch(epoch.0 - 1), Tag(tag))?;
-    assert_eq!(position.epoch, epoch, "the copy knows no epoch that its backup does not");
+    let store = if let Some(survey) = own_backup.filter(|_| continues_own_backup(options)) {
+        take_over(database, &survey, file, progress)?
+    } else if let Some(source) = &options.restore_from {
+        let archive = Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref())?;
+        let survey = Survey::load(archive)?;
+        let epoch = epoch_after_recovery(survey.highest_epoch());
+        let mut store = restore_newest(database, &survey, epoch, file, progress)?;
+        let tag = tag_for(database, &store, Tag(random()?));
+        begin_epoch(&mut store, BranchId { epoch, tag })?;
+        store
+    } else {
+        let location = options.backup.as_ref().map(|backup| &backup.to);
+        tracing::info!(database = %name, location, "there is no backup yet; starting empty");
+        return Ok(false);
+    };
+    let position = store.position();
     store.close_without_log()?;
     File::open(file).and_then(|file| file.sync_all()).map_err(scratch_failed)?;
     tracing::info!(database = %name, %position, digest = %position.digest, "restored and recounted");
     Ok(true)
+}
+
+/// Makes a former leader on a new disk follow its successor at `url`. Any other node is refused: a staging node that
+/// followed production would forward its writes there.
+fn rejoin(database: &Database, survey: &Survey, url: String) -> Result<()> {
+    let membership = &database.shared().membership;
+    if membership.is_managed() || !membership.has_own_disk() || !has_written(database, survey)? {
+        return Err(backup_in_use(survey, &url));
+    }
+    tracing::info!(database = %database.options().name, url, "another node has the database, so the backup is not restored");
+    // A leader asks these nodes before it leads.
+    membership.state().file.other_urls.push(url);
+    Ok(())
+}
+
+/// Restores the backup to which this node goes on writing, and stores its new epoch there.
+fn take_over(
+    database: &Database,
+    survey: &Survey,
+    file: &Path,
+    progress: Progress<'_>,
+) -> Result<SqliteStore> {
+    let archive = &survey.archive;
+    let epoch = recovery_epoch(database, survey);
+    let mut store = restore_newest(database, survey, epoch, file, progress)?;
+
+    let keep_for = database.options().backup.as_ref().map(|backup| backup.keep_for);
+    let begun = Begun::new(database.own_info(), keep_for);
+    let announced = BranchId { epoch, tag: tag_for(database, &store, Tag(random()?)) };
+    archive.put_begun(survey.database, announced, &begun)?;
+
+    let latest = Survey::load(archive.clone())?;
+    let is_continued = latest.database == survey.database
+        && latest.highest_epoch() <= epoch
+        && latest.choose(None)?.contains(survey.choose(None)?);
+    if !is_continued {
+        let message = format!("another node has taken over {} during the restore", archive.place);
+        return Err(Error::retry(codes::BACKUP_INTERRUPTED, message)
+            .hint("`syncline backup list` shows the backup's state; start this node again"));
+    }
+    let mut catalog = catalog_before(&latest, epoch)?;
+    let version = catalog.find(Moment::Newest)?;
+    catalog.advance(&mut store, version, progress)?;
+
+    let branch = BranchId { epoch, tag: tag_for(database, &store, announced.tag) };
+    if branch != announced {
+        archive.put_begun(survey.database, branch, &begun)?;
+    }
+    begin_epoch(&mut store, branch)?;
+    archive.put_epoch(survey.database, store.lineage().clone(), store.position().version)?;
+    Ok(store)
+}
+
+fn restore_newest(
+    database: &Database,
+    survey: &Survey,
+    epoch: Epoch,
+    file: &Path,
+    progress: Progress<'_>,
+) -> Result<SqliteStore> {
+    let name = &database.options().name;
+    let mut catalog = catalog_before(survey, epoch)?;
+    let version = catalog.find(Moment::Newest)?;
+    tracing::warn!(database = %name, place = %survey.archive.place, version = version.0, "no copy exists; restoring the backup");
+    for it in survey.left_out(survey.choose(None)?) {
+        tracing::warn!(database = %name, branch = %it.branch, "the restore leaves out versions {} to {}", it.first, it.last);
+    }
+    catalog.build(version, file, progress)
+}
+
+/// The standing branch, without `epoch` if another candidate has stored that already.
+fn catalog_before(survey: &Survey, epoch: Epoch) -> Result<Catalog> {
+    let mut catalog = survey.catalog(None)?;
+    catalog.lineage.0.retain(|entry| entry.epoch < epoch);
+    Ok(catalog)
+}
+
+/// Two candidates of a cluster may restore at once, and must get one history. So a candidate joins a recovery that no
+/// leader has continued yet. No commit is written in that epoch.
+fn recovery_epoch(database: &Database, survey: &Survey) -> Epoch {
+    let highest = survey.highest_epoch();
+    let is_unfinished = highest == epoch_after_recovery(Epoch(highest.0.saturating_sub(1)))
+        && survey.announced().first().is_some_and(|id| id.epoch == highest);
+    if is_unfinished && database.shared().membership.is_managed() {
+        highest
+    } else {
+        epoch_after_recovery(highest)
+    }
+}
+
+/// Candidates that have restored the same commits choose the same tag.
+fn tag_for(database: &Database, store: &SqliteStore, random: Tag) -> Tag {
+    if database.shared().membership.is_managed() {
+        Tag(store.position().chain.0 as u64)
+    } else {
+        random
+    }
+}
+
+fn begin_epoch(store: &mut SqliteStore, BranchId { epoch, tag }: BranchId) -> Result<()> {
+    let position = store.begin_epoch(Epoch(epoch.0 - 1), tag)?;
+    assert_eq!(position.epoch, epoch, "the copy knows no epoch that its backup does not");
+    Ok(())
 }

@@ -1,0 +1,167 @@
+//! A writer's requests under the rules of [`standing`](super::standing): it announces its epoch, lists, and claims.
+
+use super::history::Listing;
+use super::maintenance::BackupJob;
+use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
+use super::notes::Begun;
+use super::origin::{LogSlice, ReadRequest};
+use super::standing::{Branch, Notes, Verdict, claims_due, verdict};
+use super::survey::{notes_of, read_branches, read_lineage};
+use crate::change::Lineage;
+use crate::codes;
+use crate::error::{Error, Kind, Result};
+
+/// What a writer knows of its own branch and of the others.
+pub(super) struct Claimant {
+    pub database: DatabaseId,
+    /// The leader's history, as far as it was acknowledged at the last read.
+    pub own: Branch,
+    pub verdict: Verdict,
+    /// Saves reading a segment of each rival at every listing.
+    known_lineages: Vec<Lineage>,
+}
+
+impl Claimant {
+    /// Does all that must precede the first segment of the leader's epoch. Returns a listing that has the announcement.
+    pub fn enter(job: &BackupJob) -> Result<(Claimant, Listing)> {
+        let (mut listing, mut leader) = list_and_read(job)?;
+        ensure_key_fits(job, &listing)?;
+        let id = branch_of(&leader).id;
+        if !notes_of(&listing).begun.contains(&id) {
+            let begun = Begun::new(job.origin.leader()?, job.keep_for);
+            job.archive.put_begun(leader.database, id, &begun)?;
+            (listing, leader) = list_and_read(job)?;
+        }
+        let own = branch_of(&leader);
+        if own.id != id {
+            return Err(epoch_changed());
+        }
+        if !notes_of(&listing).begun.contains(&id) {
+            let message = format!("{} does not list a note that it has stored", job.archive.place);
+            return Err(Error::unavailable(codes::BACKUP_UNAVAILABLE, message)
+                .hint("check that nothing else deletes objects there"));
+        }
+        let mut claimant = Claimant {
+            database: leader.database,
+            own,
+            verdict: Verdict::Alone,
+            known_lineages: vec![leader.lineage],
+        };
+        claimant.claim(job, &listing)?;
+        Ok((claimant, listing))
+    }
+
+    /// Reads the notes, and renews the verdict. Returns false if the announcement is gone: so may any other object be.
+    pub fn review(&mut self, job: &BackupJob) -> Result<bool> {
+        let notes = Notes::of(job.archive.list_notes(self.database)?);
+        if !notes.begun.contains(&self.own.id) {
+            return Ok(false);
+        }
+        if self.verdict != Verdict::Alone || !notes.is_undisputed(self.own.id) {
+            self.claim(job, &job.archive.contents()?.listing)?;
+        }
+        Ok(true)
+    }
+
+    fn claim(&mut self, job: &BackupJob, listing: &Listing) -> Result<()> {
+        let stored = read_branches(&job.archive, listing, &self.known_lineages)?;
+        let mut notes = notes_of(listing);
+        let is_stored = stored.iter().any(|branch| branch.id == self.own.id);
+        let failover_may_lose = !is_stored && job.origin.leader()?.may_lose_commits;
+        let due = claims_due(&self.own, &stored, &notes, failover_may_lose);
+        if !due.is_empty() && self.still_leads(job)? {
+            for branch in due {
+                let note = NoteName { database: self.database, branch, kind: NoteKind::Claimed };
+                job.archive.put_note(note)?;
+                notes.claimed.insert(branch);
+            }
+        } else if !due.is_empty() && !is_stored {
+            // Without those claims, a first segment could displace another branch.
+            return Err(epoch_changed());
+        }
+        self.verdict = verdict(&self.own, &stored, &notes);
+        let rivals = stored.iter().filter(|branch| !self.own.contains(branch));
+        self.known_lineages =
+            rivals.chain(stored.last()).chain([&self.own]).map(Branch::lineage).collect();
+        Ok(())
+    }
+
+    /// A leader that was paused sees its successor as a rival. Its claim would make an ordinary failover a conflict.
+    fn still_leads(&self, job: &BackupJob) -> Result<bool> {
+        // Over HTTP, the node that answers may be that successor.
+        let asked = job.origin.ensure_still_leads();
+        match asked.and_then(|()| job.origin.read(&ReadRequest::default())) {
+            Ok(leader) => Ok(branch_of(&leader).id == self.own.id),
+            Err(error) if error.code() == codes::NOT_WRITER => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Why a default restore would not give exactly this writer's history.
+    pub fn displacement(&self, job: &BackupJob) -> Option<Error> {
+        let own = self.own.id;
+        let place = &job.archive.place;
+        let message = match &self.verdict {
+            Verdict::Alone => return None,
+            Verdict::Continued(other) => {
+                format!(
+                    "{place} has branch {other}, which is ahead of this database's branch {own}"
+                )
+            }
+            Verdict::Disputed(others) => {
+                let others: Vec<String> = others.iter().map(BranchId::to_string).collect();
+                let others = others.join(" and ");
+                format!("this database's branch {own} conflicts with {others} in {place}")
+            }
+            Verdict::Closed => format!("this database's branch {own} is closed in {place}"),
+        };
+        Some(Error::diverged(codes::BACKUP_SUPERSEDED, message).hint(
+            "`syncline backup list` shows who wrote each branch; stop the node that should not back \
+             up there, and choose a branch with `syncline backup keep`",
+        ))
+    }
+}
+
+fn branch_of(leader: &LogSlice) -> Branch {
+    Branch::of_node(&leader.lineage, leader.head.version)
+}
+
+pub(super) fn epoch_changed() -> Error {
+    Error::retry(codes::EPOCH_CHANGED, "the leader's epoch has ended").hint("try again")
+}
+
+/// The leader answers after the listing, so it has every commit that another process has stored for it.
+fn list_and_read(job: &BackupJob) -> Result<(Listing, LogSlice)> {
+    let place = &job.archive.place;
+    let contents = job.archive.contents()?;
+    let leader = job.origin.read(&ReadRequest::default())?;
+    if contents.database.is_some_and(|id| id != leader.database) {
+        let message = format!("{place} holds the backup of another database");
+        return Err(Error::invalid(codes::BACKUP_FOREIGN, message).hint(
+            "choose an empty backup location; under the preset `writers`, each writer needs its own",
+        ));
+    }
+    let mut listing = contents.listing;
+    listing.notes.retain(|note| note.name.database == leader.database);
+
+    // Two histories within one epoch would mix in one branch.
+    let own = branch_of(&leader);
+    if listing.segments.iter().any(|it| it.name.branch() == own.id && it.name.last > own.last) {
+        let message = format!(
+            "{place} has epoch {}, which is ahead of this database at {}",
+            own.id.epoch, leader.head
+        );
+        return Err(Error::diverged(codes::BACKUP_SUPERSEDED, message)
+            .hint("restart the leader, so that its commits form a branch of their own"));
+    }
+    Ok((listing, leader))
+}
+
+/// Reads one segment. A damaged one must not keep newer commits out.
+fn ensure_key_fits(job: &BackupJob, listing: &Listing) -> Result<()> {
+    let highest = listing.segments.iter().map(|segment| segment.name.branch()).max();
+    match highest.map(|id| read_lineage(&job.archive, listing, id)) {
+        Some(Err(error)) if error.kind() != Kind::Corrupt => Err(error),
+        _ => Ok(()),
+    }
+}

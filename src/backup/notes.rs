@@ -1,0 +1,68 @@
+//! Notes: small objects in which the writers of one backup tell each other of their epochs.
+//!
+//! Only the names decide which branch [stands](super::standing). A note means the same however often it is stored, so
+//! the store needs neither conditional writes nor deletes.
+
+use std::io::Read;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::archive::Archive;
+use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
+use super::origin::LeaderInfo;
+use crate::change::member::MemberId;
+use crate::error::Result;
+
+const MAX_NOTE_BYTES: u64 = 64 << 10;
+
+/// What a writer announces before it stores anything of an epoch.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Begun {
+    /// None if a one-off backup was given no period.
+    pub keep_for: Option<Duration>,
+    /// Where other nodes reach the leader.
+    pub address: Option<String>,
+    /// The address, signed with the leader's token.
+    pub address_proof: Option<String>,
+    /// The leader's data directory. A copy of that directory has another id.
+    pub member: MemberId,
+}
+
+impl Begun {
+    pub fn new(leader: LeaderInfo, keep_for: Option<Duration>) -> Begun {
+        let LeaderInfo { address, address_proof, member, .. } = leader;
+        Begun { keep_for, address, address_proof, member }
+    }
+}
+
+impl Archive {
+    /// Lists only the notes, which takes one request however many segments there are.
+    pub(super) fn list_notes(&self, database: DatabaseId) -> Result<Vec<NoteName>> {
+        let listed = self.objects.list(&format!("{database}/notes"))?;
+        Ok(listed.iter().filter_map(|object| NoteName::parse(&object.name)).collect())
+    }
+
+    /// The error's kind is `Corrupt` if the note is missing or damaged.
+    pub(super) fn read_begun(&self, note: &NoteName) -> Result<Begun> {
+        assert_eq!(note.kind, NoteKind::Begun);
+        let name = note.to_string();
+        let mut json = Vec::new();
+        let read = self.get(&name)?.take(MAX_NOTE_BYTES).read_to_end(&mut json);
+        read.map_err(|error| self.read_failed(&name, error))?;
+        serde_json::from_slice(&json).map_err(|error| self.damaged(&name, error))
+    }
+
+    pub fn put_begun(&self, database: DatabaseId, branch: BranchId, begun: &Begun) -> Result<()> {
+        let json = serde_json::to_vec(begun).expect("it is plain data");
+        let name = NoteName { database, branch, kind: NoteKind::Begun };
+        self.put(&name.to_string(), &json[..], 0)
+    }
+
+    /// Stores a note whose name says everything.
+    pub(super) fn put_note(&self, note: NoteName) -> Result<()> {
+        assert_ne!(note.kind, NoteKind::Begun);
+        self.put(&note.to_string(), &b"{}"[..], 0)
+    }
+}

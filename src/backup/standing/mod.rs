@@ -1,0 +1,239 @@
+//! Which history a backup restores after several writers have stored in it. Pure.
+//!
+//! A *branch* is an epoch's lineage, up to its last stored commit. The segments alone cannot tell these two cases apart:
+//!
+//! ```text
+//! old leader   ├──────────╌╌┤                    production   ├────────────────►   claimed
+//! new leader              ├────────►             staging             ├─────┤
+//! ```
+//!
+//! On the left, a failover has undone the last commits, and the higher epoch wins. On the right, both histories went on,
+//! and an operator has to choose. The difference is a `claimed` note:
+//!
+//! 1. Of the epochs that are not closed, the highest and all claimed ones *contend*. A contender *stands* unless another
+//!    contains its commits. A default restore needs exactly one standing branch.
+//! 2. A writer announces its epoch, and lists afterwards. So of two writers, at least one sees the other.
+//! 3. Before its first segment, a writer claims the standing branches whose commits it lacks: their writers may be dead.
+//! 4. A writer that goes on claims its own epoch when it sees another that is at least as high.
+//!
+//! # What is left out
+//!
+//! A writer that dies before it has seen its rival looks like the old leader on the left. Its branch can be restored by
+//! name, but does not stand. Clones of a running process share an epoch, and are not told apart.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::name::{BranchId, NoteKind, NoteName};
+use crate::change::member::{recoveries, term_of};
+use crate::change::{Lineage, Version};
+
+/// The epochs that have each kind of note.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Notes {
+    pub begun: BTreeSet<BranchId>,
+    pub claimed: BTreeSet<BranchId>,
+    pub closed: BTreeSet<BranchId>,
+}
+
+impl Notes {
+    pub fn of(names: impl IntoIterator<Item = NoteName>) -> Notes {
+        let mut notes = Notes::default();
+        for NoteName { branch, kind, .. } in names {
+            match kind {
+                NoteKind::Begun => notes.begun.insert(branch),
+                NoteKind::Claimed => notes.claimed.insert(branch),
+                NoteKind::Closed => notes.closed.insert(branch),
+            };
+        }
+        notes
+    }
+
+    /// Whether the notes alone show that the branch `own` is the only one that stands.
+    pub fn is_undisputed(&self, own: BranchId) -> bool {
+        self.begun.contains(&own)
+            && !self.closed.contains(&own)
+            && self.claimed.is_subset(&self.closed)
+            && !self.begun.iter().any(|other| self.is_rival(*other, own))
+    }
+
+    fn is_rival(&self, other: BranchId, own: BranchId) -> bool {
+        other != own && other.epoch >= own.epoch && !self.closed.contains(&other)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BranchState {
+    Standing,
+    /// It contends, but a standing branch has all its commits.
+    Contained,
+    /// There is a higher epoch, and nobody has claimed this one.
+    Superseded,
+    Closed,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Branch {
+    pub id: BranchId,
+    pub last: Version,
+    pub state: BranchState,
+    /// A lineage that passes through this epoch. Thousands of restarts share one.
+    through: Arc<Lineage>,
+}
+
+impl Branch {
+    /// [`rank`] sets its state.
+    pub(super) fn new(id: BranchId, last: Version, through: Arc<Lineage>) -> Branch {
+        Branch { id, last, state: BranchState::Superseded, through }
+    }
+
+    /// The history of a node at `head`, whether it is stored or not.
+    pub(super) fn of_node(lineage: &Lineage, head: Version) -> Branch {
+        let entry = lineage.last().expect("a node with commits has an epoch");
+        Branch::new(BranchId::of(entry), head, Arc::new(lineage.clone()))
+    }
+
+    /// Up to its own epoch. Empty if every segment that records it is damaged.
+    pub fn lineage(&self) -> Lineage {
+        let own = self.through.0.iter().position(|entry| BranchId::of(entry) == self.id);
+        Lineage(own.map_or(Vec::new(), |index| self.through.0[..=index].to_vec()))
+    }
+
+    pub fn stands(&self) -> bool {
+        self.state == BranchState::Standing
+    }
+
+    pub fn contends(&self) -> bool {
+        matches!(self.state, BranchState::Standing | BranchState::Contained)
+    }
+
+    /// The last version that both have in common.
+    pub fn fork(&self, other: &Branch) -> Version {
+        self.lineage().fork(self.last, &other.lineage(), other.last)
+    }
+
+    /// Whether it has every commit of `other`.
+    pub fn contains(&self, other: &Branch) -> bool {
+        self.fork(other) == other.last
+    }
+}
+
+/// Sets the state of each branch.
+pub(super) fn rank(branches: &mut [Branch], notes: &Notes) {
+    let open = branches.iter().filter(|branch| !notes.closed.contains(&branch.id));
+    let highest = open.map(|branch| branch.id.epoch).max();
+
+    // Only a branch that is at least as long can contain another. Of equal histories, the higher epoch stands.
+    let mut longest_first: Vec<&mut Branch> = branches.iter_mut().collect();
+    longest_first.sort_by_key(|branch| std::cmp::Reverse((branch.last, branch.id)));
+    let mut standing: Vec<Branch> = Vec::new();
+    for branch in longest_first {
+        branch.state = if notes.closed.contains(&branch.id) {
+            BranchState::Closed
+        } else if Some(branch.id.epoch) != highest && !notes.claimed.contains(&branch.id) {
+            BranchState::Superseded
+        } else if standing.iter().any(|longer| longer.contains(branch)) {
+            BranchState::Contained
+        } else {
+            standing.push(branch.clone());
+            BranchState::Standing
+        };
+    }
+    assert_eq!(standing.is_empty(), highest.is_none(), "a branch stands unless all are closed");
+}
+
+/// The epochs that the writer of `own` has to claim now. `stored` is ranked.
+pub(super) fn claims_due(
+    own: &Branch,
+    stored: &[Branch],
+    notes: &Notes,
+    failover_may_lose: bool,
+) -> Vec<BranchId> {
+    let mut claims = Vec::new();
+    let epochs = || stored.iter().map(|branch| branch.id);
+    if epochs().all(|id| id != own.id) && !crate::planted("no-claim-for-others") {
+        // Once the term has a segment, its failover is over. Whatever stands beside it then has gone on.
+        let term = term_of(own.id.epoch);
+        let is_lossy_failover = failover_may_lose && epochs().all(|id| term_of(id.epoch) != term);
+        for other in stored.iter().filter(|other| other.stands() && !own.contains(other)) {
+            let is_undone = is_lossy_failover
+                && recoveries(other.id.epoch) == recoveries(own.id.epoch)
+                && term_of(other.id.epoch) < term;
+            if !is_undone {
+                claims.push(other.id);
+            }
+        }
+    }
+    // A writer of release 0.3.0 has segments, but no notes.
+    let mut known = epochs().chain(notes.begun.iter().copied());
+    if known.any(|other| notes.is_rival(other, own.id)) && !crate::planted("no-claim-for-itself") {
+        claims.push(own.id);
+    }
+    claims.retain(|id| !notes.claimed.contains(id) && !notes.closed.contains(id));
+    claims
+}
+
+/// What a default restore makes of a writer's commits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It gives exactly them.
+    Alone,
+    /// It gives them, and later commits of this other branch.
+    Continued(BranchId),
+    /// It fails, or gives one of these other branches.
+    Disputed(Vec<BranchId>),
+    /// It leaves them out, because the writer's epoch is closed.
+    Closed,
+}
+
+/// The verdict for the time when all of `own` is stored.
+pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict {
+    let mut branches = stored.to_vec();
+    match branches.iter_mut().find(|branch| branch.id == own.id) {
+        // A second process may back up the same leader, and be ahead.
+        Some(branch) => branch.last = branch.last.max(own.last),
+        None => branches.push(own.clone()),
+    }
+    rank(&mut branches, notes);
+    branches.retain(Branch::stands);
+    match &branches[..] {
+        [only] if only.id == own.id => Verdict::Alone,
+        [only] if only.contains(own) && only.last > own.last => Verdict::Continued(only.id),
+        _ if notes.closed.contains(&own.id) => Verdict::Closed,
+        [only] if only.contains(own) => Verdict::Alone,
+        all => Verdict::Disputed(all.iter().map(|it| it.id).filter(|id| *id != own.id).collect()),
+    }
+}
+
+/// Whether `successor` has left `former` by a promotion or a recovery. If a mere restart lacks commits, the node was
+/// restored or cloned, and nobody has decided to give them up.
+pub(super) fn has_replaced(successor: &Branch, former: &Branch) -> bool {
+    let later = successor.lineage().0;
+    let earlier = former.lineage().0;
+    let shared = later.iter().zip(&earlier).take_while(|(one, other)| one == other).count();
+    shared > 0 && later.get(shared).is_some_and(|it| term_of(it.epoch) > term_of(former.id.epoch))
+}
+
+/// Commits of one epoch that a restore of another branch lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LeftOut {
+    pub branch: BranchId,
+    pub first: Version,
+    pub last: Version,
+}
+
+/// Each stored commit that `chosen` lacks, under the epoch that wrote it.
+pub(super) fn left_out(chosen: &Branch, stored: &[Branch]) -> Vec<LeftOut> {
+    let mut left_out = Vec::new();
+    for other in stored {
+        let begins = other.lineage().last().map_or(Version(0), |entry| entry.first);
+        let first = chosen.fork(other).next().max(begins);
+        if first <= other.last {
+            left_out.push(LeftOut { branch: other.id, first, last: other.last });
+        }
+    }
+    left_out
+}

@@ -1,0 +1,109 @@
+//! The branches of a backup in `backup list` and `restore`, and `backup keep`.
+
+use serde_json::json;
+
+use super::arguments::{KeepArgs, RestoreArgs};
+use crate::backup::{Branch, BranchState, Catalog, LeftOut, Survey};
+use crate::cli::comparison::counted;
+use crate::cli::confirm;
+use crate::cli::exit::{Exit, Failure, Outcome};
+use crate::cli::output::{note, print_line, printable, short};
+use crate::codes;
+use crate::error::Result;
+
+/// Chooses the branch, and names the stored commits that it lacks.
+pub(super) fn catalog_to_restore(arguments: &RestoreArgs) -> Result<Catalog, Failure> {
+    let survey = arguments.place.survey()?;
+    let catalog = survey.catalog(arguments.branch)?;
+    print_left_out(&survey, survey.choose(arguments.branch)?, arguments.place.json)?;
+    Ok(catalog)
+}
+
+fn print_left_out(survey: &Survey, chosen: &Branch, json: bool) -> Result<()> {
+    for LeftOut { branch, first, last } in survey.left_out(chosen) {
+        if json {
+            print_line(json!({
+                "type": "left_out", "branch": branch.to_string(),
+                "first_version": first.0, "last_version": last.0,
+            }))?;
+        } else {
+            print_line(format_args!("left out: versions {first} to {last} of branch {branch}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Prints nothing for a backup with one history. Every restart begins a branch, so those that a standing branch
+/// continues are omitted.
+pub(super) fn print_branches(survey: &Survey, json: bool) -> Result<()> {
+    let is_continued = |branch: &Branch| {
+        survey.standing().any(|it| it.id.epoch > branch.id.epoch && it.contains(branch))
+    };
+    let shown: Vec<&Branch> = survey.branches.iter().filter(|it| !is_continued(it)).collect();
+    if matches!(shown[..], [only] if only.stands()) {
+        return Ok(());
+    }
+    shown.into_iter().try_for_each(|branch| print_branch(survey, branch, json))
+}
+
+fn print_branch(survey: &Survey, branch: &Branch, json: bool) -> Result<()> {
+    let Branch { id, last, .. } = branch;
+    let state = match branch.state {
+        BranchState::Standing => "standing",
+        BranchState::Contained | BranchState::Superseded => "superseded",
+        BranchState::Closed => "closed",
+    };
+    let address = survey.begun(*id)?.and_then(|begun| begun.address);
+    let segments = survey.listing.segments.iter().filter(|it| it.name.branch() == *id);
+    let stored_at = segments.map(|it| it.modified).max().expect("a branch has a segment");
+    if json {
+        return print_line(json!({
+            "type": "branch", "branch": id.to_string(), "state": state, "last_version": last.0,
+            "stored_at": stored_at.to_string(), "address": address,
+        }));
+    }
+    let writer = address.map(|it| format!(" by {}", printable(&it))).unwrap_or_default();
+    let stored_at = short(stored_at);
+    print_line(format_args!(
+        "branch {id}: {state}, up to version {last}, stored at {stored_at}{writer}"
+    ))
+}
+
+pub(super) fn keep(arguments: &KeepArgs) -> Outcome {
+    let json = arguments.place.json;
+    let survey = arguments.place.survey()?;
+    // A branch that restores nothing must not replace the others.
+    survey.catalog(Some(arguments.branch))?;
+    let kept = survey.choose(Some(arguments.branch))?;
+    let others: Vec<String> = survey.open_except(kept.id).map(|it| it.id.to_string()).collect();
+
+    print_branch(&survey, kept, json)?;
+    if json {
+        print_line(json!({"type": "preview", "closes": others}))?;
+    } else {
+        print_line(format_args!("keeping it closes {}", counted(others.len(), "other epoch")))?;
+    }
+    print_left_out(&survey, kept, json)?;
+    if arguments.dry_run {
+        return Ok(Exit::Yes);
+    }
+    let is_settled = others.is_empty() && kept.stands();
+    let unchanged = "no branch was closed";
+    if !is_settled
+        && !arguments.yes
+        && !confirm::ask("Keep it?", codes::BACKUP_BRANCHED, unchanged)?
+    {
+        note(unchanged);
+        return Ok(Exit::No);
+    }
+
+    survey.keep(kept)?;
+    // A writer may have begun another epoch since the preview.
+    let standing = arguments.place.survey()?.choose(None)?.id;
+    if json {
+        print_line(json!({"type": "summary", "branch": standing.to_string(), "closed": others}))?;
+    } else {
+        print_line(format_args!("a restore now uses branch {standing}"))?;
+    }
+    Ok(if standing == kept.id { Exit::Yes } else { Exit::No })
+}

@@ -1,0 +1,114 @@
+//! What a node that does not lead has to do with the writers of its backup.
+
+use std::time::{Duration, Instant};
+
+use subtle::ConstantTimeEq;
+
+use crate::backup::origin::DatabaseId;
+use crate::backup::{Archive, Begun, BranchId, Survey};
+use crate::change::member::{MemberId, term_of};
+use crate::codes;
+use crate::engine::database::Database;
+use crate::engine::leader::introductions::address_proof;
+use crate::engine::leader::transitions::ask;
+use crate::engine::state::Shared;
+use crate::error::{Error, Result};
+use crate::transport::message::PeerRequest;
+
+/// A writer that is silent for so long counts as gone. If it is not, its commits become a branch.
+const SILENCE: Duration = Duration::from_secs(1);
+/// A node looks for its own address in so many of the newest notes.
+const MAX_NOTES_READ: usize = 64;
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+
+/// The address of another node that has written the newest epoch or a standing branch, and still has this database.
+pub(super) fn running_writer(database: &Database, survey: &Survey) -> Result<Option<String>> {
+    let shared = database.shared();
+    let mut epochs: Vec<BranchId> = survey.standing().map(|branch| branch.id).collect();
+    epochs.extend(survey.announced().first());
+    epochs.dedup();
+    let mut urls = Vec::new();
+    for id in epochs {
+        urls.extend(survey.begun(id)?.and_then(|begun| trusted_address(shared, begun)));
+    }
+    urls.retain(|url| *url != shared.options.advertise);
+    let mut views = ask(shared, &urls, &PeerRequest::Hello, SILENCE).into_iter();
+    let running =
+        views.find(|it| !it.is_empty() && DatabaseId::of(&it.lineage, "") == Some(survey.database));
+    Ok(running.map(|view| view.contact.url))
+}
+
+/// A request carries this node's token, which write access to a bucket must not reveal.
+fn trusted_address(shared: &Shared, begun: Begun) -> Option<String> {
+    let url = begun.address?;
+    let proofs = address_proof(shared, &url).zip(begun.address_proof);
+    let is_proved =
+        proofs.is_some_and(|(own, noted)| own.as_bytes().ct_eq(noted.as_bytes()).into());
+    (is_proved || shared.may_dial(&url)).then_some(url)
+}
+
+/// Whether a node with this node's address has led the history that stands.
+pub(super) fn has_written(database: &Database, survey: &Survey) -> Result<bool> {
+    let mut standing = survey.standing();
+    let (Some(branch), None) = (standing.next(), standing.next()) else { return Ok(false) };
+    let lineage = branch.lineage();
+    for entry in lineage.0.iter().rev().take(MAX_NOTES_READ) {
+        let address = survey.begun(BranchId::of(entry))?.and_then(|begun| begun.address);
+        if address.as_ref() == Some(&database.options().advertise) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+pub(super) fn backup_in_use(survey: &Survey, url: &str) -> Error {
+    let place = &survey.archive.place;
+    let message =
+        format!("this node has no copy, and {url}, which backs up to {place}, is running");
+    Error::unavailable(codes::BACKUP_IN_USE, message).hint(
+        "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop \
+         it first; to become its replica, name it in `follow`",
+    )
+}
+
+/// Closes the claimed branches that this node wrote as a leader, once it follows a stored epoch.
+///
+/// The node may have restarted since it led, so it looks once for every epoch that it follows.
+#[derive(Default)]
+pub(super) struct ClaimCloser {
+    followed: Option<BranchId>,
+    /// None once the backup has been checked for that epoch.
+    due: Option<Instant>,
+    pause: Duration,
+}
+
+impl ClaimCloser {
+    /// Call it regularly while the node follows. Blocks on the location.
+    pub fn step(&mut self, database: &Database, archive: &Archive) {
+        let me = database.shared().own_view();
+        let entry = me.lineage.0.iter().rfind(|entry| entry.epoch == me.position.epoch);
+        let Some(followed) = entry.map(BranchId::of) else { return };
+        // Without a promotion, no leader has been replaced.
+        let first_term = term_of(me.lineage.0[0].epoch);
+        if term_of(followed.epoch) == first_term || me.contact.id == MemberId::default() {
+            return;
+        }
+        if self.followed != Some(followed) {
+            let due = Some(Instant::now() + FIRST_PAUSE);
+            *self = ClaimCloser { followed: Some(followed), due, pause: FIRST_PAUSE };
+        }
+        if self.due.is_none_or(|due| Instant::now() < due) {
+            return;
+        }
+        let closed = Survey::load(archive.clone())
+            .and_then(|survey| survey.close_replaced(me.contact.id, followed));
+        // The leader reports a conflict that remains, and a location that fails.
+        let is_done = closed.unwrap_or_else(|error| {
+            tracing::debug!(%error, "the backup's branches cannot be checked");
+            false
+        });
+        self.pause = LONGEST_PAUSE.min(self.pause * 2);
+        self.due = (!is_done).then(|| Instant::now() + self.pause);
+    }
+}

@@ -1,0 +1,276 @@
+//! Several writers in one backup location: drills, clones and former leaders.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rusqlite::Connection;
+use serde_json::Value as Json;
+
+use super::{backup_to, refused, run, succeed, wait_backed_up};
+use crate::support::peers::{Peer, Site, TABLE, equal};
+use crate::support::wait_until;
+
+fn if_empty(place: &Path) -> String {
+    format!("backup = {{ to = {place:?}, every = '50ms', restore = 'if-empty' }}")
+}
+
+/// A node whose backup has row 1.
+fn production(site: &Site, settings: &str) -> Peer {
+    let node = site.start("production", settings);
+    node.sql(TABLE);
+    store_row(&node, 1);
+    node
+}
+
+fn store_row(node: &Peer, id: i64) {
+    node.insert(id);
+    wait_backed_up(node);
+}
+
+fn try_restore(arguments: &str) -> Result<Vec<i64>, String> {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("out.db");
+    let (exit, said) = run(&format!("restore {arguments} --to {}", file.display()));
+    if exit != 0 {
+        return Err(said);
+    }
+    let database = Connection::open(file).unwrap();
+    let mut ids = database.prepare("SELECT id FROM t ORDER BY id").unwrap();
+    Ok(ids.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect())
+}
+
+fn restored(place: &Path) -> Vec<i64> {
+    try_restore(&place.display().to_string()).unwrap()
+}
+
+fn wait_restores(place: &Path, ids: &[i64]) {
+    let place = place.display().to_string();
+    wait_until("a restore has the rows", || try_restore(&place).is_ok_and(|it| it == ids));
+}
+
+/// The newest branch that `backup list` shows for a node.
+fn branch_of(node: &Peer, place: &Path) -> String {
+    let (_, said) = run(&format!("backup list {} --json", place.display()));
+    let mut lines = said.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
+    let line = lines.rfind(|line| line["address"] == node.url()).expect(&said);
+    line["branch"].as_str().unwrap().to_owned()
+}
+
+fn is_displaced(node: &Peer) -> bool {
+    node.status()["backup"]["problem"].as_str().is_some_and(|it| it.contains("BACKUP_SUPERSEDED"))
+}
+
+fn files_below(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).unwrap() {
+        let path = entry.unwrap().path();
+        files.extend(if path.is_dir() { files_below(&path) } else { vec![path] });
+    }
+    files.sort();
+    files
+}
+
+/// Starts a node with production's settings, at a time when it cannot reach production.
+fn staging(site: &Site, production: &Peer, place: &Path) -> Peer {
+    production.signal(libc::SIGSTOP);
+    let staging = site.start("staging", &if_empty(place));
+    production.signal(libc::SIGCONT);
+    staging
+}
+
+#[test]
+fn staging_takes_no_backup_over_and_the_operator_keeps_one_branch() {
+    let site = Site::new();
+    let place = site.path("place");
+    let location = place.display();
+    let production = production(&site, &if_empty(&place));
+    let mut staging = staging(&site, &production, &place);
+    store_row(&staging, 100);
+    staging.kill();
+    store_row(&production, 2);
+    wait_until("production says so", || is_displaced(&production));
+    store_row(&production, 3);
+
+    let [real, fake] = [&production, &staging].map(|node| branch_of(node, &place));
+    let said = try_restore(&location.to_string()).unwrap_err();
+    assert!(said.contains(&real) && said.contains(&fake), "{said}");
+    refused(&format!("backup list {location}"), 1, "BACKUP_BRANCHED");
+    let (exit, said) = run(&format!("backup verify {location}"));
+    assert!(exit != 0 && said.contains("BACKUP_BRANCHED"), "{said}");
+    assert_eq!(try_restore(&format!("{location} --branch {real}")).unwrap(), [1, 2, 3]);
+
+    refused(&format!("backup keep {location} {fake}"), 4, "--yes");
+    refused(&format!("backup keep {location} 7-7 --yes"), 2, "has no branch");
+    let preview = succeed(&format!("backup keep {location} {fake} --dry-run"));
+    assert!(preview.contains(&format!("of branch {real}")), "{preview}");
+    assert!(try_restore(&location.to_string()).is_err());
+
+    // A wrong choice can be corrected.
+    succeed(&format!("backup keep {location} {fake} --yes"));
+    assert_eq!(restored(&place), [1, 100]);
+    succeed(&format!("backup keep {location} {real} --yes"));
+    assert_eq!(restored(&place), [1, 2, 3]);
+    assert_eq!(try_restore(&format!("{location} --branch {fake}")).unwrap(), [1, 100]);
+    let said = succeed(&format!("restore {location} --dry-run --to {location}.db"));
+    assert!(said.contains("left out") && said.contains(&fake), "{said}");
+    succeed(&format!("backup verify {location}"));
+    wait_until("idle production recovers", || production.status()["backup"]["problem"].is_null());
+}
+
+#[test]
+fn a_drill_that_writes_nothing_needs_no_operator() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut production = production(&site, &if_empty(&place));
+    staging(&site, &production, &place).stop();
+    for id in [2, 3] {
+        production.insert(id);
+        production.stop();
+        assert_eq!(restored(&place), Vec::from_iter(1..=id));
+        production.restart();
+    }
+}
+
+#[test]
+fn an_old_disk_image_claims_the_commits_that_it_lacks_for_their_dead_writer() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut production = production(&site, &backup_to(&place));
+    production.stop();
+    let mut clone = site.node("clone", "");
+    fs::copy(production.folder().join("main.db"), clone.folder().join("main.db")).unwrap();
+    production.restart();
+    store_row(&production, 2);
+    production.kill();
+
+    // The clone's second start has the highest epoch.
+    clone.restart();
+    clone.insert(100);
+    clone.stop();
+    clone.configure(&backup_to(&place));
+    clone.restart();
+    wait_backed_up(&clone);
+    wait_until("the clone says so", || is_displaced(&clone));
+    clone.kill();
+
+    let mut replacement = site.node("replacement", &if_empty(&place));
+    replacement.start();
+    assert_ne!(replacement.wait_ended(), 0);
+    assert!(replacement.logged().contains("BACKUP_BRANCHED"));
+    succeed(&format!("backup keep {} {} --yes", place.display(), branch_of(&production, &place)));
+    replacement.restart();
+    store_row(&replacement, 3);
+    assert_eq!(restored(&place), [1, 2, 3]);
+}
+
+#[test]
+fn restore_from_only_reads_and_the_copy_continues_its_own_backup() {
+    let site = Site::new();
+    let [place, own] = ["place", "own"].map(|name| site.path(name));
+    let mut drill = site.node("drill", &format!("backup.restore_from = {place:?}"));
+    drill.start();
+    assert_ne!(drill.wait_ended(), 0, "a mistyped location must not give an empty database");
+    assert!(drill.logged().contains("BACKUP_EMPTY"));
+
+    let _production = production(&site, &backup_to(&place));
+    let before = files_below(&place);
+    drill.restart();
+    drill.insert(100);
+    assert_eq!(drill.ids(), [1, 100]);
+    drill.stop();
+
+    let settings = if_empty(&own).replace(" }", &format!(", restore_from = {place:?} }}"));
+    let mut staging = site.start("staging", &settings);
+    staging.insert(200);
+    staging.stop();
+    assert_eq!(site.start("replacement", &settings).ids(), [1, 200]);
+    assert_eq!(files_below(&place), before);
+}
+
+#[test]
+fn a_wiped_first_leader_follows_its_successor_and_a_stranger_is_refused() {
+    let site = Site::new();
+    let place = site.path("place");
+    let settings = format!("acknowledge = 'disk'\n{}", if_empty(&place));
+    let mut first = site.leader(&settings);
+    let second = site.follower("b", &first, &settings);
+    first.wait_counted(1);
+    store_row(&first, 1);
+    equal(&[&first, &second]);
+    first.kill();
+    let _ = fs::remove_dir_all(first.folder().join("main.scratch"));
+    first.wipe();
+    second.promote(true).unwrap();
+    store_row(&second, 2);
+
+    let mut stranger = site.node("staging", &format!("preset = 'leader'\n{settings}"));
+    stranger.start();
+    assert_eq!(stranger.ready_or_ended(), Some(5));
+    assert!(stranger.logged().contains("BACKUP_IN_USE"));
+
+    first.restart();
+    store_row(&second, 3);
+    assert_eq!(equal(&[&second, &first]), [1, 2, 3]);
+    assert_eq!(restored(&place), [1, 2, 3]);
+}
+
+#[test]
+fn a_leader_that_was_cut_off_closes_its_branch_when_it_follows() {
+    let site = Site::new();
+    let place = site.path("place");
+    let settings = format!("acknowledge = 'disk'\n{}", backup_to(&place));
+    let mut old = site.leader(&settings);
+    let mut new = site.follower("b", &old, &settings);
+    old.wait_counted(1);
+    equal(&[&old, &new]);
+    new.kill();
+    store_row(&old, 1);
+    old.kill();
+    new.start();
+    wait_until("it is promoted", || try_promote(&new));
+    store_row(&new, 2);
+    assert_eq!(restored(&place), [2], "a failover that loses commits needs no operator");
+
+    new.kill();
+    old.restart();
+    store_row(&old, 3);
+    wait_until("the old leader says so", || is_displaced(&old));
+    old.kill();
+    assert!(try_restore(&place.display().to_string()).unwrap_err().contains("BACKUP_BRANCHED"));
+
+    new.restart();
+    old.restart();
+    wait_restores(&place, &[2]);
+}
+
+fn try_promote(node: &Peer) -> bool {
+    run(&format!("promote http://{} --accept-loss", node.admin)).0 == 0
+}
+
+#[test]
+fn an_emptied_location_is_refilled_after_an_upload_and_at_a_clean_stop() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut node = production(&site, &backup_to(&place));
+    fs::rename(&place, site.path("gone")).unwrap();
+    node.insert(2);
+    wait_restores(&place, &[1, 2]);
+
+    fs::rename(&place, site.path("gone again")).unwrap();
+    node.stop();
+    assert_eq!(restored(&place), [1, 2]);
+}
+
+#[test]
+fn an_idle_database_replaces_a_lost_snapshot() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut node = production(&site, &backup_to(&place));
+    node.stop();
+    node.reconfigure("every =", "keep_for = '4s', every =");
+    node.restart();
+    wait_backed_up(&node);
+    let database = fs::read_dir(&place).unwrap().next().unwrap().unwrap().path();
+    fs::rename(database.join("snapshots"), site.path("gone")).unwrap();
+    wait_restores(&place, &[1]);
+}
