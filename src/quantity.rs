@@ -41,6 +41,19 @@ pub fn duration(text: &str) -> Option<Duration> {
     parse(text, TIMES).map(Duration::from_millis)
 }
 
+/// Writes a duration in the largest unit that leaves no rest; a single day is 24 hours.
+pub fn show_duration(duration: Duration) -> String {
+    let millis = duration.as_millis() as u64;
+    let units = if millis > 86_400_000 { &TIMES[1..] } else { &TIMES[1..4] };
+    show(millis, units).unwrap_or_else(|| format!("{millis}ms"))
+}
+
+pub(crate) fn show(value: u64, units: &[(&str, u64)]) -> Option<String> {
+    let fits = |scale: u64| value > 0 && value.is_multiple_of(scale);
+    let (name, scale) = units.iter().rev().find(|(_, scale)| fits(*scale))?;
+    Some(format!("{}{name}", value / scale))
+}
+
 /// Reads a size such as `512B`, `64KiB`, `8MiB` or `10GB`.
 pub fn size(text: &str) -> Option<u64> {
     parse(text, SIZES)

@@ -1,8 +1,9 @@
-//! What a listing of objects can restore under a lineage, and which of them may be merged or deleted. Pure.
+//! What a listing of objects can restore under a lineage, and which of them may be merged. Pure.
 
 use std::collections::BTreeMap;
 
-use super::name::{SegmentName, SnapshotName, epoch_at};
+use super::moment::plausible;
+use super::name::{NoteName, SegmentName, SnapshotName, epoch_at};
 use crate::change::{Epoch, Lineage, Timestamp, Version};
 
 /// Merging makes no segment larger than this.
@@ -15,6 +16,22 @@ const SMALL: u64 = 128 << 10;
 pub(crate) struct Stored<Name> {
     pub name: Name,
     pub bytes: u64,
+    /// When it was stored, by the store's clock.
+    pub modified: Timestamp,
+}
+
+impl Stored<SnapshotName> {
+    /// The time of its last commit, or the store's time if that is implausible.
+    pub(super) fn time(&self) -> Timestamp {
+        plausible(self.name.at, self.modified)
+    }
+}
+
+impl Stored<SegmentName> {
+    /// The time of its latest commit, or the store's time if that is implausible.
+    pub(super) fn time(&self) -> Timestamp {
+        plausible(self.name.latest, self.modified)
+    }
 }
 
 /// The objects of one database.
@@ -22,18 +39,10 @@ pub(crate) struct Stored<Name> {
 pub(crate) struct Listing {
     pub snapshots: Vec<Stored<SnapshotName>>,
     pub segments: Vec<Stored<SegmentName>>,
+    pub notes: Vec<Stored<NoteName>>,
 }
 
 impl Listing {
-    /// The segments of the highest epoch, the smallest first. Each has the lineage that decides.
-    pub(super) fn deciding_segments(&self) -> Vec<SegmentName> {
-        let highest = self.segments.iter().map(|segment| segment.name.epoch).max();
-        let mut segments = self.segments.clone();
-        segments.retain(|segment| Some(segment.name.epoch) == highest);
-        segments.sort_by_key(|segment| (segment.name.tag.0, segment.bytes));
-        segments.into_iter().map(|segment| segment.name).collect()
-    }
-
     pub fn bytes(&self) -> u64 {
         let snapshots: u64 = self.snapshots.iter().map(|snapshot| snapshot.bytes).sum();
         snapshots + self.segments.iter().map(|segment| segment.bytes).sum::<u64>()
@@ -91,7 +100,7 @@ impl Range {
 
     /// The time of its latest commit. It may be too late if its last segment is partly undone.
     pub fn latest(&self) -> Timestamp {
-        self.spans.iter().map(|span| span.segment.name.latest).fold(self.first().at, Ord::max)
+        self.spans.iter().map(|span| span.segment.time()).max().unwrap_or(self.first().at)
     }
 
     /// The newest snapshot from which `version` can be built.
@@ -150,7 +159,8 @@ impl History {
         }
 
         // A snapshot of an epoch that no segment knows shows that this epoch's segments are lost.
-        let highest = lineage.last().map(|entry| entry.epoch);
+        let stored = listing.segments.iter().map(|segment| segment.name.epoch);
+        let highest = stored.chain(lineage.last().map(|entry| entry.epoch)).max();
         let unexplained = listing.snapshots.iter().find(|it| Some(it.name.epoch) > highest);
         let mut gaps = Vec::new();
         for (index, range) in ranges.iter().enumerate() {
@@ -215,34 +225,29 @@ impl History {
         runs
     }
 
-    /// The names of the objects that no moment from `cutoff` on needs, in the order in which they are to be deleted.
-    pub(super) fn expired(&self, listing: &Listing, cutoff: Timestamp) -> Vec<String> {
-        // A moment is a prefix of the history, so one late commit makes all snapshots behind it too late as well.
-        let spans = self.ranges.iter().flat_map(|range| &range.spans);
-        let first_late = spans.into_iter().find(|span| span.segment.name.latest > cutoff);
-        let snapshots = self.ranges.iter().flat_map(|range| &range.snapshots);
-        let is_early = |snapshot: &&Stored<SnapshotName>| {
-            snapshot.name.at <= cutoff
-                && first_late.is_none_or(|span| snapshot.name.version <= span.after)
-        };
-        let Some(base) = snapshots.take_while(is_early).last() else { return Vec::new() };
-        let base = base.name.version;
+    /// The time of the last commit that can be restored.
+    pub fn ends_at(&self) -> Option<Timestamp> {
+        let range = self.ranges.last()?;
+        Some(range.spans.last().map_or(range.snapshots[0].time(), |span| span.segment.time()))
+    }
 
-        // Snapshots go first. An interrupted expiry then leaves no snapshot without its commits.
-        let mut expired = Vec::new();
-        for Stored { name, .. } in &listing.snapshots {
-            if name.version < base && name.at <= cutoff {
-                expired.push(name.to_string());
-            }
-        }
-        // One segment has to stay for its lineage.
-        let deciding = listing.deciding_segments().into_iter().max_by_key(|name| name.last);
-        for Stored { name, .. } in &listing.segments {
-            if name.last <= base && name.latest <= cutoff && Some(*name) != deciding {
-                expired.push(name.to_string());
-            }
-        }
-        expired
+    /// The version of the newest snapshot from which every point in time since `cutoff` can be built.
+    pub(super) fn base_at(&self, cutoff: Timestamp) -> Option<Version> {
+        let spans = || self.ranges.iter().flat_map(|range| &range.spans);
+        let is_early = |snapshot: &&Stored<SnapshotName>| {
+            // A point in time is a prefix of the history, so one late commit makes the snapshot behind it late as well.
+            let mut before = spans().take_while(|span| span.after < snapshot.name.version);
+            snapshot.modified.max(snapshot.time()) <= cutoff
+                && before.all(|it| plausible(it.segment.name.latest, snapshot.modified) <= cutoff)
+        };
+        let mut snapshots = self.ranges.iter().flat_map(|range| &range.snapshots);
+        snapshots.rfind(is_early).map(|snapshot| snapshot.name.version)
+    }
+
+    /// Whether a segment records that its writer began again with a snapshot, because its log did not reach back.
+    pub(super) fn is_resumed_by(&self, segment: &SegmentName) -> bool {
+        segment.after == segment.last
+            && self.ranges.iter().skip(1).any(|range| range.first().version == segment.last)
     }
 }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::catalog::Catalog;
 use super::export::unpack;
-use super::history::{Range, Stored};
+use super::history::{Range, Span, Stored};
+use super::moment::{Found, MAX_CLOCK_SKEW, TimeSearch};
 use super::name::SnapshotName;
 use super::origin::Progress;
 use super::scratch::scratch_failed;
@@ -27,7 +28,7 @@ const BATCH: usize = 16 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Moment {
     Newest,
-    /// The longest prefix of the history in which no commit is later.
+    /// The longest prefix of the history in which no commit is later. `moment` has the exact rule.
     At(Timestamp),
     /// A version, with its chain if the operator has given a whole position.
     Version(Version, Option<Chain>),
@@ -37,46 +38,78 @@ impl Catalog {
     /// The version of a moment. It never settles for an earlier one because objects are missing.
     pub fn find(&mut self, moment: Moment) -> Result<Version> {
         match moment {
-            Moment::Newest => self.find_time(Timestamp(u64::MAX)),
+            Moment::Newest => self.unless_before_gap(self.last_version()),
             Moment::At(time) => self.find_time(time),
             Moment::Version(version, chain) => self.find_position(version, chain),
         }
     }
 
-    fn find_time(&mut self, time: Timestamp) -> Result<Version> {
-        let ranges = self.history.ranges.clone();
-        let first = ranges[0].first();
-        if first.at > time {
-            let message = format!("{} begins at {}, after {time}", self.archive.place, first.at);
-            return Err(Error::invalid(codes::MOMENT_UNAVAILABLE, message)
-                .hint("`syncline backup list` shows what can be restored"));
-        }
-        let mut end = first.version;
-        for range in ranges.iter().take_while(|range| range.first().at <= time) {
-            if let Some(later) = self.first_later(range, time)? {
-                return Ok(Version(later.0 - 1));
-            }
-            end = range.last();
-        }
-        // The missing commits may be earlier than that time, too.
-        match self.history.gaps.iter().find(|gap| gap.after == end) {
+    /// The time of the backup's last commit, if that commit is what [`find`](Self::find) gave for a time. The database
+    /// may then have had further commits by that time.
+    pub fn end_before(&self, moment: Moment, version: Version) -> Option<Timestamp> {
+        let is_last = matches!(moment, Moment::At(_)) && version == self.last_version();
+        self.history.ends_at().filter(|_| is_last)
+    }
+
+    pub(super) fn last_version(&self) -> Version {
+        self.history.ranges.last().map(Range::last).unwrap_or_default()
+    }
+
+    /// The commits that are missing behind `version` may belong to the moment, too.
+    fn unless_before_gap(&self, version: Version) -> Result<Version> {
+        match self.history.gaps.iter().find(|gap| gap.after == version) {
             Some(gap) => Err(self.gap_error(gap)),
-            None => Ok(end),
+            None => Ok(version),
         }
     }
 
-    fn first_later(&mut self, range: &Range, time: Timestamp) -> Result<Option<Version>> {
-        let mut later = None;
-        for span in range.spans.iter().filter(|span| span.segment.name.latest > time) {
-            self.each_commit(span.after, span.last, &mut |commit, _| {
-                later = (commit.header().at > time).then_some(commit.version());
-                Ok(later.is_none())
-            })?;
-            if later.is_some() {
-                break;
+    fn find_time(&mut self, time: Timestamp) -> Result<Version> {
+        let mut search = TimeSearch::new(time);
+        for range in self.history.ranges.clone() {
+            search.push(range.first().version, range.first().at, range.snapshots[0].modified);
+            for span in &range.spans {
+                let Stored { name, modified, .. } = span.segment;
+                let is_earlier = name.latest <= time || time.since(modified) >= MAX_CLOCK_SKEW;
+                // Reading ends at the next snapshot, unless the names show that the clock went back behind it.
+                let base = range.base_of(span.after).time();
+                let is_later = time < base && base <= span.segment.time();
+                if is_earlier || (is_later && search.has_prefix_ended()) {
+                    search.push(span.last, name.latest, modified);
+                } else {
+                    self.search_span(span, &mut search)?;
+                }
             }
         }
-        Ok(later)
+        match search.finish() {
+            Found::Version(version) => self.unless_before_gap(version),
+            Found::TooEarly(first) => {
+                let message = format!("{} begins at {first}, after {time}", self.archive.place);
+                Err(Error::invalid(codes::MOMENT_UNAVAILABLE, message)
+                    .hint("`syncline backup list` shows what can be restored"))
+            }
+            Found::Ambiguous((first, first_at), (second, second_at)) => {
+                let message = format!(
+                    "a clock was wrong, so {time} can mean version {first} of {first_at}, or version \
+                     {second} of {second_at}"
+                );
+                Err(Error::invalid(codes::MOMENT_UNAVAILABLE, message).hint(format!(
+                    "choose `--position {first}` or `--position {second}`; --dry-run shows the commits \
+                     around each"
+                )))
+            }
+        }
+    }
+
+    fn search_span(&mut self, span: &Span, search: &mut TimeSearch) -> Result<()> {
+        let read = self.each_commit(span.after, span.last, &mut |commit, _| {
+            search.push(commit.version(), commit.header().at, span.segment.modified);
+            Ok(true)
+        });
+        match read {
+            // Damage behind a moment must not keep it from being restored.
+            Err(error) if is_damage(&error) && search.has_prefix_ended() => Ok(()),
+            read => read,
+        }
     }
 
     fn find_position(&mut self, version: Version, chain: Option<Chain>) -> Result<Version> {
@@ -104,13 +137,42 @@ impl Catalog {
         path: &Path,
         progress: Progress<'_>,
     ) -> Result<SqliteStore> {
-        let base = *self.range_of(version)?.base_of(version);
-        let mut store = self.fetch_snapshot(&base, path, progress)?;
-        self.advance(&mut store, version, progress)?;
-        progress("recounting", 0, 0)?;
-        // Applying has checked the rows that the commits touch, so a difference lies in the snapshot.
-        store.prove().map_err(|error| self.blame(&base.name, error))?;
-        Ok(store)
+        self.build_reporting(version, path, progress, &mut |damage| {
+            tracing::warn!("using an earlier snapshot: {}", damage.message());
+        })
+    }
+
+    /// Like [`build`](Self::build). `skipped` gets the error of each snapshot that an earlier one has to replace.
+    pub fn build_reporting(
+        &mut self,
+        version: Version,
+        path: &Path,
+        progress: Progress<'_>,
+        skipped: &mut dyn FnMut(&Error),
+    ) -> Result<SqliteStore> {
+        let mut bases = self.range_of(version)?.snapshots.clone();
+        bases.retain(|snapshot| snapshot.name.version <= version);
+        loop {
+            let base = bases.pop().expect("a range begins with a snapshot");
+            let error = match self.fetch_snapshot(&base, path, progress) {
+                Ok(mut store) => {
+                    // An earlier snapshot would need the same segments.
+                    self.advance(&mut store, version, progress)?;
+                    progress("recounting", 0, 0)?;
+                    // Applying has checked the rows that the commits touch, so a difference lies in the snapshot.
+                    match store.prove() {
+                        Ok(_) => return Ok(store),
+                        Err(error) => self.blame(&base.name, error),
+                    }
+                }
+                Err(error) => error,
+            };
+            if !is_damage(&error) || bases.is_empty() {
+                return Err(error);
+            }
+            skipped(&error);
+            remove_with_journals(path)?;
+        }
     }
 
     /// Downloads a snapshot, without recounting it.
@@ -142,7 +204,7 @@ impl Catalog {
     }
 
     /// Applies the commits up to `version`. Each must continue the chain, and give its digest.
-    pub(super) fn advance(
+    pub fn advance(
         &mut self,
         store: &mut SqliteStore,
         version: Version,
@@ -178,6 +240,27 @@ impl Catalog {
         })?;
         Ok(summaries)
     }
+}
+
+/// The key has opened a segment of the catalog, so an object that rejects it has a damaged header.
+fn is_damage(error: &Error) -> bool {
+    error.kind() == Kind::Corrupt || error.code() == codes::BACKUP_KEY
+}
+
+/// A database file, and the journals that SQLite would apply to it.
+fn with_journals(file: &Path) -> [PathBuf; 3] {
+    ["", "-wal", "-journal"].map(|suffix| {
+        let mut path = file.as_os_str().to_owned();
+        path.push(suffix);
+        path.into()
+    })
+}
+
+fn remove_with_journals(file: &Path) -> Result<()> {
+    for path in with_journals(file).iter().filter(|path| path.exists()) {
+        std::fs::remove_file(path).map_err(scratch_failed)?;
+    }
+    Ok(())
 }
 
 fn apply(
@@ -260,10 +343,8 @@ pub(super) fn step_in_words(step: &SchemaStep) -> Option<String> {
 
 /// Fails if `target` is taken, or if a journal lies beside it that SQLite would apply to the new file.
 pub(crate) fn ensure_free(target: &Path) -> Result<()> {
-    for suffix in ["", "-wal", "-journal"] {
-        let mut path = target.as_os_str().to_owned();
-        path.push(suffix);
-        if Path::new(&path).symlink_metadata().is_ok() {
+    for path in with_journals(target) {
+        if path.symlink_metadata().is_ok() {
             return Err(Error::invalid(codes::FILE_EXISTS, format!("{} exists", path.display()))
                 .hint("choose another name; Syncline overwrites no file"));
         }

@@ -330,9 +330,25 @@ const ROWS: &[Row] = &[
         examples: &[("Find out when a table was dropped", "backups/main --schema")],
     },
     Row {
+        command: "backup keep",
+        address: OFFLINE,
+        examples: &[(
+            "Keep production's history after a test node has written to its backup",
+            "backups/main 00000002-5f0c1e7a9b3d4c68",
+        )],
+    },
+    Row {
         command: "backup verify",
         address: OFFLINE,
-        examples: &[("Check that a backup can be restored", "backups/main")],
+        examples: &[
+            ("Check that a backup can be restored", "backups/main"),
+            ("Also check that it has a recent commit", "backups/main --max-age 10m"),
+        ],
+    },
+    Row {
+        command: "backup expire",
+        address: OFFLINE,
+        examples: &[("Keep only the last three days", "backups/main --keep-for 3d")],
     },
     Row {
         command: "restore",

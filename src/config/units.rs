@@ -1,30 +1,17 @@
 //! Durations and sizes as people write them: `"40s"`, `"8MiB"`.
 
-use std::time::Duration;
-
-use crate::quantity::{SIZES, TIMES};
-pub use crate::quantity::{duration, size};
-
-/// Writes a duration in the largest unit that leaves no rest; a single day is 24 hours.
-pub fn show_duration(duration: Duration) -> String {
-    let millis = duration.as_millis() as u64;
-    let units = if millis > 86_400_000 { &TIMES[1..] } else { &TIMES[1..4] };
-    show(millis, units).unwrap_or_else(|| format!("{millis}ms"))
-}
+use crate::quantity::{SIZES, show};
+pub use crate::quantity::{duration, show_duration, size};
 
 /// Writes a size in the largest binary unit that leaves no rest.
 pub fn show_size(bytes: u64) -> String {
     show(bytes, &SIZES[..4]).unwrap_or_else(|| format!("{bytes}B"))
 }
 
-fn show(value: u64, units: &[(&str, u64)]) -> Option<String> {
-    let fits = |scale: u64| value > 0 && value.is_multiple_of(scale);
-    let (name, scale) = units.iter().rev().find(|(_, scale)| fits(*scale))?;
-    Some(format!("{}{name}", value / scale))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -1,21 +1,34 @@
 //! `backup list` and `backup verify`.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::arguments::PlaceArgs;
+use super::branches::print_branches;
 use super::report::{print_commit, size, with_progress};
 use crate::backup::restore::CommitSummary;
-use crate::backup::{self, Catalog, History};
+use crate::backup::{self, BranchId, Catalog, History};
+use crate::change::{Clock, SystemClock, Version};
 use crate::cli::comparison::counted;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{print_line, short};
+use crate::codes;
 use crate::error::{Error, Result};
 
-/// Exit code 1 if commits are missing.
-pub(super) fn list(arguments: &PlaceArgs, schema: bool) -> Outcome {
-    let mut catalog = arguments.catalog()?;
-    let History { ranges, undone, gaps } = catalog.history.clone();
+/// Exit code 1 if commits are missing, or branches conflict.
+pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>) -> Outcome {
     let json = arguments.json;
+    let survey = arguments.survey()?;
+    print_branches(&survey, json)?;
+    let mut catalog = match survey.catalog(branch) {
+        Err(conflict) if conflict.code() == codes::BACKUP_BRANCHED => {
+            print_problem(&conflict, json)?;
+            return Ok(Exit::No);
+        }
+        catalog => catalog?,
+    };
+    let History { ranges, undone, gaps } = catalog.history.clone();
     for range in &ranges {
         // The snapshot of a new database has no commit, and so no time.
         let from = Some(range.first().at).filter(|at| at.0 > 0);
@@ -50,16 +63,33 @@ pub(super) fn list(arguments: &PlaceArgs, schema: bool) -> Outcome {
             }))?;
         } else {
             print_line(format_args!(
-                "undone by a later epoch, and never restored: versions {} to {} of epoch {}",
+                "undone, and restored only with --branch: versions {} to {} of epoch {}",
                 it.first, it.last, it.epoch
             ))?;
         }
     }
+    let mut exit = Exit::Yes;
     for gap in &gaps {
-        print_problem(&catalog.gap_error(gap), json)?;
+        if let Some(end) = catalog.end_of_harmless(gap)? {
+            print_gap(gap.after, end, json)?;
+        } else {
+            print_problem(&catalog.gap_error(gap), json)?;
+            exit = Exit::No;
+        }
     }
     print_totals(&catalog, json)?;
-    Ok(if gaps.is_empty() { Exit::Yes } else { Exit::No })
+    Ok(exit)
+}
+
+fn print_gap(after: Version, before: Version, json: bool) -> Result<()> {
+    if json {
+        return print_line(
+            json!({"type": "gap", "after_version": after.0, "before_version": before.0}),
+        );
+    }
+    print_line(format_args!(
+        "no restore points between versions {after} and {before}; the backup continues with a snapshot"
+    ))
 }
 
 fn print_totals(catalog: &Catalog, json: bool) -> Result<()> {
@@ -90,26 +120,32 @@ fn print_problem(problem: &Error, json: bool) -> Result<()> {
     ))
 }
 
-/// Exit code 1 if any moment does not come back.
-pub(super) fn verify(arguments: &PlaceArgs) -> Outcome {
+/// Exit code 1 if any moment does not come back, or the last one is older than `max_age`.
+pub(super) fn verify(arguments: &PlaceArgs, max_age: Option<Duration>) -> Outcome {
     let json = arguments.json;
     let mut catalog = arguments.catalog()?;
+    // The time that the replay takes must not count.
+    let stale = max_age.and_then(|age| catalog.ensure_recent(age, SystemClock.now()).err());
     let scratch = tempfile::env::temp_dir();
     let found = with_progress(json, |progress| backup::verify(&mut catalog, &scratch, progress))?;
-    for problem in &found.problems {
+    for (after, before) in &found.harmless_gaps {
+        print_gap(*after, *before, json)?;
+    }
+    for problem in found.problems.iter().chain(&stale) {
         print_problem(problem, json)?;
     }
     let is_whole = found.problems.is_empty();
     if json {
         print_line(json!({
-            "type": "summary", "whole": is_whole,
+            "type": "summary", "whole": is_whole, "stale": max_age.map(|_| stale.is_some()),
             "snapshots": found.snapshots, "commits": found.commits,
             "position": found.newest.map(|it| it.to_string()),
             "digest": found.newest.map(|it| it.digest.to_string()),
         }))?;
     } else if let Some(newest) = found.newest.filter(|_| is_whole) {
         print_line(format_args!(
-            "intact: {} and {} match their digests, up to version {}",
+            "{}: {} and {} match their digests, up to version {}",
+            if stale.is_some() { "stale" } else { "intact" },
             counted(found.snapshots as usize, "snapshot"),
             counted(found.commits as usize, "commit"),
             newest.version
@@ -117,5 +153,5 @@ pub(super) fn verify(arguments: &PlaceArgs) -> Outcome {
     } else {
         print_line(format_args!("damaged: {}", counted(found.problems.len(), "problem")))?;
     }
-    Ok(if is_whole { Exit::Yes } else { Exit::No })
+    Ok(if is_whole && stale.is_none() { Exit::Yes } else { Exit::No })
 }

@@ -1,0 +1,99 @@
+//! What `backup verify` calls a problem, and what a restore gets past.
+
+use std::fs;
+
+use super::retention::{back_up, objects, snapshots};
+use super::{exported, refused, run, succeed, written_by};
+use crate::support::peers::Site;
+use crate::support::wait_until;
+
+#[test]
+fn a_damaged_snapshot_is_reported_and_an_earlier_one_replaces_it() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", "");
+    let key = format!("--key-file {}", site.path("key").display());
+    fs::write(site.path("key"), "k".repeat(32)).unwrap();
+    snapshots(&node, 3, || back_up(&node, &place, &key));
+    let damage = |index: usize, offset: usize| {
+        let file = &objects(&place, "snapshots")[index];
+        let mut bytes = fs::read(file).unwrap();
+        bytes[offset] ^= 0xff;
+        fs::write(file, bytes).unwrap();
+    };
+    let restore = format!("restore {} {key}", place.display());
+    let to = |name| format!("{restore} --to {}", site.path(name).display());
+
+    damage(2, 200);
+    refused(&format!("backup verify {} {key}", place.display()), 1, "BACKUP_DAMAGED");
+    assert!(succeed(&to("one.db")).contains("is damaged"));
+    // Damage in the header looks like another key.
+    damage(1, 12);
+    assert_eq!(written_by(&restore), exported(&node));
+    damage(0, 200);
+    assert!(run(&to("two.db")).1.contains("BACKUP_DAMAGED") && !site.path("two.db").exists());
+}
+
+#[test]
+fn a_gap_that_the_writer_left_is_no_damage() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", "log = { keep_for = '1ms' }\nlease = '300ms'");
+    node.sql("CREATE TABLE t (v)");
+    let write_and_back_up = || {
+        (0..20).for_each(|_| drop(node.sql("INSERT INTO t VALUES (1)")));
+        // The log may be trimmed during a snapshot.
+        run(&format!("backup {} --to {}", node.url(), place.display())).0 == 0
+    };
+    wait_until("the log does not reach", || {
+        write_and_back_up() && objects(&place, "snapshots").len() > 1
+    });
+    wait_until("the backup continues", write_and_back_up);
+    for command in ["verify", "list"] {
+        let said = succeed(&format!("backup {command} {}", place.display()));
+        assert!(said.contains("no restore points between"), "{said}");
+    }
+}
+
+#[test]
+fn lost_commits_before_a_snapshot_are_damage_within_the_retention_period() {
+    let site = Site::new();
+    let place = site.path("place");
+    let node = site.start("a", "");
+    snapshots(&node, 3, || back_up(&node, &place, "--keep-for 7d"));
+    fs::remove_file(&objects(&place, "commits")[0]).unwrap();
+    let verify = format!("backup verify {}", place.display());
+    refused(&verify, 1, "BACKUP_MISSING");
+
+    let behind_the_gap = fs::File::open(&objects(&place, "snapshots")[1]).unwrap();
+    behind_the_gap.set_modified(std::time::UNIX_EPOCH).unwrap();
+    succeed(&verify);
+}
+
+#[cfg(feature = "cloud")]
+#[test]
+fn objects_that_expire_during_a_verification_are_no_damage() {
+    use super::retention::bucket::exits_with;
+    use crate::support::s3::{Answer, S3};
+
+    let site = Site::new();
+    let s3 = S3::start();
+    let place = s3.location("shop");
+    let node = site.start("a", "");
+    snapshots(&node, 3, || exits_with(0, &format!("backup {} --to {place}", node.url())));
+    let is_snapshot = |key: &String| key.contains("/snapshots/");
+    for (_, object) in s3.state().objects.iter_mut().filter(|(key, _)| is_snapshot(key)).take(2) {
+        object.modified.0 -= 7_200_000_000;
+    }
+    s3.state().requests.clear();
+    s3.intercept(move |it| (it.method == "GET" && is_snapshot(&it.key)).then_some(Answer::Hang));
+    std::thread::scope(|scope| {
+        let verify = scope.spawn(|| exits_with(0, &format!("backup verify {place}")));
+        wait_until("it reads a snapshot", || {
+            s3.state().requests.iter().any(|it| is_snapshot(&it.key))
+        });
+        exits_with(0, &format!("backup expire {place} --keep-for 1h --yes"));
+        s3.heal();
+        assert!(verify.join().unwrap().contains("intact: 2 snapshots"));
+    });
+}
