@@ -138,22 +138,33 @@ impl Survey {
         Ok(())
     }
 
+    fn note(&self, branch: BranchId, kind: NoteKind) -> NoteName {
+        NoteName { database: self.database, branch, kind }
+    }
+}
+
+impl Archive {
     /// Closes the claimed branches that `member` wrote before it came to follow the epoch `followed`. Returns false if
-    /// that epoch does not contend yet: until then, they may be the best that the backup has.
-    pub fn close_replaced(&self, member: MemberId, followed: BranchId) -> Result<bool> {
-        let mut contenders = self.branches.iter().filter(|branch| branch.contends());
-        let Some(successor) = contenders.find(|it| it.id == followed) else { return Ok(false) };
-        for former in self.branches.iter().filter(|it| it.contends() && has_replaced(successor, it))
-        {
-            if self.begun(former.id)?.is_some_and(|begun| begun.member == member) {
-                self.archive.put_note(self.note(former.id, NoteKind::Closed))?;
+    /// the backup does not have that epoch yet: until then, they may be the best that it has.
+    pub fn close_replaced(
+        &self,
+        database: DatabaseId,
+        member: MemberId,
+        followed: BranchId,
+    ) -> Result<bool> {
+        let notes = Notes::of(self.list_notes(database)?);
+        if notes.claimed.is_subset(&notes.closed) {
+            return Ok(notes.begun.contains(&followed));
+        }
+        let survey = Survey::load(self.clone())?;
+        let contenders = || survey.branches.iter().filter(|branch| branch.contends());
+        let Some(successor) = contenders().find(|it| it.id == followed) else { return Ok(false) };
+        for former in contenders().filter(|it| has_replaced(successor, it)) {
+            if survey.begun(former.id)?.is_some_and(|begun| begun.member == member) {
+                self.put_note(survey.note(former.id, NoteKind::Closed))?;
             }
         }
         Ok(true)
-    }
-
-    fn note(&self, branch: BranchId, kind: NoteKind) -> NoteName {
-        NoteName { database: self.database, branch, kind }
     }
 }
 

@@ -101,8 +101,9 @@ impl ClaimCloser {
         if self.due.is_none_or(|due| Instant::now() < due) {
             return;
         }
-        let closed = Survey::load(archive.clone())
-            .and_then(|survey| survey.close_replaced(me.contact.id, followed));
+        let writer = database.shared().merge_state().map(|state| state.writer_name());
+        let id = DatabaseId::of(&me.lineage, &writer.unwrap_or_default()).expect("it has an epoch");
+        let closed = archive.close_replaced(id, me.contact.id, followed);
         // The leader reports a conflict that remains, and a location that fails.
         let is_done = closed.unwrap_or_else(|error| {
             tracing::debug!(%error, "the backup's branches cannot be checked");

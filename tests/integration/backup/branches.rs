@@ -191,7 +191,8 @@ fn restore_from_only_reads_and_the_copy_continues_its_own_backup() {
 fn a_wiped_first_leader_follows_its_successor_and_a_stranger_is_refused() {
     let site = Site::new();
     let place = site.path("place");
-    let settings = format!("acknowledge = 'disk'\n{}", if_empty(&place));
+    let settings =
+        format!("acknowledge = 'disk'\n{}\n[auth]\nnode_token = 'ours'", if_empty(&place));
     let mut first = site.leader(&settings);
     let second = site.follower("b", &first, &settings);
     first.wait_counted(1);
@@ -212,6 +213,10 @@ fn a_wiped_first_leader_follows_its_successor_and_a_stranger_is_refused() {
     store_row(&second, 3);
     assert_eq!(equal(&[&second, &first]), [1, 2, 3]);
     assert_eq!(restored(&place), [1, 2, 3]);
+
+    // It does not send its token to an address that another token has signed, and so restores.
+    stranger.reconfigure("'ours'", "'other'");
+    stranger.restart();
 }
 
 #[test]
