@@ -31,6 +31,8 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(60);
 const FIRST_CONTACT: Duration = Duration::from_secs(5);
 /// How long the queue may take to show that it is there.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The shortest wait for a comparison with the other writers. One that is away turns silent within this time.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the answer to a held barrier waits for the other writers to pause, and how often it looks.
 const PAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -195,6 +197,28 @@ impl Database {
             }
             (confirmed, _) => confirmed,
         }
+    }
+
+    /// After the stream has lost messages, writers may have merged in different orders, and one may hold what another has
+    /// applied. A reload then replaces one writer's verdicts, and would overturn a decision about them.
+    pub(super) async fn ensure_verdicts_are_shared(&self) -> Result<()> {
+        let merge_state = self.shared().merge_state().filter(|_| self.role() == Role::Writer);
+        let Some(merge_state) = merge_state else { return Ok(()) };
+        let timeout = self.options().limits.busy_timeout.max(COMPARISON_TIMEOUT);
+        let began = Instant::now();
+        let why = loop {
+            let shares_verdicts = lock(&merge_state.view).shares_verdicts;
+            match shares_verdicts {
+                Some(true) => return Ok(()),
+                Some(false) => break "the writers differ",
+                None if began.elapsed() >= timeout => break "the writers could not be compared",
+                None => timer(POLL_INTERVAL).await,
+            }
+        };
+        let message = format!("{why}, so another one may have applied the held transaction");
+        Err(Error::unavailable(codes::HELD_UNSETTLED, message).hint(
+            "wait until `syncline status` shows that the writers agree, then run `syncline held list` again",
+        ))
     }
 
     /// Commits an operator's decision as a transaction of this writer, and waits until it is confirmed.

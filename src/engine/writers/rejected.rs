@@ -1,4 +1,4 @@
-//! The transactions that lost in a merge. All writers hold the same, under the same ids.
+//! The transactions that lost in a merge. Writers that agree hold the same, under the same ids.
 
 use std::collections::HashSet;
 
@@ -40,6 +40,7 @@ impl Database {
     }
 
     pub(in crate::engine) async fn discard_rejected(&self, id: i64) -> Result<()> {
+        self.ensure_verdicts_are_shared().await?;
         self.decide(move |store| {
             find(store, id).map(|_| (WriterBatch::default(), vec![Operation::Discard(id)]))
         })
@@ -49,10 +50,11 @@ impl Database {
 
     /// It is merged as a new write, on the rows as they are now.
     pub(in crate::engine) async fn replay_rejected(&self, id: i64) -> Result<Position> {
+        self.ensure_verdicts_are_shared().await?;
         let replayed = self.decide(move |store| {
             let Rejected { mut batch, .. } = find(store, id)?;
+            // A held replay still discards its original, so that only one of the two can take effect.
             let mut operations = batch.transactions.remove(0).operations;
-            operations.retain(|operation| !matches!(operation, Operation::Discard(_)));
             let mut of_steps = Evidence::default();
             add_evidence_for_steps(store, &operations, &mut of_steps)?;
             let has_rows = operations.iter().any(|it| matches!(it, Operation::Row { .. }));

@@ -39,6 +39,8 @@ pub(crate) struct MergeView {
     pub collected: Version,
     /// Transactions that lost, and wait for an operator.
     pub held: u64,
+    /// Whether the other writers hold the same ones. None until all have been compared with this one.
+    pub shares_verdicts: Option<bool>,
     /// The address of another writer that runs under this one's name.
     pub namesake: Option<String>,
     /// The rules that name no column.

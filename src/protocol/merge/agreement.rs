@@ -195,6 +195,20 @@ impl Agreement {
         self.others.iter().filter(|(_, it)| it.is_outdated).map(|(name, _)| name.clone()).collect()
     }
 
+    /// Whether `writer` holds the same transactions as this one, as far as that can be known. None until their beats
+    /// have been compared. A silent writer cannot be asked, and an outdated one will take this one's verdicts.
+    pub fn shares_verdicts(&self, writer: &str) -> Option<bool> {
+        let Some(other) = self.others.get(writer) else {
+            return (self.returned > SILENT_AFTER).then_some(true);
+        };
+        match other.comparison {
+            _ if other.is_silent() || other.is_outdated => Some(true),
+            Comparison::Agrees | Comparison::OtherRows => Some(true),
+            Comparison::Ahead | Comparison::Lacking => Some(false),
+            Comparison::Unknown => None,
+        }
+    }
+
     /// The writers that have more than this one. While there is one, what this writer confirms may not stay.
     pub fn ahead(&self) -> impl Iterator<Item = &OtherWriter> {
         self.others

@@ -1,6 +1,7 @@
 //! Many writers over real stores. `tests/merge` checks the rules themselves.
 
 mod application;
+mod decisions;
 mod migrations;
 mod outcomes;
 mod rules;

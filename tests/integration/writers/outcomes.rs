@@ -265,6 +265,7 @@ fn changed_rows_cannot_be_adopted_and_a_repair_keeps_the_writers_together() {
     assert_eq!(writers[A].verify(VerifyMode::Adopt).unwrap_err().code(), "WRITERS_REFUSED");
 
     assert!(writers[A].verify(VerifyMode::Repair).unwrap().equal);
+    assert_eq!(writers[A].verify(VerifyMode::Adopt).unwrap_err().code(), "WRITERS_REFUSED");
     writers[A].sql("INSERT INTO hits VALUES ('/', 2)");
     writers.wait_equal();
     assert_eq!(writers.text(B, "SELECT * FROM hits"), "/ 2");

@@ -163,6 +163,11 @@ fn announce(
         unconfirmed: unconfirmed.iter().map(|own| own.transactions).sum(),
         collected: store.position().version,
         held: store.row_count(REJECTED),
+        shares_verdicts: progress
+            .writers
+            .iter()
+            .filter(|(name, writer)| writer.counts && **name != cursor.name)
+            .try_fold(true, |all, (name, _)| Some(all && agreement.shares_verdicts(name)?)),
         namesake: agreement.namesake().map(str::to_owned),
         unmatched_rules: rules(shared).unmatched(|| store.mergeable_columns()),
         writers: progress.writers.keys().chain(strangers).map(describe).collect(),

@@ -1,0 +1,59 @@
+//! A held transaction takes effect once after a replay, and never after a discard.
+
+use crate::support::brokers::finish;
+use crate::support::wait_until;
+use crate::support::writers::{A, B, C, NAMES, Writers};
+
+#[test]
+fn nothing_is_decided_while_another_writer_may_have_applied_it() {
+    let mut writers = Writers::start();
+    // No writer can fetch another's rows, so the difference lasts.
+    writers.all.iter_mut().for_each(|writer| writer.stop_serving());
+    writers.queue.lies().cut_off = vec!["b", "c"];
+    let kept = writers.queue.end();
+    writers[A].sql("INSERT INTO customers (id, mail) VALUES (3, 'z')");
+    writers.wait_confirmed(A);
+    let merged = writers.status(A).merged;
+    writers.queue.lies().cut_off = NAMES.into();
+    writers.queue.truncate(kept);
+    writers[C].sql("INSERT INTO customers (id, mail) VALUES (4, 'z')");
+    writers.queue.lies().cut_off = vec!["a"];
+    wait_until("b applies it", || writers.text(B, "SELECT max(id) FROM customers") == "4");
+    writers.queue.lies().cut_off.clear();
+    wait_until("a holds it", || writers.status(A).merged > merged);
+
+    let id = writers[A].held_list().unwrap()[0].id;
+    assert_eq!(writers[A].held_discard(id).unwrap_err().code(), "HELD_UNSETTLED");
+    let replayed = finish(writers[A].held_replay(id)).unwrap_err();
+    assert!(replayed.contains("HELD_UNSETTLED"), "{replayed}");
+    assert_eq!(writers[A].held_list().unwrap().len(), 1);
+}
+
+#[test]
+fn a_replay_that_lost_to_another_cannot_be_replayed() {
+    let writers = Writers::start();
+    let take = "UPDATE customers SET stock = stock - 6 WHERE id = 1";
+    writers.race(A, &[(A, take), (B, take)]);
+    writers[B].sql("UPDATE customers SET stock = 100 WHERE id = 1");
+    writers.wait_equal();
+    let only_held = || writers[B].held_list().unwrap()[0].id;
+    let original = only_held();
+
+    writers.queue.lies().cut_off = vec!["a"];
+    std::thread::scope(|scope| {
+        let late = scope.spawn(|| finish(writers[A].held_replay(original)));
+        wait_until("a has replayed it", || {
+            writers.text(A, "SELECT stock FROM customers WHERE id = 1") == "94"
+        });
+        finish(writers[B].held_replay(original)).unwrap();
+        writers.queue.lies().cut_off.clear();
+        assert!(late.join().unwrap().unwrap_err().contains("WRITE_HELD"));
+    });
+    writers.wait_merged();
+
+    let again = finish(writers[B].held_replay(only_held())).unwrap_err();
+    assert!(again.contains("replayed or discarded meanwhile (REPLAY_CONFLICT)"), "{again}");
+    writers[B].held_discard(only_held()).unwrap();
+    writers.wait_merged();
+    assert_eq!(writers.text(C, "SELECT stock FROM customers WHERE id = 1"), "94");
+}
