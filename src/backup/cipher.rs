@@ -24,6 +24,11 @@ const ID: usize = 8;
 const SALT: usize = 32;
 const SHORTEST_KEY: usize = 32;
 
+/// Fails if `file` cannot be read, or holds no usable key.
+pub(crate) fn check_key_file(file: &Path) -> Result<()> {
+    Key::read(file).map(drop)
+}
+
 #[derive(Clone)]
 pub(super) struct Key(Vec<u8>);
 

@@ -32,6 +32,7 @@ pub mod process;
 pub mod program;
 mod random;
 pub mod relay;
+pub mod s3;
 mod shim;
 pub mod sickness;
 pub mod socket;

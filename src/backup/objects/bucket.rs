@@ -1,128 +1,106 @@
 //! Objects in a cloud's store, through the library `object_store`.
-//!
-//! S3 takes its credentials as queues on SQS do. All other settings are the library's own variables of the environment.
 
-use std::fmt;
-use std::io::{self, Read};
-use std::sync::Arc;
-use std::time::Duration;
+use std::io::Read;
+use std::sync::Mutex;
 
-use bytes::{Buf, Bytes};
-use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential};
-use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
-use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use futures_util::TryStreamExt;
 use object_store::path::Path;
-use object_store::prefix::PrefixStore;
 use object_store::{
-    ClientConfigKey, CredentialProvider, Error as StoreError, MultipartUpload, ObjectStore,
-    ObjectStoreExt, PutMode, PutPayload, RetryConfig,
+    Error as StoreError, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
 };
-use tokio::sync::Mutex;
 
-use super::seam::{Objects, unavailable};
+use super::client::{BucketSettings, Client};
+use super::download::Download;
+use super::seam::{Listed, Objects, unavailable};
 use crate::backup::scratch::scratch_failed;
+use crate::change::Timestamp;
 use crate::error::{Error, Result};
-use crate::net::aws::Credentials;
-use crate::net::{decoded, run_blocking};
+use crate::net::run_blocking;
 
-/// The smallest part that S3 takes. It allows 10,000 parts, so they double after each thousand.
-const PART: u64 = 5 << 20;
-
-/// The deadline is for silence, which includes the upload of one part. A whole download may take any time.
-const TIMEOUTS: [(ClientConfigKey, &str); 2] =
-    [(ClientConfigKey::ReadTimeout, "2m"), (ClientConfigKey::Timeout, "30d")];
+/// The smallest part that S3 takes.
+const MIN_PART_BYTES: u64 = 5 << 20;
+/// S3 allows 10,000. The others are for content that grows when it is compressed and encrypted.
+const PLANNED_PARTS: u64 = 9_500;
+/// How often an upload is repeated after a conflict that left no object.
+const CONFLICT_RETRIES: u32 = 3;
 
 pub(super) struct Bucket {
-    store: Box<dyn ObjectStore>,
-    /// The URL without parameters.
-    url: String,
+    settings: BucketSettings,
+    /// Replaced when the store asks for another dialect.
+    client: Mutex<Client>,
 }
 
 impl Bucket {
     pub fn open(url: &str) -> Result<Bucket> {
-        // The library's HTTP client takes the provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let (url, parameters) = url.split_once('?').unwrap_or((url, ""));
-        let (scheme, rest) = url.split_once("://").expect("`Place::parse` has checked it");
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let failed = |why: &dyn fmt::Display| unavailable(url, "opened", why);
-        let store = match scheme {
-            "s3" => open_s3(bucket, &decoded(parameters).map_err(|why| failed(&why))?),
-            "gs" => open_gcs(bucket),
-            _ => open_azure(bucket),
-        };
-        let store = store.map_err(|error| failed(&error))?;
-        let prefix = Path::parse(prefix).map_err(|error| failed(&error))?;
-        let store = Box::new(PrefixStore::new(store, prefix));
-        Ok(Bucket { store, url: url.trim_end_matches('/').to_owned() })
+        let settings = BucketSettings::resolve(url)?;
+        let client = settings.client().map_err(|it| unavailable(&settings.url, "opened", it))?;
+        Ok(Bucket { settings, client: Mutex::new(client) })
     }
 
     fn failed(&self, name: &str, action: &str, error: &StoreError) -> Error {
-        unavailable(format_args!("{}/{name}", self.url), action, error)
+        unavailable(format_args!("{}/{name}", self.settings.url), action, error)
     }
 
-    async fn put_small(&self, path: &Path, payload: PutPayload) -> Result<(), StoreError> {
-        match self.store.put_opts(path, payload.clone(), PutMode::Create.into()).await {
-            Ok(_) | Err(StoreError::AlreadyExists { .. }) => Ok(()),
-            // Conditional writes are switched off for a store that lacks them.
-            Err(StoreError::NotImplemented { .. }) => self.store.put(path, payload).await.map(drop),
-            Err(error) => Err(error),
-        }
-    }
-
-    fn put_parts(
+    /// Runs `request`, and repeats it if its refusal calls for another dialect. No change of the dialect is undone, so
+    /// the repeats end.
+    fn send<T>(
         &self,
-        name: &str,
-        upload: &mut dyn MultipartUpload,
-        mut part: Vec<u8>,
-        content: &mut dyn Read,
-    ) -> Result<()> {
-        let failed = |error| self.failed(name, "written", &error);
-        let mut count = 0;
-        while !part.is_empty() {
-            run_blocking(upload.put_part(part.into())).map_err(failed)?;
-            count += 1;
-            part = read_part(content, PART << (count / 1000))?;
+        request: impl AsyncFn(&Client) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let shared = || self.client.lock().expect("it is only cloned and replaced");
+        let mut client = shared().clone();
+        loop {
+            let error = match run_blocking(request(&client)) {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            client = self.settings.adapt(&client, error)?;
+            *shared() = client.clone();
         }
-        run_blocking(upload.complete()).map(drop).map_err(failed)
     }
 }
 
 impl Objects for Bucket {
-    fn list(&self) -> Result<Vec<(String, u64)>> {
-        let names = self.store.list(None).map_ok(|it| (it.location.to_string(), it.size));
-        run_blocking(names.try_collect()).map_err(|error| self.failed("", "listed", &error))
+    fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
+        let folder = Path::from(prefix);
+        let listed = self.send(async |client| {
+            let objects = client.store.list(Some(&folder)).map_ok(|object| Listed {
+                name: object.location.to_string(),
+                bytes: object.size,
+                modified: Timestamp(object.last_modified.timestamp_micros().max(0) as u64),
+            });
+            objects.try_collect::<Vec<_>>().await
+        });
+        listed.map_err(|error| self.failed(prefix, "listed", &error))
     }
 
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>> {
-        match run_blocking(self.store.get(&name.into())) {
-            Ok(found) => Ok(Some(Box::new(Download {
-                chunks: found.into_stream().fuse().boxed(),
-                unread: Bytes::new(),
-                url: format!("{}/{name}", self.url),
-            }))),
+        let url = &self.settings.url;
+        match self.send(async |client| Download::begin(client.store.clone(), url, name).await) {
+            Ok(download) => Ok(Some(Box::new(download))),
             Err(StoreError::NotFound { .. }) => Ok(None),
             Err(error) => Err(self.failed(name, "read", &error)),
         }
     }
 
-    fn put(&self, name: &str, content: &mut dyn Read) -> Result<()> {
+    fn put(&self, name: &str, content: &mut dyn Read, size_hint: u64) -> Result<()> {
         let failed = |error| self.failed(name, "written", &error);
         let path = Path::from(name);
-        let first = read_part(content, PART)?;
-        if (first.len() as u64) < PART {
-            return run_blocking(self.put_small(&path, first.into())).map_err(failed);
+        let part_bytes = part_bytes(size_hint);
+        let first = read_part(content, part_bytes)?;
+        if (first.content_length() as u64) < part_bytes {
+            return self
+                .send(async |client| put_whole(client, &path, &first).await)
+                .map_err(failed);
         }
         // An upload in parts cannot be conditional.
-        match run_blocking(self.store.head(&path)) {
-            Ok(_) => return Ok(()),
-            Err(StoreError::NotFound { .. }) => {}
-            Err(error) => return Err(failed(error)),
+        if self.send(async |client| exists(client, &path).await).map_err(failed)? {
+            return Ok(());
         }
-        let mut upload = run_blocking(self.store.put_multipart(&path)).map_err(failed)?;
-        let uploaded = self.put_parts(name, &mut *upload, first, content);
+        let begun = self.send(async |client| put_first_part(client, &path, &first).await);
+        let mut upload = begun.map_err(failed)?;
+        drop(first);
+        let uploaded = put_other_parts(&mut *upload, content, part_bytes, &failed);
         if uploaded.is_err() {
             let _ = run_blocking(upload.abort());
         }
@@ -130,110 +108,93 @@ impl Objects for Bucket {
     }
 
     fn delete(&self, name: &str) -> Result<()> {
-        match run_blocking(self.store.delete(&name.into())) {
+        match self.send(async |client| client.store.delete(&name.into()).await) {
             Ok(()) | Err(StoreError::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed(name, "deleted", &error)),
         }
     }
 }
 
-fn read_part(content: &mut dyn Read, size: u64) -> Result<Vec<u8>> {
+async fn exists(client: &Client, path: &Path) -> Result<bool, StoreError> {
+    match client.store.head(path).await {
+        Ok(_) => Ok(true),
+        Err(StoreError::NotFound { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+async fn put_whole(client: &Client, path: &Path, payload: &PutPayload) -> Result<(), StoreError> {
+    let mut retries = 0;
+    loop {
+        let conflict =
+            match client.store.put_opts(path, payload.clone(), PutMode::Create.into()).await {
+                // The library also reports status 409 this way, which on S3 means "not stored, try again".
+                Err(StoreError::AlreadyExists { source, .. }) => source,
+                // Conditional writes are switched off for a store that lacks them.
+                Err(StoreError::NotImplemented { .. }) => {
+                    return client.store.put(path, payload.clone()).await.map(drop);
+                }
+                other => return other.map(drop),
+            };
+        if exists(client, path).await? {
+            return Ok(());
+        }
+        if retries == CONFLICT_RETRIES {
+            return Err(StoreError::Generic { store: "upload", source: conflict });
+        }
+        retries += 1;
+    }
+}
+
+/// A store that wants checksums refuses the first part, and the upload must then begin again to announce them.
+async fn put_first_part(
+    client: &Client,
+    path: &Path,
+    part: &PutPayload,
+) -> Result<Box<dyn MultipartUpload>, StoreError> {
+    let mut upload = client.store.put_multipart(path).await?;
+    if let Err(error) = upload.put_part(part.clone()).await {
+        let _ = upload.abort().await;
+        return Err(error);
+    }
+    Ok(upload)
+}
+
+fn put_other_parts(
+    upload: &mut dyn MultipartUpload,
+    content: &mut dyn Read,
+    part_bytes: u64,
+    failed: &dyn Fn(StoreError) -> Error,
+) -> Result<()> {
+    loop {
+        let part = read_part(content, part_bytes)?;
+        if part.content_length() == 0 {
+            return run_blocking(upload.complete()).map(drop).map_err(failed);
+        }
+        run_blocking(upload.put_part(part)).map_err(failed)?;
+    }
+}
+
+/// Cloudflare R2 needs one size for all parts but the last, so it is chosen before the first.
+fn part_bytes(size_hint: u64) -> u64 {
+    size_hint.div_ceil(PLANNED_PARTS).max(MIN_PART_BYTES)
+}
+
+fn read_part(content: &mut dyn Read, size: u64) -> Result<PutPayload> {
     let mut part = Vec::new();
     content.take(size).read_to_end(&mut part).map_err(scratch_failed)?;
-    Ok(part)
+    Ok(part.into())
 }
 
-struct Download {
-    chunks: BoxStream<'static, Result<Bytes, StoreError>>,
-    unread: Bytes,
-    url: String,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Read for Download {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.unread.is_empty() {
-            let Some(chunk) = run_blocking(self.chunks.next()) else { return Ok(0) };
-            self.unread =
-                chunk.map_err(|it| io::Error::other(unavailable(&self.url, "read", it)))?;
+    #[test]
+    fn an_object_that_does_not_compress_fits_into_ten_thousand_equal_parts() {
+        for size in [0, 5 << 30, 50_000 << 20, 5_u64 << 40] {
+            assert!((5 << 20..=5 << 30).contains(&part_bytes(size)), "{size}");
+            assert!(part_bytes(size) * 10_000 >= size + size / 100, "{size}");
         }
-        (&mut self.unread).reader().read(buffer)
-    }
-}
-
-/// Few retries, so that a failure soon shows in `status`. The shipper has a backoff of its own.
-fn retries() -> RetryConfig {
-    RetryConfig { max_retries: 4, retry_timeout: Duration::from_secs(30), ..RetryConfig::default() }
-}
-
-fn open_s3(bucket: &str, parameters: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
-    let mut builder = AmazonS3Builder::from_env()
-        .with_bucket_name(bucket)
-        .with_credentials(Arc::new(SharedCredentials::default()))
-        .with_disable_bulk_delete(true)
-        .with_retry(retries());
-    for parameter in parameters.split('&') {
-        match parameter.split_once('=') {
-            Some(("region", region)) => builder = builder.with_region(region),
-            Some(("endpoint", url)) => builder = builder.with_endpoint(url),
-            _ => {}
-        }
-    }
-    // An operator who names an http:// endpoint means it.
-    let endpoint = builder.get_config_value(&AmazonS3ConfigKey::Endpoint);
-    if endpoint.is_some_and(|url| url.starts_with("http://")) {
-        builder = builder.with_allow_http(true);
-    }
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(AmazonS3ConfigKey::Client(key), value);
-    }
-    Ok(Arc::new(builder.build()?))
-}
-
-fn open_gcs(bucket: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
-    let mut builder =
-        GoogleCloudStorageBuilder::from_env().with_bucket_name(bucket).with_retry(retries());
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(GoogleConfigKey::Client(key), value);
-    }
-    Ok(Arc::new(builder.build()?))
-}
-
-fn open_azure(container: &str) -> Result<Arc<dyn ObjectStore>, StoreError> {
-    let mut builder =
-        MicrosoftAzureBuilder::from_env().with_container_name(container).with_retry(retries());
-    for (key, value) in TIMEOUTS {
-        builder = builder.with_config(AzureConfigKey::Client(key), value);
-    }
-    Ok(Arc::new(builder.build()?))
-}
-
-/// The library's own chain does not read profiles.
-#[derive(Default)]
-struct SharedCredentials(Mutex<Option<Credentials>>);
-
-impl fmt::Debug for SharedCredentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(hidden)")
-    }
-}
-
-#[async_trait::async_trait]
-impl CredentialProvider for SharedCredentials {
-    type Credential = AwsCredential;
-
-    async fn get_credential(&self) -> Result<Arc<AwsCredential>, StoreError> {
-        let failed = |why: String| StoreError::Generic { store: "s3", source: why.into() };
-        let mut known = self.0.lock().await;
-        let credentials = match &mut *known {
-            Some(credentials) => credentials,
-            unknown => unknown.insert(Credentials::find().await.map_err(failed)?),
-        };
-        credentials.renew_if_due().await.map_err(failed)?;
-        let key = credentials.key().clone();
-        Ok(Arc::new(AwsCredential {
-            key_id: key.id,
-            secret_key: key.secret,
-            token: key.session_token,
-        }))
     }
 }

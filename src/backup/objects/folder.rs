@@ -3,8 +3,10 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
-use super::seam::{Objects, unavailable};
+use super::seam::{Listed, Objects, unavailable};
+use crate::change::Timestamp;
 use crate::error::{Error, Result};
 
 /// Deep enough to find the backups in the folder of a whole node.
@@ -13,9 +15,10 @@ const DEPTH: usize = 4;
 pub(super) struct Folder(pub PathBuf);
 
 impl Objects for Folder {
-    fn list(&self) -> Result<Vec<(String, u64)>> {
+    fn list(&self, prefix: &str) -> Result<Vec<Listed>> {
+        let prefix: String = prefix.split_terminator('/').flat_map(|part| [part, "/"]).collect();
         let mut found = Vec::new();
-        walk(&self.0, "", DEPTH, &mut found)
+        walk(&self.0.join(&prefix), &prefix, DEPTH, &mut found)
             .map_err(|error| unavailable(self.0.display(), "listed", error))?;
         Ok(found)
     }
@@ -29,7 +32,7 @@ impl Objects for Folder {
         }
     }
 
-    fn put(&self, name: &str, content: &mut dyn Read) -> Result<()> {
+    fn put(&self, name: &str, content: &mut dyn Read, _size_hint: u64) -> Result<()> {
         let path = self.0.join(name);
         write_new(&path, content).map_err(|error| {
             error
@@ -63,12 +66,7 @@ impl Read for NamedFile {
 }
 
 /// What is deleted meanwhile is left out, and so is `lost+found`, which only root may read.
-fn walk(
-    folder: &Path,
-    prefix: &str,
-    depth: usize,
-    found: &mut Vec<(String, u64)>,
-) -> io::Result<()> {
+fn walk(folder: &Path, prefix: &str, depth: usize, found: &mut Vec<Listed>) -> io::Result<()> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -79,7 +77,14 @@ fn walk(
         match fs::metadata(entry.path()) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
-            Ok(about) if !about.is_dir() => found.push((name, about.len())),
+            Ok(about) if !about.is_dir() => {
+                let since_1970 = about.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+                found.push(Listed {
+                    name,
+                    bytes: about.len(),
+                    modified: Timestamp(0) + since_1970,
+                });
+            }
             Ok(_) if depth == 1 || name == "lost+found" => {}
             Ok(_) => walk(&entry.path(), &format!("{name}/"), depth - 1, found)?,
         }

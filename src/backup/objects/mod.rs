@@ -2,17 +2,25 @@
 
 #[cfg(feature = "cloud")]
 mod bucket;
+#[cfg(feature = "cloud")]
+mod client;
+#[cfg(feature = "cloud")]
+mod download;
 mod folder;
 mod seam;
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::net::discreet;
-pub(super) use seam::Objects;
+pub(super) use seam::{Listed, Objects};
+
+/// Ours, and those that other backup tools use.
+const FAMILIAR_SCHEMES: &[&str] =
+    &["s3", "gs", "az", "file", "abs", "azure", "b2", "gcs", "http", "https", "r2", "s3a", "sftp"];
 
 /// Where a backup lies, as the operator wrote it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,15 +37,24 @@ impl Place {
             Error::invalid(codes::BACKUP_PLACE_INVALID, message)
                 .hint("write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH")
         };
-        let Some((scheme, rest)) = text.split_once("://") else {
-            return if text.is_empty() {
+        if let Some(url) = mistyped_url(text) {
+            let why = format!(
+                "it could mean {} or the local folder ./{}",
+                discreet(&url),
+                discreet(text)
+            );
+            return Err(invalid(&why).hint(
+                "Syncline 0.3.0 took it for the folder: to keep a backup that is there, put ./ in \
+                 front; a bucket begins with s3://, gs:// or az://",
+            ));
+        }
+        let (scheme, rest) = text.split_once("://").unwrap_or(("file", text));
+        if scheme == "file" {
+            return if rest.is_empty() {
                 Err(invalid("it is empty"))
             } else {
-                Ok(Place::Folder(text.into()))
+                Ok(Place::Folder(rest.into()))
             };
-        };
-        if scheme == "file" {
-            return Ok(Place::Folder(rest.into()));
         }
         if !["s3", "gs", "az"].contains(&scheme) {
             return Err(invalid("its scheme is unknown"));
@@ -59,6 +76,38 @@ impl Place {
         Ok(Place::Bucket(text.into()))
     }
 
+    /// Whether `text` is neither a URL nor a mistyped one.
+    pub fn is_path(text: &str) -> bool {
+        !text.contains("://") && mistyped_url(text).is_none()
+    }
+
+    /// Compares the texts only, so it does not see through a symbolic link or a host's second name.
+    pub fn is_same_as(&self, other: &Place) -> bool {
+        fn path_and_endpoint(url: &str) -> [&str; 2] {
+            let (path, parameters) = url.split_once('?').unwrap_or((url, ""));
+            let endpoint = parameters.rsplit('&').find(|it| it.starts_with("endpoint="));
+            [path, endpoint.unwrap_or_default()].map(|it| it.trim_end_matches('/'))
+        }
+        match (self, other) {
+            (Place::Folder(one), Place::Folder(other)) => {
+                Path::new(".").join(one) == Path::new(".").join(other)
+            }
+            (Place::Bucket(one), Place::Bucket(other)) => {
+                path_and_endpoint(one) == path_and_endpoint(other)
+            }
+            _ => false,
+        }
+    }
+
+    /// Checks a bucket's URL together with the environment. Needs no credentials, and sends no request.
+    pub fn check_settings(&self) -> Result<()> {
+        #[cfg(feature = "cloud")]
+        if let Place::Bucket(url) = self {
+            client::BucketSettings::resolve(url)?;
+        }
+        Ok(())
+    }
+
     /// The text of a place below `parent`.
     pub fn below(parent: &str, name: &str) -> String {
         let query = parent.find('?').filter(|_| parent.contains("://"));
@@ -76,6 +125,21 @@ impl Place {
             Place::Bucket(_) => unreachable!("`parse` refuses it"),
         }
     }
+}
+
+/// The URL that a text such as `s3:/bucket`, `s3:bucket` or `s3//bucket` probably means.
+fn mistyped_url(text: &str) -> Option<String> {
+    const SEPARATORS: [char; 5] = [':', ';', '/', '\\', ' '];
+    let text = text.trim_start();
+    let (scheme, rest) = text.split_at(text.find(SEPARATORS)?);
+    let scheme = scheme.to_ascii_lowercase();
+    let path = rest.trim_start_matches(SEPARATORS);
+    let separator = &rest[..rest.len() - path.len()];
+    let is_mistyped = FAMILIAR_SCHEMES.contains(&scheme.as_str())
+        && !separator.starts_with("://")
+        && (separator.contains([':', ';']) || separator.contains("//"));
+    let root = if scheme == "file" && separator.ends_with('/') { "/" } else { "" };
+    is_mistyped.then(|| format!("{scheme}://{root}{path}"))
 }
 
 impl fmt::Display for Place {

@@ -3,19 +3,32 @@
 use std::fmt::Display;
 use std::io::Read;
 
+use crate::change::Timestamp;
 use crate::codes;
 use crate::error::{Error, Result};
 
+/// An object as a listing shows it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::backup) struct Listed {
+    /// The whole name, including the prefix that was listed.
+    pub name: String,
+    pub bytes: u64,
+    /// By the store's clock. Some stores give whole seconds.
+    pub modified: Timestamp,
+}
+
 /// Every call blocks, and gives up on a store that has fallen silent.
 pub(in crate::backup) trait Objects: Send + Sync {
-    /// Every name with its size, in any order. It must fail rather than leave some out.
-    fn list(&self) -> Result<Vec<(String, u64)>>;
+    /// The objects below the folder `prefix`, or all for `""`, in any order. It must fail rather than leave some out.
+    fn list(&self, prefix: &str) -> Result<Vec<Listed>>;
 
     /// None if there is no such object. If the reader fails, its error wraps an [`Error`].
     fn get(&self, name: &str) -> Result<Option<Box<dyn Read + Send>>>;
 
     /// Stores all of `content` durably, or nothing. An object that exists has the same meaning, and should stay.
-    fn put(&self, name: &str, content: &mut dyn Read) -> Result<()>;
+    ///
+    /// `size_hint` is the size before compression and encryption. It only matters above a gigabyte.
+    fn put(&self, name: &str, content: &mut dyn Read, size_hint: u64) -> Result<()>;
 
     /// Succeeds if there is no such object.
     fn delete(&self, name: &str) -> Result<()>;

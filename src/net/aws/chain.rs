@@ -40,6 +40,15 @@ pub(super) async fn find_key() -> Result<AccessKey, String> {
     })
 }
 
+/// A malformed file gives none. The credential chain reports that, if it needs the file.
+#[cfg(feature = "cloud")]
+pub(super) async fn profile_region() -> Option<String> {
+    let context = Context::new().with_env(OsEnv).with_file_read(Host);
+    let profile = reqsign_aws_core::SharedConfig::new().load(&context).await.ok()?;
+    // The library keeps a comment that follows the value.
+    profile.region()?.split_whitespace().next().map(String::from)
+}
+
 #[derive(Debug)]
 struct Host;
 

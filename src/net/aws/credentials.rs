@@ -61,6 +61,15 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
+/// The region of the current profile in `~/.aws`. It only reads files.
+#[cfg(feature = "cloud")]
+pub(crate) fn profile_region() -> Option<String> {
+    #[cfg(feature = "aws")]
+    return crate::net::run_blocking(super::chain::profile_region());
+    #[cfg(not(feature = "aws"))]
+    None
+}
+
 async fn find_key() -> Result<AccessKey, String> {
     if let Some(id) = variable("AWS_ACCESS_KEY_ID")
         && let Some(secret) = variable("AWS_SECRET_ACCESS_KEY")

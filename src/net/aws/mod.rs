@@ -8,4 +8,6 @@ mod chain;
 mod credentials;
 mod signature;
 
+#[cfg(feature = "cloud")]
+pub(crate) use credentials::profile_region;
 pub(crate) use credentials::{AccessKey, Credentials, variable};

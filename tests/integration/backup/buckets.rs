@@ -9,6 +9,7 @@ use super::{contents, exported, wait_backed_up};
 use crate::support::brokers::TestBroker;
 use crate::support::peers::Site;
 use crate::support::program::command;
+use crate::support::s3::{LOGIN, login};
 use crate::support::{repository, wait_until};
 
 /// Its other objects sort before the backup's, and fill more than the first page of a listing.
@@ -19,9 +20,6 @@ s3.create_bucket(Bucket='backups')
 for number in range(1001):
     s3.put_object(Bucket='backups', Key=f'shop/!{number}', Body=b'')
 ";
-
-/// With a key in the environment, no other source of credentials is asked.
-const LOGIN: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
 #[test]
 #[ignore = "the broker is slow to start: ./test --ci"]
@@ -36,7 +34,7 @@ fn a_backup_in_s3_takes_large_objects_and_long_listings_and_names_an_outage() {
     node.stop();
 
     node.configure(&format!("backup = {{ to = '{place}', every = '50ms' }}"));
-    node.start_with(&LOGIN.map(|(name, value)| (name, value.to_owned())));
+    node.start_with(&login());
     node.wait_ready();
     let problem = || node.status()["backup"]["problem"].as_str().unwrap_or_default().to_owned();
     wait_until("the missing bucket is named", || problem().contains("NoSuchBucket"));
@@ -73,11 +71,13 @@ fn a_store_that_stalls_holds_up_no_write_and_no_shutdown_and_is_not_claimed() {
     );
     let site = Site::new();
     let mut node = site.node("a", &format!("backup = {{ to = '{place}', every = '50ms' }}"));
-    node.start_with(&LOGIN.map(|(name, value)| (name, value.to_owned())));
+    node.start_with(&login());
     node.wait_ready();
     let _request = silent.accept().unwrap();
     node.sql("CREATE TABLE t (v)");
     wait_until("its age grows", || node.status()["backup"]["age_ms"].as_u64() > Some(200));
     assert!(node.status()["backup"]["version"].is_null());
-    node.stop();
+    node.signal(libc::SIGTERM);
+    assert_eq!(node.wait_ended(), 5);
+    assert!(node.logged().contains("BACKUP_INCOMPLETE"));
 }

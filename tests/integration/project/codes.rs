@@ -14,6 +14,8 @@ use crate::support::repository;
 const OTHER_WORDS: &[&str] = &[
     "SQLITE_",
     "AWS_",
+    "AZURE_",
+    "AZURITE_",
     "CARGO_",
     "NOTIFY_SOCKET",
     "OTEL_",
