@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::arguments::{ConfigAction, ConfigArgs};
 use super::exit::{Exit, Failure, Outcome};
 use super::output::{note, print, print_line};
+use crate::backup::{Place, check_key_file};
 use crate::codes;
 use crate::config::{Config, Database, Flag, Problems, Sources};
 use crate::engine::Role;
@@ -16,6 +17,7 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
     match &arguments.action {
         ConfigAction::Check { config } => {
             let config = load(config.as_deref(), Vec::new())?;
+            check_backups(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
             if let Some(warning) = no_default_database(&config) {
                 note(format_args!("warning: {warning}"));
@@ -26,6 +28,21 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
         }
     }
     Ok(Exit::Yes)
+}
+
+/// Checks what loading cannot see: the backups' key files, and the variables that affect their locations.
+pub(super) fn check_backups(config: &Config) -> crate::error::Result<()> {
+    let backups = config.databases.iter().flat_map(|it| &it.backup).chain(&config.template.backup);
+    let sources = config.databases.iter().flat_map(|it| &it.restore_from);
+    let written = backups.map(|backup| (&backup.to, &backup.key_file));
+    let read = sources.map(|source| (&source.location, &source.key_file));
+    for (location, key_file) in written.chain(read) {
+        Place::parse(location)?.check_settings()?;
+        if let Some(file) = key_file {
+            check_key_file(file)?;
+        }
+    }
+    Ok(())
 }
 
 /// An only database is the default one, so adding a second one can take the root address from its clients.

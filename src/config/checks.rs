@@ -3,7 +3,7 @@
 use super::raw::{Origin, RawConfig};
 use super::resolved::Config;
 use super::sections::{Address, Auth, Database, Tls};
-use super::{cluster, keys, mirror};
+use super::{backup, cluster, keys, mirror};
 use crate::api::RESERVED;
 use crate::codes;
 use crate::engine::{Role, Ship, WorkingCopy};
@@ -166,6 +166,7 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
     found.extend(same_address(config));
     found.extend(cluster::check(config));
     found.extend(mirror::check(config));
+    found.extend(backup::check(&config.databases));
     found.extend(missing_advertise(config));
     found.extend(two_defaults(config));
     for (i, database) in config.databases.iter().enumerate() {
@@ -174,7 +175,6 @@ pub(super) fn relations(config: &Config) -> Vec<Error> {
         found.extend(forwarding_writer(database));
         found.extend(writers_without_foreign_keys(database));
         found.extend(reader_without_backing(config, database));
-        found.extend(unsupported_restore(database));
         found.extend(timers(database));
         found.extend(peers(database));
         found.extend(peer_urls(database));
@@ -363,20 +363,6 @@ fn writers_without_foreign_keys(database: &Database) -> Option<Error> {
         let what =
             format!("databases.{}: many writers check foreign keys at every commit", database.name);
         conflict(what, "leave foreign_keys out")
-    })
-}
-
-/// The engine refuses the same when it opens the database.
-fn unsupported_restore(database: &Database) -> Option<Error> {
-    let restores = database.backup.as_ref().is_some_and(|backup| backup.restore_if_empty);
-    (restores && (database.backing.file().is_none() || database.writers.is_some())).then(|| {
-        conflict(
-            format!(
-                "databases.{}: backup.restore = \"if-empty\" needs one leader with a SQLite file",
-                database.name
-            ),
-            "remove that key; `syncline restore --into` fills an empty database",
-        )
     })
 }
 

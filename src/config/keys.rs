@@ -96,7 +96,7 @@ declare_keys! {
         [.data_dir DATA_DIR] key("node.data_dir", Path, Some("syncline-data"), "Where the node keeps its own files: its id, its last positions, and disk copies."),
         [RELATIVE_TO] key("node.relative_to", Choice(&["working-directory", "file"]), Some("working-directory"), "The base directory of \
             relative paths in this file: keys whose value is a path, `KEY_file`, and a folder in \
-            `backup.to`. With `file`, its folder can be moved, and commands that run in that folder \
+            `backup.to` or `backup.restore_from`. With `file`, its folder can be moved, and commands that run in that folder \
             find a `syncline.toml` without `-c`."),
         [.listen LISTEN] key("node.listen", Address, Some("127.0.0.1:8080"), "The client address, for SQL and replication."),
         [.admin_listen ADMIN_LISTEN] key("node.admin_listen", Address, Some("127.0.0.1:8079"), "The admin address, for \
@@ -134,6 +134,7 @@ declare_keys! {
         [] key("backup.keep_for", Duration, None, "The default of each database's `backup.keep_for`."),
         [] key("backup.key_file", Path, None, "The default of each database's `backup.key_file`."),
         [] key("backup.restore", Choice(&["never", "if-empty"]), None, "The default of each database's `backup.restore`."),
+        [] key("backup.restore_from", Text, None, "Another node's `backup.to`. Each configured database takes its name below it as its `backup.restore_from`."),
     } with { admin_may_move: !read.written.is_explicit(ADMIN_LISTEN) }
 
     fn cluster(read) -> ClusterSection {
@@ -152,7 +153,8 @@ declare_keys! {
         [.streams] key("limits.streams", Count, Some("4096"), "The maximum number of open streams (SQL sessions of clients)."),
         [.stream_idle] key("limits.idle_stream", Duration, Some("10s"), "How long a stream may be idle."),
         [.forward_wait FORWARD_WAIT] key("limits.forward_wait", Duration, Some("2s"), "How long a forwarded write waits for a writer to be known, and then for the reader's copy to show it. In a cluster the default is five leases."),
-        [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take."),
+        [.drain] key("limits.drain", Duration, Some("10s"), "At shutdown: how long accepted requests may take. \
+            Backups then get the same time, but at least 5 s."),
     } with { ..HttpLimits::default() }
 
     fn engine_limits(read, http: &HttpLimits) -> engine::Limits {
@@ -185,7 +187,7 @@ declare_keys! {
         [.keep_dropped] key("template.keep_dropped", Duration, Some("24h"), "How long a dropped database can be brought back."),
         [.keep_for] key("template.log.keep_for", Duration, Some("24h"), "How long commits stay in its log."),
         [.keep_size] key("template.log.keep_size", Size, Some("1GiB"), "How large its log may grow."),
-    } with { backup: read.node_backup() }
+    } with { backup: None }
 
     fn database(read) -> Database {
         [PRESET] key("databases.*.preset", Choice(&["readers", "leader", "quorum", "writers", "relay", "mirror"]), Some("readers"), "A named replication policy. With `follow` the default is `leader`; in a cluster it is `quorum`; with `mirror.source` it is `mirror`."),
@@ -260,8 +262,13 @@ declare_keys! {
         [BACKUP_KEEP_FOR] key("databases.*.backup.keep_for", Duration, Some("7d"), "The retention period: how far back in time you can restore."),
         [BACKUP_KEY_FILE] key("databases.*.backup.key_file", Path, None, "Encrypts the backup with the key in this file, of 32 bytes or more. It cannot be restored without that key."),
         [BACKUP_RESTORE] key("databases.*.backup.restore", Choice(&["never", "if-empty"]), Some("never"), "Whether a database of which no copy exists starts from the backup."),
+        [BACKUP_RESTORE_FROM] key("databases.*.backup.restore_from", Text, None, "A backup that is only read, for a drill or a clone. \
+            A database of which no copy exists starts from it, even without `restore`. `key_file` decrypts it. `to` is then \
+            optional, and must be another location."),
     } with {
-        backup: read.get(BACKUP_TO),
+        // `resolved` fills in the backups, here and in the template.
+        backup: None,
+        restore_from: None,
         mirror: read.get(MIRROR_SOURCE),
         name: read.database.into(),
         writers: (read.written.text(&PRESET.replace('*', read.database)) == Some("writers")).then(|| read.get(MERGE)),
@@ -285,7 +292,8 @@ pub(super) fn expand(databases: &[String]) -> impl Iterator<Item = (&'static Key
 
 /// Finds the key at `path`. Any database name matches `*`.
 pub fn find(path: &str) -> Option<&'static Key> {
-    KEYS.iter().find(|key| matches(key.path, path))
+    let pattern = pattern(path);
+    KEYS.iter().find(|key| key.path == pattern)
 }
 
 /// Finds the secret key whose `_file` form is `path`.
@@ -296,17 +304,16 @@ pub fn find_secret_file(path: &str) -> Option<&'static Key> {
 
 /// Whether `path` has keys below it.
 pub fn is_section(path: &str) -> bool {
-    let parts = path.split('.').count();
-    KEYS.iter().any(|key| {
-        let head: Vec<&str> = key.path.split('.').take(parts).collect();
-        head.len() < key.path.split('.').count() && matches(&head.join("."), path)
-    })
+    let pattern = pattern(path) + ".";
+    KEYS.iter().any(|key| key.path.starts_with(&pattern))
 }
 
-fn matches(pattern: &str, path: &str) -> bool {
-    let mut parts = path.split('.');
-    pattern.split('.').all(|want| parts.next().is_some_and(|part| want == "*" || want == part))
-        && parts.next().is_none()
+/// `path` with `*` for the name of its database.
+fn pattern(path: &str) -> String {
+    match path.strip_prefix("databases.") {
+        Some(rest) => format!("databases.*{}", &rest[rest.find('.').unwrap_or(rest.len())..]),
+        None => path.into(),
+    }
 }
 
 /// The per-database keys if `wanted`, else the global ones.

@@ -12,6 +12,7 @@
 //!
 //! Left out: reloading. A changed file takes effect at the next start.
 
+mod backup;
 mod checks;
 mod cluster;
 pub mod keys;

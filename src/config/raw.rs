@@ -11,6 +11,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::keys;
+use crate::backup::Place;
 use crate::codes;
 use crate::error::Error;
 use crate::net::discreet;
@@ -342,7 +343,8 @@ pub(super) fn source_path(text: &str) -> Option<&str> {
 }
 
 fn is_path(key: &str, value: &str) -> bool {
-    let is_backup_folder = key.ends_with("backup.to") && !value.contains("://");
+    let is_location = key.ends_with("backup.to") || key.ends_with("backup.restore_from");
+    let is_backup_folder = is_location && Place::is_path(value);
     let takes_path = keys::find(key).is_some_and(|key| key.kind == keys::Kind::Path);
     !value.is_empty() && (takes_path || is_backup_folder || keys::find_secret_file(key).is_some())
 }

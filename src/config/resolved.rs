@@ -6,9 +6,8 @@ use std::time::Duration;
 use super::raw::{Origin, Raw, RawConfig};
 use super::sections::{Auth, ClusterSection, Database, Limits, Node, Secret, Template, Tls};
 use super::typed::SettingReader;
-use super::{keys, mirror, units};
+use super::{backup, keys, mirror, units};
 use crate::api::Jwt;
-use crate::backup::Place;
 use crate::engine::{ClusterOptions, DatabaseOptions, PlacedOptions, Replication, Role, Ship};
 use crate::error::Error;
 use crate::net::Peers;
@@ -148,6 +147,7 @@ impl Database {
             take_over,
             replication: self.replication(),
             backup: self.backup.clone(),
+            restore_from: self.restore_from.clone(),
             format_upgrade: self.format_upgrade,
             transactions: self.transactions,
             foreign_keys: self.foreign_keys,
@@ -169,7 +169,7 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         mirror::fill_defaults(written, name);
         fill_writers_defaults(written, name);
         fill_leader_defaults(written, name, host);
-        fill_backup_defaults(written, name);
+        backup::fill_defaults(written, name);
     }
     if written.has_cluster() {
         // A forwarded write outlasts a failover.
@@ -199,25 +199,6 @@ pub(super) fn fill_defaults(written: &mut RawConfig, host: &str) {
         written.set_default(path(keys::DEFAULT), (names.len() == 1).to_string());
         if matches!(written.text(&path(keys::ROLE)), Some("writer" | "leader")) {
             written.set_default(path(keys::BACKING), format!("sqlite:{name}.db"));
-        }
-    }
-}
-
-/// A database takes from `[backup]` what its own section leaves out.
-fn fill_backup_defaults(written: &mut RawConfig, name: &str) {
-    let path = |key: &str| key.replace('*', name);
-    if let Some(place) = written.text(keys::NODE_BACKUP_TO) {
-        written.set_default(path(keys::BACKUP_TO), Place::below(place, name));
-    }
-    if written.get(&path(keys::BACKUP_TO)).is_none() {
-        return;
-    }
-    for key in
-        [keys::BACKUP_EVERY, keys::BACKUP_KEEP_FOR, keys::BACKUP_KEY_FILE, keys::BACKUP_RESTORE]
-    {
-        written.inherit(path(key), key.trim_start_matches("databases.*."));
-        if let Some(default) = keys::find(key).and_then(|key| key.default) {
-            written.set_default(path(key), default.into());
         }
     }
 }
@@ -315,10 +296,14 @@ pub(super) fn resolve(written: RawConfig, problems: &mut Vec<Error>) -> Config {
         for key in [keys::ORDER, keys::TOPOLOGY, keys::MERGE] {
             read.get::<String>(key);
         }
-        databases.push(keys::database(&mut read));
+        let mut database = keys::database(&mut read);
+        database.backup = backup::of_database(&mut read);
+        database.restore_from = backup::restore_source(&mut read);
+        databases.push(database);
     }
     read.database = "*";
-    let template = keys::template(&mut read);
+    let mut template = keys::template(&mut read);
+    template.backup = backup::of_node(&mut read);
     Config { node, tls, auth, peers, cluster, limits, databases, template, written }
 }
 

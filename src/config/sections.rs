@@ -249,4 +249,6 @@ pub struct Database {
     pub foreign_keys: bool,
     /// `[backup]`, if it names a place.
     pub backup: Option<engine::BackupOptions>,
+    /// `backup.restore_from`, with its key file.
+    pub restore_from: Option<engine::RestoreSource>,
 }

@@ -123,6 +123,7 @@ FILE` prints the resolved values, with their origins and secrets hidden.
 
 - Unknown keys are errors, and the nearest known key is named.
 - Durations are written `"250ms"`, `"40s"`, `"5m"`, `"24h"`, `"7d"`; sizes `"64KiB"`, `"8MiB"`, `"10GiB"`.
+  A duration above 100 years, a size above 1,024 TiB and a count above a billion count as those limits.
 - The environment overrides the file: `SYNCLINE__NODE__LISTEN` is `node.listen`,
   `SYNCLINE__DATABASES__MAIN__HEAL__CHECK_EVERY` is `databases.main.heal.check_every`. Flags of the
   command line override both.

@@ -10,12 +10,11 @@ use super::raw::{Raw, RawConfig, Setting, source_path};
 use super::sections::Address;
 use super::server::server_place_from;
 use super::units;
-use crate::backup::Place;
 use crate::buffers::Buffers;
 use crate::codes;
 use crate::engine::{
-    BackingPlace, BackupOptions, FormatUpgrade, FullMode, MirrorOptions, OnRestore, OnTimeout,
-    Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
+    BackingPlace, FormatUpgrade, FullMode, MirrorOptions, OnRestore, OnTimeout, Role, Ship,
+    TransactionMode, WorkingCopy, WritersOptions,
 };
 use crate::error::Error;
 use crate::net::discreet;
@@ -25,6 +24,12 @@ use crate::protocol::merge::{Rule, Rules};
 use crate::queue::{self, Broker};
 use crate::store::sqlite::Evaluator;
 use crate::sync::MaxDelete;
+
+// People write huge numbers to mean "no limit". Larger values count as these, which nothing reaches either, and which
+// can be added, multiplied and converted to microseconds without overflow.
+const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
+const MAX_SIZE: u64 = 1 << 50;
+const MAX_COUNT: usize = 1_000_000_000;
 
 /// Reads typed values. It records an invalid value as a problem and continues with the default.
 pub(super) struct SettingReader<'a> {
@@ -51,7 +56,9 @@ impl SettingReader<'_> {
             }
             self.problems.push(bad_value(key, known, setting, hint));
         }
-        let default = Raw::Text(known.default.unwrap_or_default().into());
+        // A key of `[backup]` has the default of the same key of a database.
+        let default = known.default.or_else(|| keys::find(&format!("databases.*.{key}"))?.default);
+        let default = Raw::Text(default.unwrap_or_default().into());
         parse(&default).expect("defaults can be read")
     }
 
@@ -66,25 +73,6 @@ impl SettingReader<'_> {
             self.missing(key, "name the file, or choose another mode");
             PathBuf::new()
         })
-    }
-
-    /// `[backup]` by itself, with the defaults of a database's backup.
-    pub fn node_backup(&mut self) -> Option<BackupOptions> {
-        let to = self.written.text(keys::NODE_BACKUP_TO)?.to_owned();
-        // A configured database has reported the same problems.
-        let known_problems = self.problems.len();
-        self.problems.extend(Place::parse(&to).err());
-        let mut duration = |of_database: &'static str| {
-            let own = of_database.trim_start_matches("databases.*.");
-            self.get(if self.written.get(own).is_some() { own } else { of_database })
-        };
-        let (every, keep_for) = (duration(keys::BACKUP_EVERY), duration(keys::BACKUP_KEEP_FOR));
-        let key_file =
-            self.written.is_explicit("backup.key_file").then(|| self.file("backup.key_file"));
-        if known_problems > 0 {
-            self.problems.truncate(known_problems);
-        }
-        Some(BackupOptions { to, every, keep_for, key_file, restore_if_empty: false })
     }
 
     pub fn missing(&mut self, key: &str, hint: &str) {
@@ -123,34 +111,6 @@ impl FromSetting for PathBuf {
 impl FromSetting for Option<PathBuf> {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         read.written.text(key).filter(|path| !path.is_empty()).map(PathBuf::from)
-    }
-}
-
-impl FromSetting for Option<BackupOptions> {
-    fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
-        if read.written.get(key).is_none() {
-            // A section without a place would look like a backup, and be none.
-            let others = [
-                keys::BACKUP_EVERY,
-                keys::BACKUP_KEEP_FOR,
-                keys::BACKUP_KEY_FILE,
-                keys::BACKUP_RESTORE,
-            ];
-            let is_set = |other: &str| read.written.is_explicit(&other.replace('*', read.database));
-            if others.into_iter().any(is_set) {
-                read.missing(key, "name the backup's folder or bucket");
-            }
-            return None;
-        }
-        let to: String = read.get(key);
-        read.problems.extend(Place::parse(&to).err());
-        let key_path = keys::BACKUP_KEY_FILE.replace('*', read.database);
-        // A key that is given in a wrong form must not mean "no encryption".
-        let key_file = read.written.is_explicit(&key_path).then(|| read.file(&key_path));
-        let every = read.get(keys::BACKUP_EVERY);
-        let keep_for = read.get(keys::BACKUP_KEEP_FOR);
-        let restore_if_empty = read.get::<String>(keys::BACKUP_RESTORE) == "if-empty";
-        Some(BackupOptions { to, every, keep_for, key_file, restore_if_empty })
     }
 }
 
@@ -194,6 +154,7 @@ impl FromSetting for Duration {
         let hint =
             "write a number above zero and a unit: \"250ms\", \"40s\", \"5m\", \"24h\", \"7d\"";
         read.text(key, hint, |text| units::duration(text).filter(|time| !time.is_zero()))
+            .min(MAX_DURATION)
     }
 }
 
@@ -201,7 +162,7 @@ impl FromSetting for Duration {
 impl FromSetting for u64 {
     fn parse(read: &mut SettingReader<'_>, key: &str) -> Self {
         let hint = "write a number above zero and a unit: \"64KiB\", \"8MiB\", \"10GiB\"";
-        read.text(key, hint, |text| units::size(text).filter(|size| *size > 0))
+        read.text(key, hint, |text| units::size(text).filter(|size| *size > 0)).min(MAX_SIZE)
     }
 }
 
@@ -210,11 +171,12 @@ impl FromSetting for usize {
         if declared(key).kind == Kind::Size {
             return u64::parse(read, key) as usize;
         }
-        read.value(key, "write a whole number above zero", |raw| match raw {
+        let count = read.value(key, "write a whole number above zero", |raw| match raw {
             Raw::Integer(n) => usize::try_from(*n).ok().filter(|n| *n > 0),
             Raw::Text(text) => text.parse().ok().filter(|n| *n > 0),
             _ => None,
-        })
+        });
+        count.min(MAX_COUNT)
     }
 }
 

@@ -80,6 +80,7 @@ pub use crate::protocol::heal::recount::VerifyReport;
 pub use crate::store::sqlite::{
     Arguments, Description, ResultColumn, Row, Statement, StatementResult,
 };
+pub(crate) use backup::shutdown::{finish_backups, flush_backups};
 pub use backup::status::BackupStatus;
 pub use cluster::{
     Cluster, ClusterDatabase, ClusterMember, ClusterNode, ClusterOptions, ClusterProblem,
@@ -105,7 +106,8 @@ pub use leader::status::{FollowerStatus, ReplicationStatus};
 pub use mirror::status::{InexactObject, MirrorStatus};
 pub use options::{
     BackingPlace, BackupOptions, DatabaseOptions, FormatUpgrade, FullMode, Limits, MirrorOptions,
-    OnRestore, OnTimeout, Replication, Role, Ship, TransactionMode, WorkingCopy, WritersOptions,
+    OnRestore, OnTimeout, Replication, RestoreSource, Role, Ship, TransactionMode, WorkingCopy,
+    WritersOptions,
 };
 pub use read::handle::ReadHandle;
 pub use read::pool::READ_FILES;

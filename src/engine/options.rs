@@ -281,6 +281,15 @@ pub struct BackupOptions {
     pub restore_if_empty: bool,
 }
 
+/// A backup that is only read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RestoreSource {
+    /// A folder or a bucket, written like [`BackupOptions::to`].
+    pub location: String,
+    /// The file with the key that decrypts it.
+    pub key_file: Option<PathBuf>,
+}
+
 /// Everything a database is opened with.
 #[derive(Clone)]
 pub struct DatabaseOptions {
@@ -345,6 +354,8 @@ pub struct DatabaseOptions {
     pub replication: Replication,
     /// Its continuous backup.
     pub backup: Option<BackupOptions>,
+    /// The backup from which the database starts if no copy of it exists.
+    pub restore_from: Option<RestoreSource>,
     /// Limits on clients.
     pub limits: Limits,
     /// This node's token for other nodes, and the certificates that it trusts.
@@ -391,6 +402,7 @@ impl DatabaseOptions {
             mark_every: Duration::from_secs(1),
             replication: Replication::default(),
             backup: None,
+            restore_from: None,
             limits: Limits::default(),
             peers: Peers::default(),
             disk: Arc::new(NativeDisk),

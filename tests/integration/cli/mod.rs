@@ -1,6 +1,7 @@
 //! The commands of the program. Those of `diff` and `sync` are in `sync`.
 
 mod commands;
+mod configuration;
 mod container;
 mod database;
 mod escapes;
