@@ -58,6 +58,10 @@ step_install() {
     tests/clients/install rust
     if has go; then tests/clients/install go; fi
     tests/brokers/install
+    if [ $tier = long ]; then
+        if has micromamba; then tests/brokers/install minio; fi
+        if has npm; then tests/brokers/install azurite; fi
+    fi
     if will_run interface && ! has cargo-semver-checks; then
         # Its own profile optimizes all libraries, which takes longer than the checks do.
         cargo install cargo-semver-checks --locked --debug --root target/tools \

@@ -1,13 +1,24 @@
 //! `export`, `backup` and `restore`, through the program. `src/backup/tests.rs` has the faults of the place.
 
+mod branches;
 mod buckets;
+mod clocks;
 mod files;
+mod into;
+#[cfg(feature = "postgres")]
+mod into_postgres;
 mod moments;
 mod recovery;
+mod retention;
 mod rowids;
 mod running;
 mod shipping;
 mod space;
+mod stopping;
+mod verdict;
+mod store_servers;
+mod stores;
+mod verifying;
 
 use std::path::Path;
 
