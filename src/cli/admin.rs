@@ -113,7 +113,8 @@ pub fn verify(arguments: &VerifyArgs) -> Outcome {
         print_line(format_args!(
             "{database}: the rows do not match the recorded digest at {position}"
         ))?;
-        if status.database(&database).is_some_and(|db| db.writers.is_some()) {
+        if status.database(&database).is_some_and(|db| db.writers.is_some() || db.role != "writer")
+        {
             note("  hint: `--repair` restores the previous rows");
             return Ok(Exit::No);
         }

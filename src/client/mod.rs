@@ -193,7 +193,7 @@ impl Client {
     ) -> Result<Vec<String>> {
         let url = format!("{}/ready?{}", self.endpoint.base, asked.query(scope));
         let (status, bytes) = self.fetch(&Method::GET, &url, String::new()).await?;
-        read_reasons(&url, status, &bytes)
+        read_reasons(&url, scope, status, &bytes)
     }
 
     /// The position of the node's copy of `database`.
@@ -312,14 +312,27 @@ pub(crate) enum ReadyScope<'a> {
 }
 
 /// Parses the response of `/ready`.
-fn read_reasons(url: &str, status: StatusCode, bytes: &[u8]) -> Result<Vec<String>> {
+fn read_reasons(
+    url: &str,
+    scope: ReadyScope<'_>,
+    status: StatusCode,
+    bytes: &[u8],
+) -> Result<Vec<String>> {
     #[derive(Deserialize)]
     struct ReadyBody {
         reasons: Vec<String>,
     }
     match serde_json::from_slice::<ReadyBody>(bytes) {
         Ok(body) => Ok(body.reasons),
-        Err(_) => read(url, status, bytes),
+        Err(_) => match (read(url, status, bytes), scope) {
+            // Release 0.3.0 ignores `any_copy`. It knows the database, and passes its requests on.
+            (Err(failure), ReadyScope::AnyCopy(_))
+                if failure.code() == crate::codes::DATABASE_ELSEWHERE =>
+            {
+                Ok(Vec::new())
+            }
+            (reasons, _) => reasons,
+        },
     }
 }
 

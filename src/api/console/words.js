@@ -53,7 +53,7 @@ const STATES = {
     "Make space on this node's disks. It resumes automatically."],
   "source-damaged": ["bad", "The source's rows do not match its recorded digest",
     "A reader keeps what it has and gets staler. A writer refuses writes unless it has an intact copy of its own.",
-    "At the writer: syncline verify URL --database DB, then --repair or --adopt"],
+    "At the writer: syncline verify URL --database DB, then follow its hint"],
   failed: ["bad", "The storage failed", "Nothing more is acknowledged; the process is about to stop.",
     "Check the disk, then start the node again: that is safe."],
 };

@@ -121,6 +121,18 @@ fn database_in(
     choose_database(client, target, &names)
 }
 
+/// The status has another node's unmanaged database only while that database has a problem.
+fn ensure_reported(cluster: &ClusterStatus, name: &str) -> Result<(), Failure> {
+    let managed = cluster.databases.iter().map(|database| &database.name);
+    let with_problems = cluster.problems.iter().flat_map(|problem| &problem.databases);
+    if managed.chain(&cluster.unmanaged).chain(with_problems).any(|known| known == name) {
+        return Ok(());
+    }
+    let message = format!("the cluster manages no database {name:?}");
+    let hint = "`syncline database list` shows the databases; for one outside the cluster, ask the node that hosts it";
+    Err(Failure::new(Exit::Usage, codes::DATABASE_UNKNOWN, &message, hint))
+}
+
 async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     let client = target.client(STATUS_TIMEOUT)?;
     let Some(ClusterReport { status: mut cluster, unchecked }) =
@@ -130,9 +142,9 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
     };
     let unchecked =
         unchecked.unwrap_or_else(|| cluster.nodes.iter().map(|node| node.name.clone()).collect());
-    let is_named = named(&client, target).is_some();
-    if is_named {
-        let name = database_in(&cluster, &client, target)?;
+    let only = named(&client, target);
+    if let Some(name) = only.map(String::from) {
+        ensure_reported(&cluster, &name)?;
         cluster.databases.retain(|database| database.name == name);
         cluster
             .problems
@@ -143,7 +155,7 @@ async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
         line["type"] = "cluster".into();
         line["unchecked"] = json!(unchecked);
         print_line(line)?;
-    } else if is_named {
+    } else if only.is_some() {
         print(&view::render_one(&cluster, &unchecked))?;
     } else {
         print(&view::render(&cluster, &unchecked))?;

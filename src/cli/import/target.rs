@@ -25,6 +25,9 @@ use crate::codes;
 /// How long to retry while the node is unreachable or busy.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
+const RESUME_HINT: &str = "fix what `syncline status` reports, and run the same command with the same file; \
+                           it imports no row twice";
+
 const MAKE: &str = "CREATE TABLE IF NOT EXISTS unfinished_imports \
                     (what TEXT PRIMARY KEY NOT NULL, place TEXT NOT NULL)";
 const ENTER: &str = "INSERT INTO unfinished_imports (what, place) VALUES (?1, ?2)";
@@ -151,16 +154,43 @@ impl ImportTarget {
         transaction.push(ENTER, &self.arguments(&[&start]));
         statements.iter().for_each(|sql| transaction.push(sql, &none));
         let answer = self.client.transact(&transaction, MAKE, &none).await?;
-        answer.map_err(|failed| refused(&failed.error, "the import cannot begin"))
+        answer.map_err(|failed| {
+            if failed.error.code != codes::OUTCOME_UNKNOWN {
+                return refused(&failed.error, "the import cannot begin");
+            }
+            let message =
+                "no row was sent, but the start of the import may or may not be committed";
+            Failure::new(Exit::Unknown, codes::OUTCOME_UNKNOWN, message, RESUME_HINT)
+        })
     }
 
     /// Commits a transaction exactly once, retrying while the node is unreachable.
     pub async fn commit(&self, packed: &Packed) -> Result<Sent, Failure> {
+        let mut is_in_doubt = false;
+        match self.send_with_retries(packed, &mut is_in_doubt).await {
+            Err(failure) if is_in_doubt && matches!(failure.exit, Exit::No | Exit::Usage) => {
+                // The rest of the text would advise as if nothing had been committed.
+                note(failure.text.lines().next().unwrap_or_default());
+                Err(outcome_unknown(packed))
+            }
+            sent => sent,
+        }
+    }
+
+    /// Sets `is_in_doubt` while an attempt that failed may have committed.
+    async fn send_with_retries(
+        &self,
+        packed: &Packed,
+        is_in_doubt: &mut bool,
+    ) -> Result<Sent, Failure> {
         let arguments = self.arguments(&[&packed.from.to_string(), &packed.to.to_string()]);
         let mut backoff = ImportBackoff::default();
         loop {
             match self.client.transact(&packed.transaction, MOVE, &arguments).await {
                 Ok(Ok(())) => return Ok(Sent::Committed),
+                Ok(Err(failed)) if failed.error.code == codes::OUTCOME_UNKNOWN => {
+                    return Err(outcome_unknown(packed));
+                }
                 Ok(Err(failed)) if failed.first => {
                     match self.arrived(packed, &mut backoff).await? {
                         true => return Ok(Sent::Committed),
@@ -171,6 +201,8 @@ impl ImportTarget {
                     backoff.wait_or(|| describe_refusal(packed, &failed, None)).await?;
                 }
                 Ok(Err(failed)) => {
+                    // A statement runs only if no earlier attempt has moved the checkpoint.
+                    *is_in_doubt &= failed.statement.is_none();
                     let row = self.refused_row(packed, &failed).await;
                     return Err(describe_refusal(packed, &failed, row));
                 }
@@ -178,7 +210,10 @@ impl ImportTarget {
                     let halves = packed.halves().ok_or_else(|| too_large(packed))?;
                     return Ok(Sent::Split(Box::new(halves)));
                 }
-                Err(failure) => backoff.pass(failure).await?,
+                Err(failure) => {
+                    *is_in_doubt |= may_have_run(&failure);
+                    backoff.pass(failure).await?;
+                }
             }
         }
     }
@@ -328,6 +363,24 @@ fn refused(error: &SqlError, doing: &str) -> Failure {
     let code = error.extended_code.as_deref().unwrap_or(&error.code);
     let message = format!("{doing}: {}", error.message);
     Failure::new(Exit::No, code, &message, error.hint.as_deref().unwrap_or_default())
+}
+
+fn may_have_run(failure: &client::Failure) -> bool {
+    match failure {
+        client::Failure::Unreachable { perhaps_done, .. } => *perhaps_done,
+        client::Failure::Refused(refusal) => refusal.retry == "unknown",
+        client::Failure::Strange { status, .. } => *status >= 500,
+        client::Failure::Address { .. } => false,
+    }
+}
+
+fn outcome_unknown(packed: &Packed) -> Failure {
+    let message = format!(
+        "{} imported so far; the next transaction, with {}, may or may not be committed",
+        counted(packed.from.rows as usize, "row"),
+        counted((packed.to.rows - packed.from.rows) as usize, "row")
+    );
+    Failure::new(Exit::Unknown, codes::OUTCOME_UNKNOWN, &message, RESUME_HINT)
 }
 
 /// Describes a refused transaction with the source rows involved.

@@ -113,7 +113,7 @@ fn judge_preset(database: &Database, verdict: &mut Verdict) {
             "not-replicated",
             Grade::Degraded,
             "the database runs under the preset readers, so the cluster does not replicate it",
-            "set preset = \"quorum\" and leave role out, on every node",
+            "set preset = \"quorum\" and leave role out, on every node; or move it to a node without [cluster]",
         );
     }
 }

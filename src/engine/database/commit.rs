@@ -4,9 +4,11 @@ use super::Database;
 use super::preset::Demand;
 use crate::change::Position;
 use crate::codes;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::engine::write::leader::{Leader, outcome_unknown};
 use crate::engine::write::unacknowledged::{Acknowledger, Unacknowledged};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
+use crate::protocol::heal::recount::VerifyReport;
 
 impl Database {
     /// Runs `commit` on the writer's thread, and returns its position once that is acknowledged.
@@ -24,6 +26,29 @@ impl Database {
         // The next epoch may be what acknowledges this commit, so a hand-over must not wait any longer.
         drop(admission);
         committed.map_err(with_command_hint)?.acknowledged(self).await.map_err(with_command_hint)
+    }
+
+    /// Ends a command that found nothing to change at `head`. An earlier run may have made the change, so the outcome
+    /// stays unknown until `head` is acknowledged.
+    pub(in crate::engine) async fn confirm_unchanged(&self, head: Position) -> Result<()> {
+        match self.wait_until_final(head, self.options().limits.busy_timeout).await {
+            Err(error) if error.code() == codes::LEADER_UNCONFIRMED => {
+                let message = format!("nothing is left to change, but {}", error.message());
+                Err(with_command_hint(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)))
+            }
+            confirmed => confirmed,
+        }
+    }
+
+    /// Fails if the preset forbids a restore, or if this copy is damaged. A restore compares recorded digests, and its
+    /// preview may come from a follower, so neither shows rows that another program changed here.
+    pub(in crate::engine) async fn ensure_restorable(&self) -> Result<()> {
+        self.shared().write_rules.admit(CommitKind::Restore)?;
+        let recount = self.blocking(|it| it.with_reader(|reader| reader.recount())).await?;
+        let Some(difference) = VerifyReport::of(recount).difference() else { return Ok(()) };
+        let message = format!("the leader's rows do not match its recorded digest: {difference}");
+        Err(Error::corrupt(codes::SOURCE_DAMAGED, message)
+            .hint("nothing was restored; run `syncline verify` at the leader, and follow its hint"))
     }
 }
 

@@ -7,6 +7,7 @@ use super::Database;
 use crate::codes;
 use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
+use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Result};
 use crate::net::run_blocking;
 use crate::protocol::heal::recount::VerifyReport;
@@ -32,6 +33,14 @@ impl Database {
         Ok(report)
     }
 
+    /// Call it before the recount: matching rows at a node that cannot adopt say nothing about an adoption.
+    pub(in crate::engine) fn ensure_may_adopt(&self) -> Result<()> {
+        match self.role() {
+            Role::Writer => self.shared().write_rules.admit(CommitKind::Adopt),
+            Role::Reader => Err(reader_cannot_adopt()),
+        }
+    }
+
     pub(crate) fn mend_copy(&self, mode: VerifyMode) -> Result<()> {
         match (self.role(), mode) {
             (_, VerifyMode::Report) => Ok(()),
@@ -41,13 +50,16 @@ impl Database {
             (Role::Writer, VerifyMode::Repair) => {
                 self.write_queue()?.task(|leader| leader.repair()).wait()
             }
-            (Role::Reader, VerifyMode::Adopt) => {
-                Err(Error::invalid(codes::NOT_WRITER, "only the writer can adopt rows")
-                    .hint("run `syncline verify --repair` here to rebuild this reader's copy"))
-            }
+            (Role::Reader, VerifyMode::Adopt) => Err(reader_cannot_adopt()),
             (Role::Reader, VerifyMode::Repair) => self.with_follower(|follower| {
                 follower.rebuild("asked for").map_err(HealError::into_error)
             }),
         }
     }
+}
+
+fn reader_cannot_adopt() -> Error {
+    Error::invalid(codes::NOT_WRITER, "only the writer can adopt rows").hint(
+        "run `syncline verify` at the node whose file was changed; at a reader, `--repair` rebuilds the copy",
+    )
 }

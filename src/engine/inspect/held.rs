@@ -3,6 +3,7 @@
 use crate::change::Position;
 use crate::engine::database::Database;
 use crate::engine::database::held::{DETAIL, Held, unknown};
+use crate::engine::write::repair::with_replay_key;
 use crate::error::Result;
 use crate::net::run_blocking;
 use crate::protocol::merge::state::FIRST_REJECTED;
@@ -30,6 +31,13 @@ impl Database {
         Ok(self.held_one(id)?.1.concat())
     }
 
+    /// The body of a held commit, with a key that makes its replay safe to repeat. Blocks on storage.
+    pub(crate) fn body_to_replay(&self, id: i64) -> Result<Vec<u8>> {
+        self.discard_merged()?;
+        let (held, bodies) = self.held_one(id)?;
+        Ok(with_replay_key(bodies.concat(), held.commit.position()))
+    }
+
     /// Forgets a held thing. Blocks on storage.
     pub fn held_discard(&self, id: i64) -> Result<()> {
         if id >= FIRST_REJECTED {
@@ -44,7 +52,7 @@ impl Database {
         if id >= FIRST_REJECTED {
             return self.replay_rejected(id).await;
         }
-        let body = self.blocking(move |database| database.held_body(id)).await?;
+        let body = self.blocking(move |database| database.body_to_replay(id)).await?;
         let position = self.replay_acknowledged(body).await?;
         self.blocking(move |database| database.held_discard(id)).await?;
         Ok(position)

@@ -36,6 +36,9 @@ use crate::store::sqlite::ReadConnection;
 
 /// Recounts the replica and, at a writer, the backing database. Mends the one that is wrong, as `mode` says.
 pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyReport> {
+    if mode == VerifyMode::Adopt {
+        database.ensure_may_adopt()?;
+    }
     let (shared, options) = (database.shared(), database.options());
     let on_writer = |work: fn(&mut BackedLeader) -> Result<()>| {
         database.write_queue()?.task(move |leader| work(BackedLeader::of(leader))).wait()
@@ -53,11 +56,9 @@ pub(crate) fn verify(database: &Database, mode: VerifyMode) -> Result<VerifyRepo
     } else {
         let (report, is_copy_right) = recount_both(database)?;
         match mode {
-            VerifyMode::Adopt if report.equal && shared.role() == Role::Writer => {
+            VerifyMode::Adopt if report.equal => {
                 // The rows may agree only because of an earlier adoption that no follower has confirmed.
-                run_blocking(
-                    database.wait_until_final(report.position, options.limits.busy_timeout),
-                )?;
+                run_blocking(database.confirm_unchanged(report.position))?;
                 return Ok(report);
             }
             _ if report.equal || mode == VerifyMode::Report => return Ok(report),

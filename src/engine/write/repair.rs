@@ -1,21 +1,47 @@
 //! Writes that an operator asks for: replaying a held commit, reverting tables, and adopting or repairing changed rows.
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::commit::Draft;
 use super::leader::Leader;
 use super::unacknowledged::{Unacknowledged, Waiver};
-use crate::change::{BodyReader, Change, Decoder};
+use crate::change::{BodyReader, BodyWriter, Change, Decoder, Encoder, Position, RequestId};
 use crate::codes;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Kind, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::{NextPart, RevertPlan};
 
+/// Starts the client name in the idempotency key of a replay.
+const REPLAY_CLIENT_PREFIX: &str = "syncline-replay-";
+
 impl dyn Leader {
     /// Applies the entries of a commit as a new one, if everything is as it was before it.
     pub fn replay(&mut self, body: &[u8]) -> Result<Unacknowledged> {
+        if self.has_replayed(body)? {
+            // The earlier replay may still be unacknowledged. The current position includes it.
+            self.flush()?;
+            self.confirm()?;
+            return Ok(Unacknowledged::new(self.store().position(), false));
+        }
         self.commit_without_side_effects(CommitKind::Replay, |draft| {
             draft.store.replay_entries(body, draft.shared.now()).map_err(replay_conflict)
         })
+    }
+
+    /// Whether this history has a key that [`with_replay_key`] added to `body`.
+    fn has_replayed(&mut self, body: &[u8]) -> Result<bool> {
+        let mut reader = BodyReader::default();
+        let mut decoder = Decoder(body);
+        while let Some(change) = reader.next(&mut decoder)? {
+            if let Change::Request { id, .. } = change
+                && id.client.starts_with(REPLAY_CLIENT_PREFIX)
+                && self.store().answered(&id)?.is_some()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Commits a difference, if the tables have the plan's digests before it and after it.
@@ -78,6 +104,16 @@ impl dyn Leader {
     }
 }
 
+/// Adds an idempotency key to the body of a held commit, so that a repeated replay has no second effect.
+///
+/// The key is replicated and undone with the replay. It includes the chain, because two commits can have equal bodies.
+pub(crate) fn with_replay_key(body: Vec<u8>, held_at: Position) -> Vec<u8> {
+    let client = format!("{REPLAY_CLIENT_PREFIX}{}-{:x}", held_at.chain, xxh3_64(&body));
+    let mut writer = BodyWriter(Encoder(body));
+    writer.request(&RequestId { client, sequence: held_at.version.0 }, b"replayed");
+    writer.0.0
+}
+
 /// A malformed body is the sender's error, and must not count as damage to this copy.
 pub(crate) fn check_sent(body: &[u8]) -> Result<()> {
     let wrong = |what: &str| {
@@ -106,7 +142,7 @@ pub(crate) fn replay_conflict(error: Error) -> Error {
             codes::REPLAY_CONFLICT,
             format!("the held commit conflicts with the current data: {}", error.message()),
         )
-        .hint("`syncline held show` lists its changes: apply by hand what is still wanted, then discard it"),
+        .hint("compare `syncline held show` with the current rows, write only what is still missing, then discard it"),
         _ => error,
     }
 }

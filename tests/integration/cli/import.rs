@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rusqlite::Connection;
 
+use crate::support::peers::Site;
 use crate::support::process::{Node, execute};
 use crate::support::program::command;
 use crate::support::{Random, repository, wait_until};
@@ -371,6 +372,36 @@ fn a_transaction_whose_answer_is_lost_counts_once() {
     let other = dir.path().join("twin.db");
     twin(&other, &create_of(&node, "t"), csv.as_bytes());
     assert_same(&beside(&node, &other), "t", false);
+}
+
+#[test]
+fn a_transaction_that_no_follower_confirms_is_unknown_and_counts_once() {
+    let site = Site::new();
+    let mut leader = site.leader("");
+    leader.reconfigure("busy_timeout = '30s'", "busy_timeout = '5s'");
+    leader.restart();
+    let mut follower = site.follower("b", &leader, "");
+    leader.wait_counted(1);
+    let rows: String = (0..40).map(|id| format!("{id},{}\n", "x".repeat(1000))).collect();
+    let path = file(&site.path(""), "rows.csv", format!("id,v\n{rows}"));
+    let arguments = ["--csv", &path, "--table", "t", "--batch", "4KiB"];
+
+    let line = HeldLine::to(&leader);
+    let running = started_import(&line.url, &arguments);
+    while count(&leader, "t") == 0 {
+        line.pass(1);
+    }
+    follower.stop();
+    line.gate.lock().unwrap().left = usize::MAX;
+    let output = running.wait_with_output().unwrap();
+    let text = said(&output);
+    assert_eq!(output.status.code(), Some(3), "{text}");
+    assert!(text.contains("the next transaction") && !text.contains("refused"), "{text}");
+
+    follower.restart();
+    assert_eq!(leader.write(100, "syncline-timeout: 30s").code, "");
+    imported(&leader, &arguments);
+    assert_eq!(count(&leader, "t"), 41);
 }
 
 const SCHEMA: &str = include_str!("../../support/every_kind.sql");

@@ -100,6 +100,21 @@ fn a_database_that_the_cluster_does_not_replicate_is_named() {
 }
 
 #[test]
+fn the_problem_of_an_unmanaged_database_is_shown_by_name_at_any_node() {
+    let mut voters = Voters::configured(&["[databases.own]\npreset = 'readers'\n", "", ""]);
+    voters.all().for_each(|i| voters.start(i));
+    for i in [0, 1] {
+        crate::support::retry("the problem is shown", || {
+            match voters.cli(i, "cluster status URL/own") {
+                (1, said) if said.contains("under the preset readers") => Ok(()),
+                (_, said) => Err(said),
+            }
+        });
+    }
+    voters.assert_refused(1, "cluster status URL/other", "DATABASE_UNKNOWN");
+}
+
+#[test]
 fn a_second_database_that_takes_the_root_address_away_is_warned_of() {
     let voters = Voters::configured(&[QUORUM, &format!("{QUORUM}[databases.shop]\n"), ""]);
     let [one, two] = [0, 1].map(|i| configuration(&voters, i));

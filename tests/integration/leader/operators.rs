@@ -19,7 +19,7 @@ fn export(site: &Site, node: &Peer) -> impl Fn() -> Result<(), String> + use<> {
     assert_eq!(exit_and_text(&["export", &url, "--to", &file]).0, 0);
     move || match exit_and_text(&["restore", &file, "--into", &url, "--yes"]) {
         (0, _) => Ok(()),
-        (_, said) => Err(said),
+        (exit, said) => Err(format!("exit {exit}: {said}")),
     }
 }
 
@@ -46,9 +46,9 @@ fn adopt_and_restore_succeed_only_with_the_follower_even_when_repeated() {
     verify(&a, "repair").expect("a repair needs no follower");
     a.change_file("INSERT INTO t VALUES (2, 'restored')");
     assert_fails(verify(&a, "adopt"), "OUTCOME_UNKNOWN");
-    assert_fails(verify(&a, "adopt"), "LEADER_UNCONFIRMED");
+    assert_fails(verify(&a, "adopt"), "OUTCOME_UNKNOWN");
     assert_fails(restore(), "OUTCOME_UNKNOWN");
-    assert_fails(restore(), "LEADER_UNCONFIRMED");
+    assert_fails(restore(), "exit 3: error: nothing is left to change");
 
     b.restart();
     retry("the restore is confirmed", &restore);
@@ -60,7 +60,7 @@ fn adopt_and_restore_succeed_only_with_the_follower_even_when_repeated() {
 }
 
 #[test]
-fn a_replay_that_no_follower_confirms_stays_held() {
+fn a_replay_that_no_follower_confirms_stays_held_and_can_be_repeated() {
     let site = Site::new();
     let mut a = site.leader("");
     let mut b = site.follower("b", &a, "");
@@ -80,8 +80,41 @@ fn a_replay_that_no_follower_confirms_stays_held() {
     a.wait_counted(1);
     b.stop();
 
-    assert_fails(a.admin("held/1/replay", json!({})), "OUTCOME_UNKNOWN");
+    let replay = || a.admin("held/1/replay", json!({})).map_err(|code| code.to_string());
+    assert_fails(replay(), "OUTCOME_UNKNOWN");
+    assert_fails(replay(), "OUTCOME_UNKNOWN");
     assert_eq!(a.status()["held"], 1);
+
+    // The next leader recognizes the forwarded replay, although the row no longer shows it.
+    b.restart();
+    assert_eq!(equal(&[&a, &b]), [1, 2]);
+    retry("b leads again", || b.promote(false).map_err(|code| code.to_string()));
+    b.wait_counted(1);
+    b.sql("DELETE FROM t WHERE id = 2");
+    retry("the replay is confirmed", replay);
+    wait_until("nothing is held", || a.status()["held"] == 0);
+    assert_eq!(b.ids(), [1]);
+}
+
+#[test]
+fn an_intact_follower_does_not_answer_for_a_damaged_leader() {
+    let site = Site::new();
+    let a = site.leader("");
+    let b = site.follower("b", &a, "");
+    a.wait_counted(1);
+    a.insert(1);
+    equal(&[&a, &b]);
+    let restore = export(&site, &b);
+    a.change_file("INSERT INTO t VALUES (9, 'damage')");
+    assert_fails(verify(&b, "adopt"), "NOT_WRITER");
+    assert_fails(restore(), "exit 5: error: the leader's rows");
+
+    a.insert(2);
+    wait_until("the follower has a row to undo", || b.ids() == [1, 2]);
+    assert_fails(restore(), "SOURCE_DAMAGED");
+    verify(&a, "repair").unwrap();
+    restore().unwrap();
+    assert_eq!(equal(&[&a, &b]), [1]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::ports::Ports;
 use crate::support::process::Node;
-use crate::support::program::previous_version;
+use crate::support::program::{exit_and_text, previous_version};
 use crate::support::retry;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -36,6 +36,12 @@ fn placed_databases_take_writes_during_a_rolling_upgrade() {
     let dir = tempfile::tempdir().unwrap();
     let mut nodes = start_previous(dir.path(), NAMES.map(|_| Ports::reserve(3)).into());
     insist("database create", &nodes[0], &["shop"]);
+    insist("database create", &nodes[0], &["pinned", "--to", "b"]);
+    let url = format!("http://{}/pinned", nodes[0].listen);
+    retry("a node without a copy is healthy", || match exit_and_text(&["health", &url]) {
+        (0, _) => Ok(()),
+        (_, said) => Err(said),
+    });
     let steps = [FIRST, SECOND, LATER];
     for (index, name) in NAMES.into_iter().enumerate() {
         sample::write(&nodes[index], "shop", steps[index]);

@@ -9,10 +9,11 @@ use std::sync::atomic::Ordering;
 
 use super::operations::outcome_unknown;
 use super::{Placed, unknown_database};
-use crate::backup::origin::Origin;
+use crate::backup::origin::{Origin, ReadRequest};
 use crate::backup::restore::Moment;
 use crate::backup::revert::Preview;
 use crate::backup::{Archive, Catalog, Place, RemoteNode, Scratch};
+use crate::change::Position;
 use crate::codes;
 use crate::engine::cluster::requests::{FillSource, NodeRequest};
 use crate::engine::database::Database;
@@ -26,7 +27,7 @@ use crate::wire_error::WireError;
 /// Where the rows are read.
 enum Rows {
     Local(Database),
-    /// The URL of the database at its leader.
+    /// The URL of the database at another node, which is usually its leader.
     Remote(String),
     Backup(String, Moment),
 }
@@ -96,7 +97,7 @@ impl Placed {
         Ok(())
     }
 
-    /// The source's leader has every acknowledged write. `Databases::locate` would stop at this node's follower, and does
+    /// Prefers the source's leader. [`build`] checks that the chosen copy has every acknowledged write. `Databases::locate` would stop at this node's follower, and does
     /// not know the databases that only other nodes have in their configuration.
     async fn rows_of(&self, name: &str) -> Result<Rows> {
         let source = match self.hosted.configured(name) {
@@ -142,10 +143,15 @@ fn build(database: &Database, rows: Rows, file: &Path) -> Result<SqliteStore> {
     let options = database.options();
     let progress = &mut |_: &str, _, _| Ok(());
     match rows {
-        Rows::Local(source) => source.copy_to(file, &mut |_, _| Ok(()))?,
-        Rows::Remote(url) => {
-            RemoteNode::new(vec![url], options.peers.clone()).snapshot(file, progress)?
+        Rows::Local(source) => {
+            // A read replica of a database outside the cluster is copied as it is.
+            if source.shared().membership.is_managed() {
+                source.ensure_still_leads().map_err(|error| source_unconfirmed(error.message()))?;
+            }
+            source.copy_to(file, &mut |_, _| Ok(()))?;
+            SqliteStore::open_scratch(file)
         }
+        Rows::Remote(url) => download(&RemoteNode::new(vec![url], options.peers.clone()), file),
         Rows::Backup(place, moment) => {
             let place = Place::parse(&place)?;
             if let Place::Folder(export) = &place
@@ -157,8 +163,35 @@ fn build(database: &Database, rows: Rows, file: &Path) -> Result<SqliteStore> {
             let key_file = options.backup.as_ref().and_then(|backup| backup.key_file.as_deref());
             let mut catalog = Catalog::load(Archive::open(&place, key_file)?)?;
             let version = catalog.find(moment)?;
-            return catalog.build(version, file, progress);
+            catalog.build(version, file, progress)
         }
     }
-    SqliteStore::open_scratch(file)
+}
+
+/// A follower exports its own copy, but forwards the other requests to its leader.
+fn download(source: &RemoteNode, file: &Path) -> Result<SqliteStore> {
+    let log = source.ensure_still_leads().and_then(|()| source.read(&ReadRequest::default()));
+    let acknowledged = match log {
+        Ok(log) => log.head,
+        Err(error) if error.kind() == Kind::Invalid => return Err(error),
+        Err(error) => return Err(source_unconfirmed(error.message())),
+    };
+    source.snapshot(file, &mut |_, _, _| Ok(()))?;
+    let copy = SqliteStore::open_scratch(file)?;
+    if !includes(copy.position(), acknowledged) {
+        return Err(source_unconfirmed("the copy that answered is behind its leader"));
+    }
+    Ok(copy)
+}
+
+/// A higher version of an earlier epoch may belong to a history that was undone.
+fn includes(copy: Position, acknowledged: Position) -> bool {
+    copy.chain == acknowledged.chain
+        || (copy.epoch >= acknowledged.epoch && copy.version > acknowledged.version)
+}
+
+fn source_unconfirmed(reason: &str) -> Error {
+    let message = format!("a copy of the source might lack acknowledged writes: {reason}");
+    Error::unavailable(codes::WRITER_UNAVAILABLE, message)
+        .hint("nothing was created; try again when `syncline cluster status` shows no problem with the source")
 }

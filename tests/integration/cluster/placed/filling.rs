@@ -51,3 +51,22 @@ fn a_creation_that_was_cut_off_is_reported() {
     voters.operate(2, "database drop URL shop --yes");
     voters.settled(2);
 }
+
+/// Under `disk` nobody replaces the leader, and the followers cannot know whether they have its last write.
+#[test]
+fn a_follower_is_not_copied_while_its_leader_is_down() {
+    let main = "[databases.main]\npreset = 'quorum'\nacknowledge = 'disk'\n";
+    let mut voters = Voters::steady(&[main; 3]).started().with_table();
+    // The first creation needs every node.
+    voters.create(0, "first", &[0]);
+    let leader = voters.healthy();
+    let followers = [(leader + 1) % 3, (leader + 2) % 3];
+    followers.iter().for_each(|i| voters.kill(*i));
+    voters.kill(leader);
+    followers.iter().for_each(|i| voters.start(*i));
+
+    let node = followers[0];
+    voters.create(node, "other", &[node]);
+    let request = json!({"from": "main", "to": [format!("n{node}")]});
+    assert_refused(voters.manage(node, "PUT", "shop", request), "might lack acknowledged writes");
+}
