@@ -167,6 +167,10 @@ codes! {
     BACKING_UNREADABLE, retry: No,
         "the backing file cannot be read",
         "stop the node, put a backup in the file's place and start it again, or promote a reader, which has a copy";
+    BACKUP_BRANCHED, retry: No,
+        "several nodes have continued one backup with different commits",
+        "`syncline backup list` shows the branches; restore one with --branch, or choose one for good \
+         with `syncline backup keep`";
     BACKUP_DAMAGED, retry: No,
         "an object of a backup is not as it was written",
         "earlier points in time can still be restored; move the damaged object away, and a running \
@@ -177,9 +181,15 @@ codes! {
     BACKUP_FOREIGN, retry: No,
         "the location holds the backup of another database",
         "choose an empty backup location; under the preset `writers`, each writer needs its own";
+    BACKUP_INCOMPLETE, retry: No,
+        "a process has stopped, and its backup may lack acknowledged commits",
+        "keep the database's files, fix the cause, and start this process again";
     BACKUP_INTERRUPTED, retry: Yes,
         "a snapshot was given up, because the leader changed or the backup stopped",
         "try again";
+    BACKUP_IN_USE, retry: No,
+        "an empty node does not start from a backup whose writer is still running",
+        "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop it first";
     BACKUP_KEY, retry: No,
         "the key file cannot be used, or is not the one with which the backup began",
         "use that key; a new key needs a new backup location";
@@ -189,10 +199,13 @@ codes! {
     BACKUP_PLACE_INVALID, retry: No,
         "the backup location is invalid, or the file is not a database",
         "write a folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH";
+    BACKUP_STALE, retry: No,
+        "the backup's last commit is older than --max-age, or is dated in the future",
+        "the backup has stopped, or the database is idle: `syncline status` at the leader shows which";
     BACKUP_SUPERSEDED, retry: No,
-        "the backup is ahead of the database that would continue it",
-        "if this leader was replaced, no action is needed; if the database was restored from an older \
-         file, choose a new backup location";
+        "another history in the backup is ahead of this database, or conflicts with it",
+        "`syncline backup list` shows who wrote each branch; stop the node that should not back up there, \
+         and choose a branch with `syncline backup keep`";
     BACKUP_UNAVAILABLE, retry: Yes,
         "the backup's folder or bucket cannot be used",
         "check the backup location, its free space, and the credentials";
@@ -499,6 +512,9 @@ codes! {
     HELD_UNKNOWN, retry: No,
         "nothing is held under this id",
         "`syncline held list` shows the ids";
+    HELD_UNSETTLED, retry: Yes,
+        "the writers are not known to agree, so another one may have applied the held transaction",
+        "wait until `syncline status` shows that the writers agree, then run `syncline held list` again";
     HISTORIES_UNRELATED, retry: No,
         "two nodes have different histories of this database",
         "stop the node whose data you do not want, move this database's files out of its data directory, and start \
@@ -696,7 +712,7 @@ codes! {
         "one side lacks a table",
         "name tables that A has; --create makes one that B lacks, and --exclude leaves it out";
     MOMENT_UNAVAILABLE, retry: No,
-        "the backup does not have that point in time, or a failover has undone it",
+        "the backup does not have that point in time, a failover has undone it, or a wrong clock makes it ambiguous",
         "`syncline backup list` shows what can be restored";
     MYSQL_URL_INVALID, retry: No,
         "the MySQL URL cannot be read",
@@ -882,7 +898,7 @@ codes! {
          or accept the current rows with `verify --adopt`";
     REPLAY_CONFLICT, retry: Yes,
         "the held commit conflicts with the current data",
-        "`syncline held show` lists its changes: apply by hand what is still wanted, then discard it";
+        "compare `syncline held show` with the current rows, write only what is still missing, then discard it";
     REPLAY_INVALID, retry: No,
         "the body is not that of a held commit",
         "use `syncline held replay`, which sends what is held";
@@ -905,7 +921,7 @@ codes! {
         "the backing database or a mirror's source was restored or replaced, and writing has stopped",
         "decide with `syncline resolve --keep node` or `--keep backing`, at a mirror `--keep source`; reads continue";
     RESTORE_REFUSED, retry: No,
-        "the restore was not confirmed, names an unknown table, or would break a foreign key",
+        "the restore was not confirmed, names an unknown table, or would harm data that it should not change",
         "nothing was restored; the message names the next step";
     RESTORE_STALE, retry: Yes,
         "the tables or their leader have changed since the preview of a restore",

@@ -19,7 +19,8 @@ use bytes::Bytes;
 use hyper::Method;
 use serde::{Deserialize, Serialize};
 
-use super::origin::Progress;
+use super::later::{Counters, LaterCommits};
+use super::origin::{Origin, Progress, ReadRequest};
 use super::records::{read_record, write_record};
 use super::remote::RemoteNode;
 use super::restore::step_in_words;
@@ -68,6 +69,8 @@ pub(crate) struct Preview {
     pub bytes: u64,
     /// The schema may depend on hidden rowids, which a commit of format 1 cannot restore.
     pub loses_rowids: bool,
+    /// What the operator should know before confirming.
+    pub warnings: Vec<String>,
     pub plan: RevertPlan,
     pub difference: File,
 }
@@ -94,7 +97,61 @@ impl Preview {
         now.rehearse(&found.plan, &mut parts)?;
         let steps = found.steps.iter().filter_map(step_in_words).collect();
         let loses_rowids = moment.needs_rowids();
-        Ok(Preview { steps, rows: found.rows, bytes, loses_rowids, plan: found.plan, difference })
+        Ok(Preview {
+            steps,
+            rows: found.rows,
+            bytes,
+            loses_rowids,
+            warnings: Vec::new(),
+            plan: found.plan,
+            difference,
+        })
+    }
+
+    /// Like [`of`](Self::of), for a database that has been in use since. An exported file has no `later` commits.
+    pub fn in_place(
+        now: &mut SqliteStore,
+        moment: &mut SqliteStore,
+        tables: &[String],
+        later: Option<&mut LaterCommits<'_>>,
+        scratch: &Scratch,
+        progress: Progress<'_>,
+    ) -> Result<Preview> {
+        match_formats(now, moment)?;
+        let selection = TableSelection::of(tables, now, moment)?;
+        let mut warnings = Vec::new();
+        for index in selection.indexes_left_out(now, moment)? {
+            warnings.push(format!(
+                "the virtual table {index} has changed too, and is not restored: rebuild it if it indexes these rows"
+            ));
+        }
+        let lost = now.lost_counters(moment, &selection)?;
+        if !lost.is_empty() {
+            warnings.extend(recover_counters(moment, &lost, later, progress)?);
+        }
+        progress("comparing", 0, 0)?;
+        Ok(Preview { warnings, ..Preview::of(now, moment, tables, scratch)? })
+    }
+
+    /// Creates the table `name`, with the rows that `table` had. Writes to other tables do not make it stale.
+    pub fn of_copy(
+        now: &mut SqliteStore,
+        moment: &SqliteStore,
+        table: &str,
+        name: &str,
+        scratch: &Scratch,
+    ) -> Result<Preview> {
+        let mut copy = moment.copy_table(table, name, &scratch.file("table.db"))?;
+        let is_taken = now.objects().any(|object| object.name.eq_ignore_ascii_case(name));
+        let preview = Preview::of(now, &mut copy, &[name.to_owned()], scratch);
+        // An equal table may come from an earlier run whose outcome was unknown.
+        if is_taken && !preview.as_ref().is_ok_and(Preview::is_empty) {
+            let message = format!("the name {name} is already in use");
+            return Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(
+                "nothing was restored; choose another name, because --as overwrites nothing",
+            ));
+        }
+        preview
     }
 
     pub fn is_empty(&self) -> bool {
@@ -102,13 +159,13 @@ impl Preview {
     }
 
     /// For an empty preview: fails unless the leader has these rows, and they are acknowledged.
-    pub fn confirm(self, node: &RemoteNode) -> Result<()> {
+    pub fn confirm(&self, node: &RemoteNode) -> Result<()> {
         assert!(self.is_empty(), "a difference must be committed");
-        let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan });
-        match node.send(&Method::POST, "/v1/restore", &request) {
+        let request = encode(&RevertRequest { upload: 0, length: 0, plan: self.plan.clone() });
+        match node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT) {
             // Release 0.3.0 cannot confirm, and reports the missing upload.
-            Err(error) if error.code() == codes::RESTORE_STALE => Ok(()),
-            answer => answer.map(drop),
+            Err(error) if error.code() == codes::RESTORE_STALE => wait_until_acknowledged(node),
+            answer => answer.map(drop).map_err(classify_damage),
         }
     }
 
@@ -131,7 +188,7 @@ impl Preview {
         let answer = node.send_once(&Method::POST, "/v1/restore", &request, COMMIT_TIMEOUT);
         let answer = answer.map_err(|error| match error.kind() {
             Kind::Unknown => error.hint(look_again),
-            _ => error,
+            _ => classify_damage(error),
         })?;
         let answer: serde_json::Value = serde_json::from_reader(answer).unwrap_or_default();
         answer["position"].as_str().and_then(|text| text.parse().ok()).ok_or_else(|| {
@@ -139,6 +196,49 @@ impl Preview {
                 .hint(look_again)
         })
     }
+}
+
+/// A leader answers a backup's read only when all its commits are acknowledged.
+fn wait_until_acknowledged(node: &RemoteNode) -> Result<()> {
+    match node.read(&ReadRequest::default()) {
+        Err(error) if error.code() == codes::LEADER_UNCONFIRMED => {
+            let message = format!("nothing is left to change, but {}", error.message());
+            Err(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message).hint(error.hint_text()))
+        }
+        // Release 0.3.0 lacks this route at its admin address.
+        Err(error) if error.kind() == Kind::Invalid => Ok(()),
+        answer => answer.map(drop),
+    }
+}
+
+/// An HTTP error has no kind. Damage must give the same exit code as when the download finds it.
+fn classify_damage(error: Error) -> Error {
+    if error.code() != codes::SOURCE_DAMAGED {
+        return error;
+    }
+    Error::corrupt(codes::SOURCE_DAMAGED, error.message()).hint(error.hint_text())
+}
+
+/// Raises the counters of `tables` above the ids that were used later. Returns a warning if some ids are unknown.
+fn recover_counters(
+    moment: &mut SqliteStore,
+    tables: &[String],
+    later: Option<&mut LaterCommits<'_>>,
+    progress: Progress<'_>,
+) -> Result<Option<String>> {
+    let mut counters = Counters::new();
+    // Damage after the restore point must not prevent the restore.
+    let unknown = match later.map(|later| later.read_counters(&mut counters, progress)) {
+        Some(read) => read.err().map(|error| error.message().to_owned()),
+        None => Some("a file has no later commits".to_owned()),
+    };
+    for (table, highest) in counters.iter().filter(|(table, _)| tables.contains(table)) {
+        moment.raise_counter(table, *highest)?;
+    }
+    let tables = tables.join(", ");
+    Ok(unknown.map(|why| {
+        format!("AUTOINCREMENT may reuse later ids of {tables}, unless you raise them in sqlite_sequence: {why}")
+    }))
 }
 
 /// The digests of two copies can be compared only in one format. A restore never takes a database back to format 1.

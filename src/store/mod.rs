@@ -292,6 +292,13 @@ pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
 
     /// Removes Syncline's traces in one transaction. Fails with `HOLDER_ALIVE` while a writer holds the lease.
     fn release(&self, now: Timestamp) -> Result<Traces>;
+
+    /// Fails if the server would do more than this body of a commit says, for example by a trigger. It has a default
+    /// because the trait was released without it.
+    #[doc(hidden)]
+    fn ensure_no_side_effects(&self, _parts: sqlite::NextPart<'_>) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// Commit notifications from a server.

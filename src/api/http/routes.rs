@@ -239,7 +239,7 @@ pub(crate) const ROUTES: &[RouteSpec] = &[
     row(CLIENTS,   Get,     "/v1/databases/{db}/changes",             Route::Changes,      REPLICATE),
     row(CLIENTS,   Get,     "/v1/databases/{db}/snapshot",            Route::Snapshot,     REPLICATE),
     row(BOTH,      Get,     "/{db}?/v1/export",                       Route::Export,       REPLICATE),
-    row(CLIENTS,   Post,    "/{db}?/v1/backup",                       Route::Backup,       REPLICATE),
+    row(BOTH,      Post,    "/{db}?/v1/backup",                       Route::Backup,       REPLICATE),
     row(BOTH,      Post,    "/{db}?/v1/restore/upload",               Route::RestoreUpload, ADMIN),
     row(BOTH,      Post,    "/{db}?/v1/restore",                      Route::Restore,      ADMIN),
     row(CLIENTS,   Get,     "/v1/databases/{db}/wake",                Route::Wake,         REPLICATE),

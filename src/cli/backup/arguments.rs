@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 
 use crate::backup::restore::Moment;
-use crate::backup::{Archive, Catalog, Place, RemoteNode};
+use crate::backup::{Archive, BranchId, Catalog, Place, RemoteNode, Survey};
 use crate::change::{Clock, Position, SystemClock, Timestamp, Version};
 use crate::cli::arguments::LogFormat;
 use crate::cli::comparison::duration;
@@ -51,9 +51,10 @@ pub struct BackupArgs {
     /// With --follow: how far the backup may be behind.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1s")]
     pub every: Duration,
-    /// How far back in time you can restore. Older objects are deleted.
-    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "7d")]
-    pub keep_for: Duration,
+    /// How far back in time you can restore. A longer period that the backup has recorded takes precedence. Default: 7d with
+    /// --follow, otherwise the backup's own period.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value_if("follow", "true", "7d"))]
+    pub keep_for: Option<Duration>,
     /// Encrypts with the key in this file.
     #[arg(long, value_name = "FILE")]
     pub key_file: Option<PathBuf>,
@@ -70,19 +71,61 @@ impl BackupArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BackupAction {
-    /// Shows the time range that a backup can restore.
-    List {
-        #[command(flatten)]
-        place: PlaceArgs,
-        /// Also reads all commits, and lists those that changed the schema.
-        #[arg(long)]
-        schema: bool,
-    },
+    /// Shows the time range that a backup can restore, and its branches if there are several.
+    List(ListArgs),
+    /// Chooses the branch that a restore uses, after several nodes have written to one backup. Deletes no commit.
+    Keep(KeepArgs),
     /// Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR.
     Verify {
         #[command(flatten)]
         place: PlaceArgs,
+        /// Also fails if the last stored commit is older than this, even if the database is idle.
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        max_age: Option<Duration>,
     },
+    /// Shortens a backup's retention period, and deletes the objects that have expired. Works on a full store.
+    Expire(ExpireArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    pub(super) place: PlaceArgs,
+    /// Also reads all commits, and lists those that changed the schema.
+    #[arg(long)]
+    pub(super) schema: bool,
+    /// Shows the time range of this branch.
+    #[arg(long, value_name = "BRANCH")]
+    pub(super) branch: Option<BranchId>,
+}
+
+#[derive(Debug, Args)]
+pub struct KeepArgs {
+    #[command(flatten)]
+    pub(super) place: PlaceArgs,
+    /// The branch to keep: EPOCH-TAG, as `backup list` shows it. All others are closed.
+    pub(super) branch: BranchId,
+    /// Only shows which commits a restore would leave out.
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Closes the other branches without asking.
+    #[arg(long)]
+    pub(super) yes: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ExpireArgs {
+    #[command(flatten)]
+    pub place: PlaceArgs,
+    /// The period to keep, counted back from the last stored commit.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub keep_for: Duration,
+    /// Only shows what would be deleted.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Deletes without asking.
+    #[arg(long)]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -99,6 +142,11 @@ pub struct PlaceArgs {
 }
 
 impl PlaceArgs {
+    pub(super) fn survey(&self) -> Result<Survey, Failure> {
+        let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
+        Ok(Survey::load(archive)?)
+    }
+
     pub(super) fn catalog(&self) -> Result<Catalog, Failure> {
         let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
         Ok(Catalog::load(archive)?)
@@ -117,6 +165,9 @@ pub struct RestoreArgs {
     /// Restores the state after this commit: its version, or its whole position.
     #[arg(long, value_name = "P", value_parser = position, conflicts_with = "at")]
     pub position: Option<(Version, Option<Position>)>,
+    /// Restores from this branch: EPOCH-TAG, as `backup list` shows it. Default: the only standing branch.
+    #[arg(long, value_name = "BRANCH")]
+    pub(super) branch: Option<BranchId>,
     /// Writes the restored database to a new SQLite file.
     #[arg(long, value_name = "FILE")]
     pub to: Option<PathBuf>,
@@ -130,6 +181,9 @@ pub struct RestoreArgs {
     /// With --into: only these tables, with their indexes and triggers.
     #[arg(long, value_name = "A,B", value_delimiter = ',', conflicts_with = "to")]
     pub tables: Vec<String>,
+    /// With one table in --tables: restores its rows to a new table with this name, and leaves the original alone.
+    #[arg(long = "as", value_name = "NAME", requires = "tables", conflicts_with = "to")]
+    pub(super) copy_name: Option<String>,
     /// Only shows the restore point, and with --into what would change.
     #[arg(long)]
     pub dry_run: bool,

@@ -3,14 +3,18 @@
 use std::fs::File;
 
 use crate::backup::revert::parts_of;
+use crate::backup::scratch_failed;
 use crate::change::Position;
 use crate::engine::database::Database;
+use crate::engine::options::BackingPlace;
 use crate::error::Result;
 use crate::store::sqlite::RevertPlan;
 
 impl Database {
     /// One commit, acknowledged like a client's. Among many writers it also waits for its place in the shared log.
     pub(crate) async fn revert(&self, plan: RevertPlan, difference: File) -> Result<Position> {
+        self.ensure_restorable().await?;
+        self.ensure_no_side_effects(&difference).await?;
         let position = self
             .commit_command(move |leader| leader.revert(&plan, &mut parts_of(difference)?))
             .await?;
@@ -18,14 +22,25 @@ impl Database {
         Ok(position)
     }
 
+    /// A backing server may have triggers and foreign keys that the preview could not see.
+    async fn ensure_no_side_effects(&self, difference: &File) -> Result<()> {
+        let BackingPlace::Server(server) = self.options().backing.clone() else { return Ok(()) };
+        // The server must know the tables by their present names.
+        let flush = self.write_queue()?.task(|leader| leader.flush());
+        self.unless_stalled(flush.get()).await??;
+        let difference = difference.try_clone().map_err(scratch_failed)?;
+        self.blocking(move |_| server.ensure_no_side_effects(&mut parts_of(difference)?)).await
+    }
+
     /// Waits until rows that need no restore are acknowledged. They may come from an earlier run whose outcome was unknown.
     pub(crate) async fn confirm_reverted(&self, plan: RevertPlan) -> Result<Position> {
+        self.ensure_restorable().await?;
         let task = self.write_queue()?.task(move |leader| {
             leader.store().ensure_nothing_to_revert(&plan)?;
             Ok(leader.store().position())
         });
         let head = self.unless_stalled(task.get()).await??;
-        self.wait_until_final(head, self.options().limits.busy_timeout).await?;
+        self.confirm_unchanged(head).await?;
         Ok(head)
     }
 }

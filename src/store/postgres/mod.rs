@@ -33,6 +33,7 @@ mod refusals;
 mod release;
 mod requests;
 mod restate;
+mod side_effects;
 mod source;
 mod state;
 mod steps;

@@ -7,8 +7,8 @@ use super::connect::StoreSession;
 use super::parameter::{int, text};
 use super::refusals::PostgresRefusals;
 use super::{
-    Listener, PostgresPlace, PostgresSource, PostgresStore, adopt, log, release, requests, source,
-    state, survey,
+    Listener, PostgresPlace, PostgresSource, PostgresStore, adopt, log, release, requests,
+    side_effects, source, state, survey,
 };
 use crate::change::{
     Chain, Commit, DatabaseDigest, Epoch, Lineage, Position, Tag, Timestamp, Version,
@@ -18,6 +18,7 @@ use crate::error::Result;
 use crate::store::adoption::{Adoption, Traces};
 use crate::store::answers::StoredResponse;
 use crate::store::history::{self, fenced};
+use crate::store::sqlite::NextPart;
 use crate::store::trim::{Trim, Trimmed};
 use crate::store::{
     Holder, News, Parts, Refusals, ServerPlace, ServerStore, SnapshotItem, Source, Standing, Store,
@@ -195,6 +196,10 @@ impl ServerPlace for PostgresPlace {
 
     fn release(&self, now: Timestamp) -> Result<Traces> {
         release::release(self, now)
+    }
+
+    fn ensure_no_side_effects(&self, parts: NextPart<'_>) -> Result<()> {
+        side_effects::ensure_none(self, parts)
     }
 }
 

@@ -64,6 +64,10 @@ impl SqliteStore {
                 "name a backup's folder or bucket, or a SQLite file that `syncline export` wrote",
             )
         };
+        // SQLite takes it for an empty database, but it is what a failed download leaves.
+        if original.metadata().is_ok_and(|file| file.len() == 0) {
+            return Err(unreadable(&"the file is empty"));
+        }
         match copy().map_err(|error| unreadable(&error))? {
             rusqlite::backup::StepResult::Done => SqliteStore::open_scratch(path),
             _ => Err(unreadable(&"another program has locked it")),

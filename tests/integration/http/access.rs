@@ -54,6 +54,7 @@ const ACCESS: &[(&str, &str, &str, &str, u16)] = &[
     ("clients", "GET", "/{db}?/v1/export", "nnnn f fff y yy", 200),
     ("operators", "GET", "/{db}?/v1/export", "nnnn f fff y yy", 200),
     ("clients", "POST", "/{db}?/v1/backup", "nnnn f fff y yy", 400),
+    ("operators", "POST", "/{db}?/v1/backup", "nnnn f fff y yy", 400),
     ("clients", "POST", "/{db}?/v1/restore/upload", "nnnn f fff f yy", 400),
     ("operators", "POST", "/{db}?/v1/restore/upload", "nnnn f fff f yy", 400),
     ("clients", "POST", "/{db}?/v1/restore", "nnnn f fff f yy", 400),

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::selection::{RevertPlan, TableSelection};
+use super::unique::UniqueIndexes;
 use crate::change::{BodyWriter, Object, ObjectKind, SchemaStep, TableShape, ValueRef};
 use crate::error::Result;
 use crate::store::sqlite::apply::difference::split;
@@ -103,13 +104,9 @@ fn all_rows(db: Db, shape: &TableShape, output: &mut Output<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Rows may have exchanged unique values, which no order of updates achieves. So such a row is deleted in the first
-/// pass, and inserted in the second.
+/// A row that cannot be updated is deleted in the first pass, and inserted in the second.
 fn differing_rows(now: Db, then: Db, shape: &TableShape, output: &mut Output<'_>) -> Result<()> {
-    let unique = unique_places(now, shape)?;
-    let must_move = |old: &[ValueRef<'_>], new: &[ValueRef<'_>]| {
-        unique.iter().any(|place| old[*place] != new[*place])
-    };
+    let mut unique = UniqueIndexes::of(now, shape)?;
 
     let mut wanted = KeyLookup::new(then, shape)?;
     let mut rows = now.prepare(&recount::select_rows(shape))?;
@@ -117,7 +114,9 @@ fn differing_rows(now: Db, then: Db, shape: &TableShape, output: &mut Output<'_>
         let old = values(&rows)?;
         wanted.find(&old, |new| match new {
             Some(new) if *new == *old => Ok(()),
-            Some(new) if !must_move(&old, new) => output.row(shape, Some(&old), Some(new)),
+            Some(new) if unique.allow_update(&old, new)? => {
+                output.row(shape, Some(&old), Some(new))
+            }
             _ => output.row(shape, Some(&old), None),
         })?;
     }
@@ -127,24 +126,11 @@ fn differing_rows(now: Db, then: Db, shape: &TableShape, output: &mut Output<'_>
     while rows.step()? {
         let new = values(&rows)?;
         present.find(&new, |old| match old {
-            Some(old) if !must_move(old, &new) => Ok(()),
+            Some(old) if unique.allow_update(old, &new)? => Ok(()),
             _ => output.row(shape, None, Some(&new)),
         })?;
     }
     Ok(())
-}
-
-/// The places in a row on which a unique index may depend: all, if one is partial or computed.
-fn unique_places(db: Db, shape: &TableShape) -> Result<Vec<usize>> {
-    let sql = "SELECT i.cid, l.partial FROM pragma_index_list(?1, 'main') l, \
-               pragma_index_info(l.name, 'main') i WHERE l.\"unique\"";
-    let first = usize::from(shape.keyed_by_rowid());
-    let places = db.query_all(sql, &[ValueRef::Text(&shape.name)], |row| {
-        let place = shape.stored_columns().position(|(column, _)| column as i64 == row.i64(0));
-        Ok(place.filter(|_| row.i64(1) == 0).map(|place| first + place))
-    })?;
-    let all = || (0..first + shape.stored_columns().count()).collect();
-    Ok(places.into_iter().collect::<Option<Vec<usize>>>().unwrap_or_else(all))
 }
 
 /// Cuts the entries into parts, and counts them.

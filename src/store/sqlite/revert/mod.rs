@@ -3,14 +3,20 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`selection`] | which tables are meant, and one digest over their schema and rows |
-//! | [`find`] | writes the difference as the body of a commit |
+//! | [`indexes`], [`counters`] | the full-text indexes and the AUTOINCREMENT counters that belong to those tables |
+//! | [`table_copy`] | a table under another name |
+//! | [`find`], [`unique`] | writes the difference as the body of a commit, in an order that unique indexes accept |
 //! | [`commit`] | applies it in the open unit, between two checks of that digest |
 //!
 //! Syncline's own tables and stored responses are never touched, and no AUTOINCREMENT counter falls.
 
 mod commit;
+mod counters;
 mod find;
+mod indexes;
 mod selection;
+mod table_copy;
+mod unique;
 
 pub(crate) use commit::NextPart;
 pub(crate) use selection::{RevertPlan, TableSelection};

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::indexes::IndexSources;
 use crate::change::layout::is_system_table;
 use crate::change::{Digest, Object, ObjectKind};
 use crate::codes;
-use crate::error::{Error, Result};
-use crate::store::sqlite::{SqliteStore, is_virtual_sql, text};
+use crate::error::{Error, Kind, Result};
+use crate::store::sqlite::{SqliteStore, is_virtual_sql};
 
 /// Tables and views, each with its indexes and triggers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,46 +30,49 @@ pub(crate) struct RevertPlan {
 }
 
 impl TableSelection {
-    /// No names select all. A virtual table brings the tables in which it keeps its rows.
+    /// No names select all. A table brings the virtual tables that index it.
     pub fn of(names: &[String], now: &SqliteStore, then: &SqliteStore) -> Result<TableSelection> {
         if names.is_empty() {
             return Ok(TableSelection::All);
         }
-        let mut selected: BTreeSet<String> =
-            names.iter().map(|it| it.to_ascii_lowercase()).collect();
-        let mut known = then.objects().filter(|it| !is_system_table(&it.name)).collect::<Vec<_>>();
-        known.retain(|object| matches!(object.kind, ObjectKind::Table | ObjectKind::View));
-        for name in names {
-            // Selecting a table that came later would drop it, which a mistaken moment must not do.
-            if !known.iter().any(|object| object.name.eq_ignore_ascii_case(name)) {
-                let message = format!("there was no table {name:?} at that point in time");
-                return Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(
-                    "choose an earlier time: `syncline backup list --schema` shows when tables \
-                        were created and dropped",
-                ));
-            }
+        // Selecting a table that came later would drop it, which a mistaken moment must not do.
+        if let Some(name) = names.iter().find(|name| !then.has_table_or_view(name)) {
+            return Err(no_such_table(name));
         }
-        // A full-text index over a table would no longer fit its rows.
-        let is_over_selected = |object: &&&Object| {
-            let names_selected =
-                |word: &&str| selected.contains(&word.trim_matches('\'').to_ascii_lowercase());
-            let words = text::names(&object.sql, usize::MAX);
-            let content =
-                words.windows(3).filter(|it| it[0].eq_ignore_ascii_case("content") && it[1] == "=");
-            is_virtual_sql(object) && content.map(|it| &it[2]).any(names_selected)
-        };
-        let indexes: Vec<String> =
-            known.iter().filter(is_over_selected).map(|it| it.name.to_ascii_lowercase()).collect();
-        selected.extend(indexes);
-        for store in [now, then] {
-            for shadow in store.shadow_tables()? {
-                let owner = shadow.rsplit_once('_').map_or("", |(owner, _)| owner);
-                if selected.contains(owner) {
-                    selected.insert(shadow);
+        let named: BTreeSet<String> = names.iter().map(|it| it.to_ascii_lowercase()).collect();
+        let mut selected = named.clone();
+        let schema: Vec<&Object> = now.objects().chain(then.objects()).collect();
+        for index in then.virtual_tables().filter(|index| !named.contains(index)) {
+            let sources = IndexSources::of(&index, &schema);
+            if sources.tables.is_disjoint(&named) {
+                continue;
+            }
+            // Neither the old index nor the present one would fit both tables.
+            for other in sources.tables.difference(&named) {
+                if rows_differ(other, now, then)? && rows_differ(&index, now, then)? {
+                    return Err(shared_index(&index, other, names));
                 }
             }
+            selected.extend(sources.views.into_iter().filter(|view| then.has_table_or_view(view)));
+            selected.insert(index);
         }
-        Ok(TableSelection::Only(selected))
+        with_shadow_tables(selected, now, then)
+    }
+
+    /// The virtual tables that have changed, are not selected, and may index a selected table: those that were created
+    /// later, and those that the application fills.
+    pub fn indexes_left_out(&self, now: &SqliteStore, then: &SqliteStore) -> Result<Vec<String>> {
+        let schema: Vec<&Object> = now.objects().chain(then.objects()).collect();
+        let indexes: BTreeSet<String> = now.virtual_tables().chain(then.virtual_tables()).collect();
+        let mut left_out = Vec::new();
+        for index in indexes.into_iter().filter(|index| !self.has(index)) {
+            let sources = IndexSources::of(&index, &schema).tables;
+            let may_belong = sources.is_empty() || sources.iter().any(|table| self.has(table));
+            if may_belong && rows_differ(&index, now, then)? {
+                left_out.push(index);
+            }
+        }
+        Ok(left_out)
     }
 
     pub(super) fn has(&self, table: &str) -> bool {
@@ -80,20 +84,75 @@ impl TableSelection {
     }
 }
 
+/// A virtual table brings the tables in which it keeps its rows.
+fn with_shadow_tables(
+    mut selected: BTreeSet<String>,
+    now: &SqliteStore,
+    then: &SqliteStore,
+) -> Result<TableSelection> {
+    for store in [now, then] {
+        for shadow in store.shadow_tables()? {
+            let owner = shadow.rsplit_once('_').map_or("", |(owner, _)| owner);
+            if selected.contains(owner) {
+                selected.insert(shadow);
+            }
+        }
+    }
+    Ok(TableSelection::Only(selected))
+}
+
+fn rows_differ(table: &str, now: &SqliteStore, then: &SqliteStore) -> Result<bool> {
+    let selection = with_shadow_tables([table.to_owned()].into(), now, then)?;
+    Ok(now.rows_digest(&selection) != then.rows_digest(&selection))
+}
+
+pub(super) fn no_such_table(name: &str) -> Error {
+    let message = format!("there was no table {name:?} at that point in time");
+    Error::invalid(codes::RESTORE_REFUSED, message).hint(
+        "choose an earlier time: `syncline backup list --schema` shows when tables were created and dropped",
+    )
+}
+
+fn shared_index(index: &str, other: &str, names: &[String]) -> Error {
+    let message = format!("the index {index} also covers {other}, which has changed since then");
+    let names = names.join(",");
+    Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message).hint(format!(
+        "nothing was restored; restore that table too, or use --tables {names},{index} and rebuild the index"
+    ))
+}
+
 impl SqliteStore {
+    pub(crate) fn has_table_or_view(&self, name: &str) -> bool {
+        self.objects().any(|object| {
+            matches!(object.kind, ObjectKind::Table | ObjectKind::View)
+                && object.name.eq_ignore_ascii_case(name)
+                && !is_system_table(&object.name)
+        })
+    }
+
+    /// In lower case.
+    fn virtual_tables(&self) -> impl Iterator<Item = String> {
+        self.objects().filter(|it| is_virtual_sql(it)).map(|it| it.name.to_ascii_lowercase())
+    }
+
     /// In lower case.
     fn shadow_tables(&self) -> Result<Vec<String>> {
         let sql = "SELECT name FROM pragma_table_list WHERE schema = 'main' AND type = 'shadow'";
         self.db.query_all(sql, &[], |row| Ok(row.text(0)?.to_ascii_lowercase()))
     }
 
-    /// The sum over the selected tables' digests, and over the text of each selected object.
-    pub(super) fn selection_digest(&mut self, selection: &TableSelection) -> Digest {
-        self.capture.flush_digests(&mut self.ledger);
+    fn rows_digest(&self, selection: &TableSelection) -> Digest {
         let mut sum = Digest::default();
         for (name, table) in self.ledger.digest().tables().filter(|(name, _)| selection.has(name)) {
             sum += table.term(name);
         }
+        sum
+    }
+
+    /// The sum over the selected tables' digests, and over the text of each selected object.
+    pub(super) fn selection_digest(&mut self, selection: &TableSelection) -> Digest {
+        self.capture.flush_digests(&mut self.ledger);
+        let mut sum = self.rows_digest(selection);
         for Object { sql, .. } in self.objects().filter(|object| selection.has(&object.table)) {
             sum += Digest(xxh3_128(sql.as_bytes()));
         }

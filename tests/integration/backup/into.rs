@@ -1,0 +1,227 @@
+//! `restore --into`: what belongs to a table, sources that are not what they seem, and `--as`.
+
+use syncline::change::{Clock, SystemClock};
+
+use super::{exported, refused, succeed, version};
+use crate::support::peers::{Peer, Site};
+use crate::support::trio::numbers;
+use crate::support::wait_until;
+
+/// Backs the node up once, and returns the command that restores into it.
+fn back_up(site: &Site, node: &Peer) -> String {
+    let location = site.path("backup").display().to_string();
+    succeed(&format!("backup {} --to {location}", node.url()));
+    format!("restore {location} --into http://{} --yes", node.admin)
+}
+
+fn execute(node: &Peer, statements: &[&str]) {
+    for sql in statements {
+        node.sql(sql);
+    }
+}
+
+fn found(node: &Peer, index: &str) -> Vec<i64> {
+    numbers(node, "main", &format!("SELECT rowid FROM {index} WHERE {index} MATCH 'apple'"))
+}
+
+#[test]
+fn a_table_brings_every_form_of_its_full_text_index() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    execute(
+        &node,
+        &[
+            "CREATE TABLE docs (id INTEGER PRIMARY KEY, body)",
+            "CREATE VIEW inner_view AS SELECT * FROM Docs",
+            "CREATE VIEW outer_view AS SELECT * FROM inner_view",
+        ],
+    );
+    let external = [
+        ("bare", "fts5(body, content = docs)"),
+        ("quoted", "fts5(body, content='DOCS')"),
+        ("older", "fts4(body, content=\"docs\")"),
+        ("viewed", "fts5(body, content=outer_view, content_rowid=id)"),
+    ];
+    let triggered = [("filled", "fts5(body)"), ("contentless", "fts5(body, content='')")];
+    let all = || external.iter().chain(&triggered);
+    for (index, module) in all().chain(&[("manual", "fts5(body)")]) {
+        node.sql(&format!("CREATE VIRTUAL TABLE {index} USING {module}"));
+    }
+    for (index, _) in triggered {
+        node.sql(&format!(
+            "CREATE TRIGGER fill_{index} AFTER INSERT ON docs \
+             BEGIN INSERT INTO [{index}] (rowid, body) VALUES (new.id, new.body); END"
+        ));
+    }
+    let add = |id: i64| {
+        for table in external.iter().map(|(index, _)| *index).chain(["docs", "manual"]) {
+            node.sql(&format!("INSERT INTO {table} (rowid, body) VALUES ({id}, 'apple')"));
+        }
+    };
+    add(1);
+    let restore = back_up(&site, &node);
+    add(2);
+    node.sql("CREATE VIRTUAL TABLE later USING fts5(body, content=docs)");
+
+    let said = succeed(&format!("{restore} --tables docs"));
+    for (index, _) in all() {
+        assert_eq!(found(&node, index), [1], "{index}");
+    }
+    assert_eq!(found(&node, "manual"), [1, 2]);
+    assert_eq!(said.matches("warning").count(), 2, "{said}");
+    assert!(
+        said.contains("virtual table manual") && said.contains("virtual table later"),
+        "{said}"
+    );
+}
+
+#[test]
+fn an_index_of_two_tables_does_not_lose_the_rows_of_the_other() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE VIRTUAL TABLE lookup USING fts5(body)");
+    for table in ["docs", "mails"] {
+        node.sql(&format!("CREATE TABLE {table} (body)"));
+        node.sql(&format!(
+            "CREATE TRIGGER fill_{table} AFTER INSERT ON {table} BEGIN INSERT INTO lookup VALUES (new.body); END"
+        ));
+    }
+    let restore = back_up(&site, &node);
+    node.sql("INSERT INTO docs VALUES ('apple')");
+    succeed(&format!("{restore} --tables docs"));
+    assert!(found(&node, "lookup").is_empty());
+
+    node.sql("INSERT INTO mails VALUES ('apple')");
+    refused(&format!("{restore} --tables docs"), 4, "also covers mails");
+    succeed(&format!("{restore} --tables docs,mails"));
+    assert!(found(&node, "lookup").is_empty());
+}
+
+#[test]
+fn a_dropped_table_does_not_reuse_its_later_ids() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    for table in ["stored", "unstored"] {
+        node.sql(&format!("CREATE TABLE {table} (id INTEGER PRIMARY KEY AUTOINCREMENT)"));
+        node.sql(&format!("INSERT INTO {table} VALUES (1)"));
+    }
+    let restore = format!("{} --position {}", back_up(&site, &node), version(&node));
+    let file = site.path("export.db").display().to_string();
+    succeed(&format!("export {} --to {file}", node.url()));
+    execute(&node, &["INSERT INTO stored VALUES (7)", "DROP TABLE stored"]);
+    back_up(&site, &node);
+    execute(&node, &["INSERT INTO unstored VALUES (7)", "DROP TABLE unstored"]);
+
+    let said = succeed(&format!("restore {file} --into {} --dry-run", node.url()));
+    assert!(said.contains("may reuse later ids of stored, unstored"), "{said}");
+    assert!(!succeed(&restore).contains("warning"));
+    for table in ["stored", "unstored"] {
+        node.sql(&format!("INSERT INTO {table} DEFAULT VALUES"));
+        assert_eq!(numbers(&node, "main", &format!("SELECT id FROM {table}")), [1, 8], "{table}");
+    }
+}
+
+#[test]
+fn a_time_after_the_backup_ends_is_refused_if_the_node_had_gone_on() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    node.insert(1);
+    let restore = back_up(&site, &node);
+    let while_idle = SystemClock.now();
+    node.insert(2);
+    let after_a_write = SystemClock.now();
+    node.insert(3);
+
+    refused(&format!("{restore} --at {after_a_write}"), 4, "the backup lacks the node's commits");
+    assert_eq!(node.ids(), [1, 2, 3]);
+    let said = succeed(&format!("{restore} --at {while_idle}"));
+    assert!(said.contains("the backup ends at"), "{said}");
+    assert_eq!(node.ids(), [1]);
+}
+
+#[test]
+fn a_wrong_source_is_named_or_refused() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    let other = site.start("other", "");
+    let restore = back_up(&site, &other).replace(&other.admin.to_string(), &node.admin.to_string());
+    for format in ["", " --json"] {
+        let said = succeed(&format!("{restore} --dry-run{format}"));
+        assert!(said.contains("backup of another database"), "{said}");
+    }
+
+    let file = site.path("empty.db");
+    let restore = format!("restore {} --into {} --yes", file.display(), node.url());
+    std::fs::write(&file, "").unwrap();
+    refused(&restore, 2, "the file is empty");
+    rusqlite::Connection::open(&file).unwrap().execute_batch("VACUUM").unwrap();
+    refused(&restore, 2, "has no tables");
+}
+
+#[test]
+fn a_copy_is_independent_of_the_live_tables_and_overwrites_nothing() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    execute(
+        &node,
+        &[
+            "CREATE TABLE customers (id INTEGER PRIMARY KEY)",
+            "CREATE TABLE orders (id INTEGER PRIMARY KEY, twice AS (id * 2), customer REFERENCES customers ON DELETE CASCADE)",
+            "CREATE INDEX by_customer ON orders (customer)",
+            "CREATE TABLE keyless (v)",
+            "CREATE TABLE odd (v INTEGER PRIMARY KEY) WITHOUT ROWID",
+            "CREATE VIRTUAL TABLE notes USING fts5(body)",
+            "INSERT INTO customers VALUES (1), (2)",
+            "INSERT INTO orders VALUES (1, 1), (2, 2)",
+            "INSERT INTO keyless (rowid, v) VALUES (5, 0), (9, 0)",
+            "INSERT INTO odd VALUES ('text')",
+        ],
+    );
+    let restore = back_up(&site, &node);
+    execute(&node, &["DELETE FROM orders", "INSERT INTO orders VALUES (3, 1)"]);
+
+    for table in ["Orders", "keyless", "odd"] {
+        let line = format!("{restore} --tables {table} --as {table}_before");
+        succeed(&line);
+        assert!(succeed(&line).contains("already matches"));
+    }
+    assert_eq!(numbers(&node, "main", "SELECT rowid FROM keyless_before"), [5, 9]);
+    node.sql("INSERT INTO orders SELECT * FROM orders_before");
+    assert_eq!(numbers(&node, "main", "SELECT twice FROM orders ORDER BY id"), [2, 4, 6]);
+    node.sql("DELETE FROM customers");
+    assert_eq!(numbers(&node, "main", "SELECT id FROM orders_before"), [1, 2]);
+
+    let before = version(&node);
+    for (arguments, reason) in [
+        ("orders --as ORDERS", "already in use"),
+        ("orders --as by_customer", "already in use"),
+        ("orders,customers --as both", "exactly one table"),
+        ("notes --as old", "only ordinary tables"),
+        ("ordres --as old", "no table"),
+    ] {
+        refused(&format!("{restore} --tables {arguments}"), 2, reason);
+    }
+    assert_eq!(version(&node), before);
+}
+
+#[test]
+fn copies_and_unique_values_reach_the_other_writers() {
+    let site = Site::new();
+    let host = site.start("host", "");
+    let writer = format!("preset = 'writers'\nqueue = '{}'", host.url());
+    let [a, b] = ["a", "b"].map(|name| site.start(name, &writer));
+    let wait_for_b = || wait_until("b has merged", || exported(&b) == exported(&a));
+    a.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v UNIQUE)");
+    a.sql("INSERT INTO t VALUES (1, 10)");
+    wait_for_b();
+    let restore = back_up(&site, &a);
+    a.sql("UPDATE t SET v = 20");
+    wait_for_b();
+
+    succeed(&format!("{restore} --tables t --as old"));
+    succeed(&format!("{restore} --tables t"));
+    wait_for_b();
+    assert_eq!(numbers(&b, "main", "SELECT v FROM t UNION ALL SELECT v FROM old"), [10, 10]);
+}
