@@ -13,6 +13,9 @@ from waiting import DETECTION_TIME, PATIENCE, eventually, retry
 from workload import write
 from world import DATABASE
 
+# The reported age leaves out this much of a mirror's lag.
+AGE_PRECISION = 0.1
+
 
 def checkpoint(world):
     probes = {database: recover(world, database) for database in world.databases}
@@ -172,6 +175,22 @@ def check_backup(world, database, requests):
     state, position = restore(world, world.backup_of(database))
     check_file(world, database, "the backup", containing(requests, state), position)
     return True
+
+
+def check_backup_age(world):
+    """Under a good verdict, a restore has every write that was acknowledged longer ago than the reported age."""
+
+    def is_as_reported():
+        asked = time.monotonic()
+        backups = [status["backup"] for status in world.statuses(DATABASE).values() if status.get("backup")]
+        if not backups:
+            raise Failed("NO_BACKUP", "no node reports a backup")
+        age = max(backup["age_ms"] for backup in backups) / 1000 + AGE_PRECISION
+        # One of many writers promises nothing about the others' writes.
+        due = set() if "writers" in world.setup else world.ledger.acknowledged_before(DATABASE, asked - age)
+        return containing(due, restore(world, world.backup_of(DATABASE))[0])
+
+    expect_alarm_or(world, "a restore has every write that is older than the backup's age", is_as_reported)
 
 
 def expect_alarm_or(world, what, attempt):

@@ -34,7 +34,7 @@ def node_settings(node):
     if node in world.members:
         # Many writers cannot share a backup location.
         if "backup" in setup and ("writers" not in setup or node is world.members[0]):
-            settings["backup.to"] = str(world.backups)
+            settings["backup.to"] = world.location(world.backups)
         if "quorum" in setup:
             settings |= cluster_settings(node)
     transactions = "concurrent" if "concurrent" in setup else None

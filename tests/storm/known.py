@@ -21,24 +21,6 @@ FALSE_VERDICT = "false-verdict: all is well, but it is not true that "
 
 KNOWN_FAULTS = [
     KnownFault(
-        "a staging node takes over the backup of production unnoticed",
-        "drill",
-        "",
-        FALSE_VERDICT + "the backup restores: INCOMPLETE",
-    ),
-    KnownFault(
-        "an emptied backup location still counts as a backup",
-        "empty_backup",
-        "",
-        FALSE_VERDICT + "the backup restores: BACKUP_EMPTY",
-    ),
-    KnownFault(
-        "a mirror that stops cleanly leaves its last round out of the backup",
-        "shut_down",
-        "mirror",
-        "lost: the backup is incomplete after a clean stop: INCOMPLETE",
-    ),
-    KnownFault(
         "an idle placed database is not backed up to a new location",
         "relocate_backup",
         "placed",
@@ -90,7 +72,7 @@ KNOWN_FAULTS = [
         "a replayed update reaches a row that its writer never saw",
         "replay_blindly",
         "",
-        r"torn: request \d+ \(update, alpha, done\) took effect without request \d+ \(sign-up,",
+        r"torn: request \d+ \(update, alpha, done\) .*took effect without request \d+ \(sign-up,",
     ),
 ]
 

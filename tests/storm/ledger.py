@@ -111,5 +111,11 @@ class Ledger:
             self.requests[number] = Request(number, database, origin, [*first, *statements], time.monotonic())
             return self.requests[number]
 
+    def acknowledged_before(self, database, moment):
+        """The ids of the writes that leave a marker. Clients may be running."""
+        with self._lock:
+            done = [request for request in self.of(database) if request.outcome == Outcome.DONE]
+        return {request.id for request in done if request.acknowledged < moment and not request.restores}
+
     def of(self, database):
         return [request for request in self.requests.values() if request.database == database]

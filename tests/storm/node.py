@@ -1,5 +1,6 @@
 """One node, as a real process."""
 
+import os
 import shutil
 import signal
 import socket
@@ -7,6 +8,7 @@ import subprocess
 from contextlib import contextmanager
 
 import configuration
+from bucket import LOGIN
 from client import BEGIN_LOCAL, Address, HttpSession
 from ledger import Failed, Violation
 from tables import QUERIES, state_of_rows
@@ -23,6 +25,8 @@ class Node:
         self.log = world.folder / f"{name}.log"
         self.overrides = {}  # configuration keys that an operator has changed; None removes a key
         self.disk = world.unique("disk")
+        # The node inherits SYNCLINE_PLANT, but no real credentials or endpoints.
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("AWS_")} | LOGIN
         self.process = None
         self.running = False
         self._reservations = []
@@ -38,14 +42,15 @@ class Node:
         self._reservations.append(reservation)
         return Address(reservation.getsockname()[1], self.world.tls, self.world.token)
 
-    def start(self):
+    def start(self, *options):
         self.world.note(f"start {self.name}")
         self.folder.mkdir(exist_ok=True)
         self.file.write_text(configuration.render(self))
         with self.log.open("a") as log:
-            # The node inherits the environment, including SYNCLINE_PLANT.
-            line = [self.program, "serve", "-c", self.file]
-            self.process = subprocess.Popen(line, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            line = [self.program, "serve", "-c", self.file, *options]
+            self.process = subprocess.Popen(
+                line, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
         self.running = True
         self.world.network.open(self)
 
@@ -75,6 +80,11 @@ class Node:
             raise Violation("stuck", f"{self.name} does not stop") from None
         self.world.network.close(self)
         return code
+
+    def restart(self):
+        self.stop()
+        self.start()
+        self.wait_until_open()
 
     def kill(self):
         self.stop(signal.SIGKILL)

@@ -43,11 +43,16 @@ def held_entries(world, node, database=DATABASE):
 
 def discard_held(world, node, database):
     for entry, requests in held_entries(world, node, database).items():
+        try:
+            world.command("held discard", *at(node, database), entry)
+        except Failed as failure:
+            # A refused discard decides nothing: the writers may yet agree to apply the entry.
+            if failure.outcome is Outcome.REFUSED or failure.code == "HELD_UNSETTLED":
+                raise
         # Only many writers may undo an acknowledged write. It must then be absent everywhere.
         if "writers" in world.setup:
             for request in requests:
                 request.outcome = Outcome.REFUSED
-        world.command("held discard", *at(node, database), entry)
 
 
 def promote_any(world, candidates, database):
@@ -65,6 +70,14 @@ def remove_replaced_followers(world, statuses, database):
                 world.command("cluster remove", *at(leader, database), follower["member"])
 
 
+def keep_own_branch(world, statuses, database):
+    for leader in leaders(statuses):
+        problem = (statuses[leader].get("backup") or {}).get("problem") or ""
+        if "syncline backup keep" in problem:
+            branch = re.search(r"this database's branch (\d+-\w+)", problem)[1]
+            world.operate("backup keep", world.backup_of(database), branch, "--yes")
+
+
 def follow(world):
     for database in world.databases:
         statuses = world.statuses(database)
@@ -72,6 +85,10 @@ def follow(world):
             with suppress(Failed):
                 if ("placed" in world.setup and node not in statuses) or node.status(database)["held"]:
                     discard_held(world, node, database)
+        # Restarts and failovers must never make this necessary.
+        if world.has_rival:
+            with suppress(Failed):
+                keep_own_branch(world, statuses, database)
         if world.setup.has("quorum|writers") or len(statuses) < len(world.members):
             continue
         if not leaders(statuses):

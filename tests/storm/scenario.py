@@ -110,6 +110,7 @@ def take_step(world, step):
     # A step makes the same choices when shrinking has removed other steps.
     world.random = random.Random(f"{world.setup.seed} {step.action}")
     world.repeats_commands = step.twice
+    world.has_rival = False
     earlier = len(world.ledger.requests)
     for _ in range(ATTEMPTS):
         error = attempt(world, step)

@@ -11,6 +11,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 
+from bucket import Bucket
 from ledger import Failed, Ledger
 from network import Network
 from node import Node
@@ -35,6 +36,8 @@ class World:
         self.folder = folder
         self.program = program
         self.backups = folder / "backups"
+        self.bucket = Bucket(folder) if "bucket" in setup else None
+        self.has_rival = False  # whether a node outside production has written to the backup in this step
         self.secrets = folder / "secrets"
         self.databases = [DATABASE, "beta"] if "spanning" in setup else [DATABASE]
         self.ledger = Ledger()
@@ -110,6 +113,10 @@ class World:
             return self.backups / f"{database}.{self.placement(database)['id']}"
         return self.backups / database
 
+    def location(self, folder):
+        """How nodes reach a backup's folder."""
+        return self.bucket.url(folder) if self.bucket else str(folder)
+
     def statuses(self, database):
         """The status of each member that answers and has an open copy."""
         found = {}
@@ -118,8 +125,8 @@ class World:
                 found[node] = node.status(database)
         return found
 
-    def command(self, name, *arguments):
-        """Runs the program, and raises `Failed` unless it exits with 0."""
+    def command(self, name, *arguments, allow=(0,)):
+        """Runs the program, and raises `Failed` unless its exit code is in `allow`."""
         line = [*name.split(), *map(str, arguments)]
         try:
             result = subprocess.run(
@@ -136,7 +143,7 @@ class World:
             raise Failed("NO_ANSWER", f"`{name}` did not end") from None
         output = (result.stdout + result.stderr).strip()[-3000:]
         self.note(f"$ {' '.join(line)}: exit {result.returncode}\n{output}")
-        if result.returncode != 0:
+        if result.returncode not in allow:
             codes = re.findall(r"\(([A-Z_]{4,})\)", output) or [f"EXIT_{result.returncode}"]
             raise Failed(codes[-1], f"`{name}`: {output}", unknown=result.returncode not in (1, 2, 4))
         return Output(result.stdout)

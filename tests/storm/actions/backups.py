@@ -1,14 +1,16 @@
-"""Restores, drills and disasters, and accidents with the backup location."""
+"""Restores and disasters, and accidents with the backup location."""
 
 import shutil
+import subprocess
 import time
-from contextlib import suppress
+from datetime import datetime, timezone
 from functools import partial
 
 import checkpoint
-import configuration
+import faults
+from bucket import SICKNESSES
 from client import HttpSession
-from ledger import Failed, Outcome, Violation
+from ledger import REPOSITORY, Failed, Violation
 from oracle import expect_equal
 from waiting import DETECTION_TIME, eventually, retry
 from workload import traffic, write
@@ -39,6 +41,20 @@ def undo_delete(world):
     eventually("the restored row is back", lambda: (name, 1) in node.state(DATABASE)["settings"])
 
 
+@action("backup !mirror", commits="Restore")
+def restore_copy(world):
+    """A table that clients keep writing is restored under another name."""
+    location = world.backup_of(DATABASE)
+    state, position = checkpoint.restore(world, location)
+    node = world.any_member()
+    name = world.unique("counters_before")
+    options = ["--position", position.version, "--tables", "counters", "--as", name, "--yes"]
+    world.operate("restore", location, *options, "--into", f"{node.admin.url}/{DATABASE}")
+    query = f"SELECT * FROM {name} ORDER BY id"
+    rows = retry(lambda: HttpSession(node.client, DATABASE).execute(query, last=True), DETECTION_TIME)
+    expect_equal("copy", name, {"counters": state["counters"]}, {"counters": rows})
+
+
 @action("backup !writers", alone=True)
 def restore_past(world):
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
@@ -59,12 +75,13 @@ def restore_past(world):
 def back_up_once(world):
     location = world.folder / world.unique("backup")
     world.operate("backup", world.leader.url(DATABASE), "--to", location)
+    world.operate("backup expire", location, "--keep-for", "1ms", "--yes")
     restored = checkpoint.restore(world, location)
     world.afterwards.append(lambda: checkpoint.checkpoint(world))
     world.afterwards.append(lambda: checkpoint.check_file(world, DATABASE, "a single backup", *restored))
 
 
-@action("backup !writers", alone=True)
+@action("backup !writers !previous", alone=True)
 def shut_down(world):
     """If every node exits with 0, the backup has every write that was acknowledged before the shutdown."""
     location = eventually("the database is listed", lambda: world.backup_of(DATABASE))
@@ -72,8 +89,9 @@ def shut_down(world):
         time.sleep(world.random.random())
     for _ in range(3):
         eventually("a write succeeds", lambda: write(world, world.leader, "before the shutdown"))
-    done = {one.id for one in world.ledger.of(DATABASE) if one.outcome == Outcome.DONE and not one.restores}
+    done = world.ledger.acknowledged_before(DATABASE, time.monotonic())
     codes = [node.stop() for node in [world.leader, *world.others(world.leader)]]
+    world.note(f"the exit codes are {codes}")
     if not any(codes):
         try:
             backup_has(world, location, done)
@@ -99,23 +117,65 @@ def lose_everything(world):
         oracle.advance(checkpoint.snapshot_position(node, database))
 
 
-@action("backup readers|leader|quorum|relay !placed", alone=True)
-def drill(world):
-    """A staging node starts with the backup section of production, and takes a write."""
-    staging = world.add_node(world.unique("staging"))
-    staging.overrides = {key: None for key in configuration.node_settings(staging) if key.startswith("databases.")}
-    staging.overrides |= configuration.section("backup", to=str(world.backups), restore="if-empty")
-    staging.overrides[f"databases.{DATABASE}.preset"] = "readers"
-    staging.start()
-    with suppress(Failed):
-        statement = "REPLACE INTO settings VALUES ('staging', 1)"
-        retry(lambda: HttpSession(staging.client, DATABASE).batch([statement]), DETECTION_TIME)
-    staging.stop()
-
-
-@action("backup", alone=True)
+@action("backup !previous", alone=True)
 def empty_backup(world):
     world.backups.rename(world.folder / world.unique("deleted"))
+    with traffic(world):
+        checkpoint.check_backup_age(world)
+
+
+@action("bucket", alone=True)
+def sicken_store(world):
+    """Uploads fail or hang for a while. Meanwhile, the leader may die, or all nodes may be stopped."""
+    sickness = world.random.choice(SICKNESSES)
+    ending = world.random.choice(["nothing", "kill", "stop"])
+    world.note(f"the bucket {sickness}")
+    with world.bucket.sick(sickness):
+        with traffic(world):
+            time.sleep(2)
+            checkpoint.check_backup_age(world)
+            if ending == "kill":
+                faults.kill(world, world.leader, world.random)
+                checkpoint.check_backup_age(world)
+        if ending == "stop" and "writers" not in world.setup:
+            shut_down(world)
+
+
+@action("backup !writers !previous", alone=True)
+def wrong_clock(world):
+    """The leader's clock jumps by ten minutes, and back. A restore to an earlier time is right, or refused."""
+    shim = subprocess.check_output([REPOSITORY / "tests/shim/build", world.folder], text=True).strip()
+    shift = world.random.choice(["600", "-600"])
+    for node in world.members:
+        switch = world.folder / f"{node.name}.clock"
+        node.environment |= {"LD_PRELOAD": shim, "SHIM_CLOCK_S": shift, "SHIM_CLOCK_FILE": str(switch)}
+        node.restart()
+    checkpoint.checkpoint(world)
+    earlier = world.ledger.acknowledged_before(DATABASE, time.monotonic())
+    moment = datetime.now(timezone.utc).isoformat()
+
+    switch = world.folder / f"{world.leader.name}.clock"
+    world.note(f"the clock of {world.leader.name} jumps by {shift} s")
+    with traffic(world):
+        switch.touch()
+        time.sleep(3)
+        checkpoint.check_backup_age(world)
+        switch.unlink()
+    checkpoint.checkpoint(world)
+    try:
+        checkpoint.containing(earlier, checkpoint.restore(world, world.backup_of(DATABASE), "--at", moment)[0])
+    except Failed as error:
+        if error.code == "INCOMPLETE":
+            raise Violation("lost", f"a restore to {moment}: {error}") from None
+        if not error.code.startswith("MOMENT_"):
+            raise
+
+
+@action("backup !previous")
+def expire_backup(world):
+    location = world.backup_of(DATABASE)
+    world.operate("backup expire", location, "--keep-for", "1s", "--yes")
+    world.afterwards.append(lambda: world.insist("backup verify", location, "--max-age", "1h"))
 
 
 @action("backup !previous", alone=True)
@@ -141,9 +201,7 @@ def relocate_backup(world):
         idle(world)
     world.backups = world.folder / world.unique("backups")
     for node in world.members:
-        node.stop()
-        node.start()
-        node.wait_until_open()
+        node.restart()
     checkpoint.expect_working(
         world, "the new backup restores", lambda: checkpoint.restore(world, world.backup_of(DATABASE))
     )
