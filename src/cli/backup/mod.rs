@@ -1,7 +1,10 @@
 //! `export`, `backup` and `restore`.
 
 mod arguments;
+mod branches;
+mod expire;
 mod export;
+mod follow;
 mod inspect;
 mod report;
 mod restore;
@@ -19,8 +22,10 @@ pub fn export(arguments: &ExportArgs) -> Outcome {
 pub fn backup(arguments: &BackupArgs) -> Outcome {
     match &arguments.action {
         None => store::run(arguments),
-        Some(BackupAction::List { place, schema }) => inspect::list(place, *schema),
-        Some(BackupAction::Verify { place }) => inspect::verify(place),
+        Some(BackupAction::List(list)) => inspect::list(&list.place, list.schema, list.branch),
+        Some(BackupAction::Keep(arguments)) => branches::keep(arguments),
+        Some(BackupAction::Verify { place, max_age }) => inspect::verify(place, *max_age),
+        Some(BackupAction::Expire(arguments)) => expire::run(arguments),
     }
 }
 
