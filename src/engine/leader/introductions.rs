@@ -77,6 +77,11 @@ fn members(view: &NodeView) -> Vec<String> {
     contacts(view).chain([&view.contact]).map(|contact| contact.url.clone()).collect()
 }
 
+/// The signature of an address in hexadecimal, for a backup's notes.
+pub(in crate::engine) fn address_proof(shared: &Shared, url: &str) -> Option<String> {
+    Some(signature(shared, url)?.iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
 /// None if this node has no token.
 fn signature(shared: &Shared, url: &str) -> Option<Bytes> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, shared.options.peers.token()?.as_bytes());

@@ -43,7 +43,7 @@ mod confirm;
 mod election;
 mod first_copy;
 pub(super) mod health;
-mod introductions;
+pub(super) mod introductions;
 mod open;
 pub(super) mod own_disk_leader;
 pub(super) mod promote;
