@@ -5,7 +5,7 @@ use std::thread::{self, JoinHandle};
 use serde_json::{Value as Json, json};
 
 use super::{BRIEF, assert_refused};
-use crate::support::tenants::admin;
+use crate::support::tenants::{admin, index_of};
 use crate::support::voters::Voters;
 
 /// Node 0 creates `shop`, and waits for node 1, which is down.
@@ -59,7 +59,9 @@ fn a_follower_is_not_copied_while_its_leader_is_down() {
     let mut voters = Voters::steady(&[main; 3]).started().with_table();
     // The first creation needs every node.
     voters.create(0, "first", &[0]);
-    let leader = voters.healthy();
+    let status = voters.settled(0);
+    let source = status.databases.iter().find(|database| database.name == "main").unwrap();
+    let leader = index_of(source.leader.as_ref().unwrap());
     let followers = [(leader + 1) % 3, (leader + 2) % 3];
     followers.iter().for_each(|i| voters.kill(*i));
     voters.kill(leader);
