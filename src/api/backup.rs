@@ -23,11 +23,13 @@ use crate::backup::revert::{RevertRequest, UploadPiece};
 use crate::backup::{Scratch, scratch_failed};
 use crate::engine::{Database, Role};
 use crate::error::Result;
+use crate::net::run_blocking;
 use crate::transport::message::{decode, encode};
 
 pub(super) const LARGEST_REQUEST: usize = 1 << 20;
 const CHUNK_BYTES: u64 = 256 << 10;
 const QUEUED_CHUNKS: usize = 4;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const NOTE_EVERY: Duration = Duration::from_millis(500);
 
 /// `GET /v1/export`, in the format of [`crate::backup::export`].
@@ -123,6 +125,14 @@ pub(super) async fn read_log(node: &Node, database: &Database, call: ApiRequest)
         BackupCall::Read(request) => Ok(encode(&database.read_for_backup(&request)?)),
         BackupCall::Part(version, index) => {
             Ok(encode(&Bytes::from(database.part_for_backup(version, index)?)))
+        }
+        BackupCall::Leader => Ok(encode(&database.leader_info()?)),
+        BackupCall::EnsureStillLeads => database.ensure_still_leads().map(|()| encode(&())),
+        BackupCall::Heartbeat(heartbeat) => {
+            Ok(encode(&database.record_backup_heartbeat(&heartbeat)))
+        }
+        BackupCall::CatchUp => {
+            run_blocking(database.catch_up_for_backup(CATCH_UP_TIMEOUT)).map(|()| encode(&()))
         }
     });
     Ok(reply::full(StatusCode::OK, "application/octet-stream", answer.await?))

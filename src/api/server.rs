@@ -31,7 +31,7 @@ use super::metrics;
 use super::names::check_name;
 use super::node::Node;
 use crate::codes;
-use crate::engine::{Cluster, Coordinator, Database, Databases, PlacedHandle};
+use crate::engine::{Cluster, Coordinator, Database, Databases, PlacedHandle, flush_backups};
 use crate::error::{Error, Result};
 use crate::net::Peers;
 
@@ -279,6 +279,7 @@ impl Server {
             () = metrics::fold() => {}
         }
 
+        flush_backups(&node.databases.open()).await;
         if let Some(cluster) = &node.cluster {
             let _ = tokio::time::timeout(drain, cluster.hand_over_all()).await;
         }

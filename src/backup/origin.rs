@@ -1,12 +1,14 @@
 //! What a backup asks of the database that it backs up.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use super::name::DatabaseId;
+use crate::change::member::MemberId;
 use crate::change::{Chain, Lineage, Position, Timestamp, Version};
 use crate::error::Result;
 
@@ -24,15 +26,52 @@ pub(crate) trait Origin: Send + Sync {
     /// Writes a recounted copy of the database to a new file, without its log. It may have commits that are not
     /// acknowledged yet.
     fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()>;
+
+    fn leader(&self) -> Result<LeaderInfo>;
+
+    /// Makes the leader ask its peers. Fails with `NOT_WRITER` if it was replaced; silent peers do not show that.
+    fn ensure_still_leads(&self) -> Result<()>;
 }
 
 /// The body of `POST /v1/backup`. Each variant names the type of its response.
+///
+/// The encoding has no field names, so released types cannot change. Release 0.3.0 refuses the variants after `Part`.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum BackupCall {
     /// [`LogSlice`].
     Read(ReadRequest),
     /// `Bytes`.
     Part(Version, u32),
+    /// [`LeaderInfo`].
+    Leader,
+    /// `()`.
+    EnsureStillLeads,
+    /// `bool`: whether to store now, instead of waiting for the interval.
+    Heartbeat(Heartbeat),
+    /// `()`, once a mirror has all that its application has committed.
+    CatchUp,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct LeaderInfo {
+    /// The URL that it advertises.
+    pub address: Option<String>,
+    /// That URL, signed with its token.
+    pub address_proof: Option<String>,
+    pub member: MemberId,
+    /// Whether its promotion may have lost acknowledged commits.
+    pub may_lose_commits: bool,
+}
+
+/// Shows the leader that a `backup --follow` is alive.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub place: String,
+    pub every: Duration,
+    /// Something that the operator should know, but that is not a failure.
+    pub advice: Option<String>,
+    /// The process is stopping on purpose.
+    pub is_last: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -11,7 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use serde::de::DeserializeOwned;
 
 use super::export;
-use super::origin::{BackupCall, LogSlice, Origin, Progress, ReadRequest};
+use super::origin::{BackupCall, Heartbeat, LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
 use crate::change::Version;
 use crate::codes;
 use crate::error::{Error, Kind, Result};
@@ -105,6 +105,24 @@ impl RemoteNode {
         })?;
         decode(&bytes, LARGEST_RESPONSE)
     }
+
+    /// Returns `fallback` if the node runs a release that does not know the call.
+    fn call_or<T: DeserializeOwned>(&self, call: &BackupCall, fallback: T) -> Result<T> {
+        match self.call(call) {
+            Err(error) if error.code() == codes::PEER_MESSAGE_INVALID => Ok(fallback),
+            answer => answer,
+        }
+    }
+
+    /// Returns whether the leader asks the backup to store now.
+    pub fn heartbeat(&self, heartbeat: Heartbeat) -> Result<bool> {
+        self.call_or(&BackupCall::Heartbeat(heartbeat), false)
+    }
+
+    /// Waits until a mirror has all that its application has committed. Other leaders answer at once.
+    pub fn catch_up(&self) -> Result<()> {
+        self.call_or(&BackupCall::CatchUp, ())
+    }
 }
 
 impl Origin for RemoteNode {
@@ -120,6 +138,15 @@ impl Origin for RemoteNode {
         export::receive(self.send(&Method::GET, "/v1/export", &Bytes::new())?, file, progress)?;
         // The copy has crossed a network and two disks since the node counted it.
         crate::store::sqlite::SqliteStore::open_scratch(file)?.prove().map(drop)
+    }
+
+    fn leader(&self) -> Result<LeaderInfo> {
+        let unknown = LeaderInfo { may_lose_commits: true, ..LeaderInfo::default() };
+        self.call_or(&BackupCall::Leader, unknown)
+    }
+
+    fn ensure_still_leads(&self) -> Result<()> {
+        self.call_or(&BackupCall::EnsureStillLeads, ())
     }
 }
 

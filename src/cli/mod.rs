@@ -41,6 +41,7 @@ mod security;
 mod serve;
 mod shell;
 mod sites;
+mod shutdown;
 mod status;
 mod supervisor;
 mod sync;

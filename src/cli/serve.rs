@@ -6,11 +6,14 @@
 //!                                     └─ a database must stop ────► drain ─► close ─► its code
 //! ```
 //!
+//! Closing completes the backups first, and turns a 0 into an error if it cannot: see [`super::shutdown`].
+//!
 //! The node listens before it opens its databases, because the lease names the address and a taken port should fail the
 //! start before a database is touched. Requests wait during the first second. If opening takes longer (a large copy
 //! loads, or PostgreSQL is unreachable), a temporary server answers health checks and refuses other requests.
 
 use std::io::ErrorKind;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
@@ -21,6 +24,7 @@ use tokio::sync::oneshot;
 use super::arguments::ServeArgs;
 use super::exit::{Exit, Failure, Outcome};
 use super::security::{ServerSecurity, Signals, scheme};
+use super::shutdown::{backup_timeout, close_databases, last_line};
 use super::{configure, container, log, supervisor};
 use crate::api::{HttpLimits, Server, raised_limit, record_metrics};
 use crate::codes;
@@ -38,9 +42,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long requests wait for the databases to open before they are refused.
 const STARTUP_WAIT: Duration = Duration::from_secs(1);
 
-/// How long a node that stops waits for its backups to store the last commits.
-const BACKUP_WAIT: Duration = Duration::from_secs(5);
-
 /// The accept backlog, capped by the system. A connection beyond it retries only after a second, so with 128, ten
 /// thousand clients need a minute to reconnect.
 const BACKLOG: u32 = 4096;
@@ -55,6 +56,7 @@ fn start(arguments: &ServeArgs) -> Outcome {
     // The files hold the data, so only the node's user may read them.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let config = configure::load(arguments.config.as_deref(), flags(arguments))?;
+    configure::check_backups(&config).map_err(Failure::at_start)?;
     // SAFETY: no database has been opened yet.
     unsafe { container::choose_temporary_directory(&config) };
     container::warn_if_unreachable(&config);
@@ -106,11 +108,13 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
         }
         None => None,
     };
-    let mut opened = std::pin::pin!(open(config, cluster.clone(), &advertise, arguments.take_over));
+    let (sender, opened) = channel();
+    let mut all_open =
+        std::pin::pin!(open(config, cluster.clone(), &advertise, arguments.take_over, sender));
     let mut opening = None;
-    let databases = loop {
+    let started = loop {
         tokio::select! {
-            opened = &mut opened => break opened?,
+            started = &mut all_open => break started,
             () = tokio::time::sleep(STARTUP_WAIT), if opening.is_none() => {
                 tracing::info!("opening the databases; requests are refused with NOT_READY until that is done");
                 opening = Some(StartupServer::start(config, server(), (&listen, &admin))?);
@@ -118,11 +122,18 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
             end = signals.end() => {
                 supervisor::stopping();
                 tracing::info!("draining: {end}, before the databases were open");
+                tokio::spawn(exit_on_second_signal(signals));
+                let outcome = stop_while_opening(config, all_open, opened).await;
                 security.close().await;
-                return Ok(Exit::Yes);
+                return outcome;
             }
         }
     };
+    let databases: Vec<Database> = opened.try_iter().collect();
+    if let Err(failure) = started {
+        let _ = close_databases(databases, None, backup_timeout(config)).await;
+        return Err(failure);
+    }
     let placed = match &cluster {
         Some(cluster) => PlacedHandle::of(cluster),
         None => PlacedHandle::alone(config.placed_options(&advertise), &databases)
@@ -135,22 +146,46 @@ async fn node(config: &Config, arguments: &ServeArgs) -> Outcome {
     let served = (listen, admin, signals);
     let server = server().peer_listener(peers).cluster(cluster.clone()).placed(placed.clone());
     let outcome = serve(config, server, served, (&databases, cluster.as_ref()), arguments).await;
-    if let Some(cluster) = placed.cluster() {
-        cluster.stop().await;
-    }
-    let closed = tokio::task::spawn_blocking(move || close(&databases)).await;
+    let closed = close_databases(databases, placed.cluster(), backup_timeout(config)).await;
     // Last, because closing a database can write audit events.
     security.close().await;
-    closed.map_err(|e| Failure::new(Exit::Storage, codes::CLOSE_FAILED, &e.to_string(), ""))?;
-    outcome
+    // A fatal error decides the exit code. An incomplete backup is in the log either way.
+    outcome.and_then(|exit| closed.map(|()| exit))
 }
 
-fn close(databases: &[Database]) {
-    let deadline = std::time::Instant::now() + BACKUP_WAIT;
-    for database in databases {
-        database.finish_backup(deadline);
-        database.close();
+/// No client has written yet. But an application may have, and the last process may have left commits to back up.
+async fn stop_while_opening(
+    config: &Config,
+    all_open: impl Future<Output = Result<(), Failure>>,
+    opened: Receiver<Database>,
+) -> Outcome {
+    if config.databases.iter().all(|database| database.backup.is_none()) {
+        return Ok(Exit::Yes);
     }
+    let timeout = backup_timeout(config);
+    let started = tokio::time::timeout(timeout, all_open).await;
+    let databases: Vec<Database> = opened.try_iter().collect();
+    let unopened = &config.databases[databases.len()..];
+    let closed = close_databases(databases, None, timeout).await;
+    started.unwrap_or(Ok(())).and(closed)?;
+
+    for database in unopened.iter().filter(|database| database.backup.is_some()) {
+        let message = format!("{} was not open yet, so its backup may lack commits", database.name);
+        if database.mirror.is_some() {
+            let error = Error::storage(codes::BACKUP_INCOMPLETE, message);
+            return Err(last_line(
+                error.hint("keep the application's file, and start the node again"),
+            ));
+        }
+        tracing::warn!("{message}");
+    }
+    Ok(Exit::Yes)
+}
+
+/// A second signal skips the drain and the backups.
+async fn exit_on_second_signal(mut signals: Signals) {
+    signals.end().await;
+    std::process::exit(Exit::No as i32);
 }
 
 pub(super) async fn bind(address: &Address, flag: &str) -> Result<TcpListener, Failure> {
@@ -236,14 +271,14 @@ fn server(config: &Config, security: &ServerSecurity, advertise: &str) -> Server
     security.apply_to(server.host_queues(config.node.host_queues), config)
 }
 
-/// Opens every database, one after the other, on a thread that may block; the first that fails
-/// closes those before it.
+/// Opens every database, one after the other, on a thread that may block, and sends each to `opened`.
 async fn open(
     config: &Config,
     cluster: Option<Cluster>,
     advertise: &str,
     take_over: bool,
-) -> Result<Vec<Database>, Failure> {
+    opened: Sender<Database>,
+) -> Result<(), Failure> {
     let all: Vec<_> = config
         .databases
         .iter()
@@ -252,23 +287,20 @@ async fn open(
         })
         .collect();
     let data_dir = config.node.data_dir.clone();
-    let opened = tokio::task::spawn_blocking(move || {
+    let done = tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&data_dir).map_err(|e| data_dir_failed(&data_dir, &e))?;
-        let mut opened: Vec<Database> = Vec::new();
         for (options, cluster) in all {
-            match cluster
-                .map_or_else(|| open_with_retry(&options), |cluster| cluster.open(options.clone()))
-            {
-                Ok(database) => opened.push(database),
-                Err(e) => {
-                    opened.iter().for_each(Database::close);
-                    return Err(Failure::at_start(e));
-                }
+            let database = match cluster {
+                Some(cluster) => cluster.open(options),
+                None => open_with_retry(&options),
+            };
+            if opened.send(database.map_err(Failure::at_start)?).is_err() {
+                break;
             }
         }
-        Ok(opened)
+        Ok(())
     });
-    opened.await.map_err(|e| Failure::new(Exit::Storage, codes::OPEN_FAILED, &e.to_string(), ""))?
+    done.await.map_err(|e| Failure::new(Exit::Storage, codes::OPEN_FAILED, &e.to_string(), ""))?
 }
 
 /// Opens a database, retrying while its server is unreachable or read-only, because machines start in any order.
@@ -343,11 +375,7 @@ async fn serve(
         supervisor::stopping();
         tracing::info!("draining: {}", reason.message());
         let _ = said.send(reason);
-        tokio::spawn(async move {
-            // A second signal skips the drain.
-            signals.end().await;
-            std::process::exit(Exit::No as i32);
-        });
+        tokio::spawn(exit_on_second_signal(signals));
     };
     server.serve(listen, Some(admin), shutdown).await?;
     Ok(match why.await {

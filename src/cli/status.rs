@@ -272,9 +272,13 @@ pub fn stale(database: &DatabaseStatus) -> String {
 }
 
 /// The operator's next step, unless the state resolves by itself.
-fn next_step(state: &str) -> Option<&'static str> {
-    Some(match state {
+fn next_step(database: &DatabaseStatus) -> Option<&'static str> {
+    let has_many_writers = database.writers.is_some() || database.writers_digest.is_some();
+    Some(match database.state.as_str() {
         "restored" => "`syncline resolve --keep node` or `--keep backing` chooses the side to keep",
+        "source-damaged" if has_many_writers => {
+            "`syncline verify` at the writer shows what differs, and `--repair` restores the previous rows"
+        }
         "source-damaged" => {
             "`syncline verify` at the writer shows what differs; `--adopt` accepts the changed rows, and \
              `--repair` restores the previous ones"
@@ -303,19 +307,25 @@ fn findings(database: &DatabaseStatus) -> String {
     out
 }
 
-fn backup(database: &DatabaseStatus) -> String {
-    let Some(BackupStatus { to, version, behind, age_ms, .. }) = &database.backup else {
-        return String::new();
-    };
-    let seconds = *age_ms as f64 / 1000.0;
-    let state = match (version, behind) {
-        (Some(version), Some(0)) => format!("has stored all commits, up to version {version}"),
-        (Some(version), _) => {
+fn backup(database: &str, backup: &BackupStatus) -> String {
+    let seconds = backup.age_ms as f64 / 1000.0;
+    // A mirror that is behind its source has no commits yet for what it lacks.
+    let is_current = backup.behind == Some(0) && seconds < 1.0;
+    let state = match backup.version {
+        Some(version) if is_current && backup.problem.is_none() => {
+            format!("has stored all commits, up to version {version}")
+        }
+        Some(version) if is_current => format!("has version {version}, but is failing"),
+        Some(version) => {
             format!("has version {version}; its newest restore point is {seconds:.1} s old")
         }
-        (None, _) => format!("has had no known restore point for {seconds:.0} s"),
+        None => format!("has had no known restore point for {seconds:.0} s"),
     };
-    format!("{}: the backup at {} {state}\n", database.name, printable(to))
+    let mut out = format!("{database}: the backup at {} {state}\n", printable(&backup.to));
+    if let Some(advice) = &backup.advice {
+        out += &format!("  note: {}\n", printable(advice));
+    }
+    out
 }
 
 /// The details printed below the table.
@@ -325,7 +335,7 @@ pub fn notes(database: &DatabaseStatus) -> String {
         out.push_str(&format!("\n{}: {}\n", database.name, printable(&database.note)));
     }
     // At a mirror these states are about the application's file, and the node names the step.
-    if let Some(step) = next_step(&database.state).filter(|_| database.mirror.is_none()) {
+    if let Some(step) = next_step(database).filter(|_| database.mirror.is_none()) {
         out.push_str(&format!("  hint: {step}\n"));
     }
     out.push_str(&findings(database));
@@ -333,7 +343,9 @@ pub fn notes(database: &DatabaseStatus) -> String {
     out.push_str(&followers::describe(database));
     out.push_str(&super::queues::describe(database));
     out.push_str(&super::end::describe(database));
-    out.push_str(&backup(database));
+    for status in database.backup.iter().flat_map(BackupStatus::with_others) {
+        out.push_str(&backup(&database.name, status));
+    }
     let destinations = || database.queue.iter().flat_map(|queue| &queue.destinations);
     let listed = || database.replication.iter().flat_map(|replication| &replication.followers);
     let is_listed = |name: &str| {
@@ -419,6 +431,14 @@ mod tests {
     fn what_waits_for_a_person_names_the_next_step() {
         assert!(render(&parsed("restored")).contains("`syncline resolve --keep node`"));
         assert!(!render(&parsed("stale")).contains("hint:"));
+    }
+
+    #[test]
+    fn many_writers_are_not_advised_to_adopt() {
+        let mut status = parsed("source-damaged");
+        assert!(render(&status).contains("--adopt"));
+        status.databases[0].writers_digest = Some("ab".repeat(16));
+        assert!(render(&status).contains("--repair") && !render(&status).contains("--adopt"));
     }
 
     /// A promoted reader reports the role `writer`, but is already configured as a reader.

@@ -19,6 +19,7 @@ use super::state::lock;
 use super::state::task::closing;
 use super::state::write_rules::OneWriter;
 use super::{backup, leader, mirror, readers, writers};
+use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::change::Position;
 use crate::engine::state::registry::Registry;
 use crate::error::Result;
@@ -108,6 +109,14 @@ impl Database {
             .queue
             .as_ref()
             .map_or(Ok(()), |broker| relay::start(self, broker))
+    }
+
+    /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
+    ///
+    /// A leader first completes its backup. If that takes more than 10 seconds, it logs what is missing as an error.
+    pub fn close(&self) {
+        backup::shutdown::finish_backups(std::slice::from_ref(self), FINISH_TIMEOUT);
+        self.close_threads_and_files();
     }
 
     /// Makes this reader the writer, in a new epoch. Blocks on storage.

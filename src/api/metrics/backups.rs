@@ -14,6 +14,8 @@ pub(super) fn render(text: &mut String, databases: &[&Status]) {
             }
         }
     };
-    series("syncline_backup_up", |it| f64::from(it.problem.is_none() && it.version.is_some()));
-    series("syncline_backup_age_seconds", |it| it.age_ms as f64 / 1000.0);
+    series("syncline_backup_up", |it| f64::from(it.with_others().all(BackupStatus::is_up)));
+    series("syncline_backup_age_seconds", |it| {
+        it.with_others().map(|it| it.age_ms).fold(0, u64::max) as f64 / 1000.0
+    });
 }

@@ -73,9 +73,9 @@ pub(super) const METRICS: &[Metric] = &[
     metric("syncline_unconfirmed_transactions", Gauge, DB, "With many writers: own transactions that this one has not read back"),
     metric("syncline_conflicts", Gauge, DB, "With many writers: columns that have several versions"),
     metric("syncline_writers_differing", Gauge, DB, "With many writers: others that differ from this one at the same position in the stream"),
-    metric("syncline_backup_up", Gauge, DB, "With a backup, at the leader: 1 while it has a snapshot and its last attempt has worked, else 0"),
+    metric("syncline_backup_up", Gauge, DB, "With a backup, at the leader: 1 while every continuous backup has a restore point and no problem, else 0"),
     metric("syncline_backup_age_seconds", Gauge, DB, "With a backup, at the leader: the age of the \
-        newest point in time that it can restore; 0 while it lacks no commit"),
+        newest point in time that it can restore; 0 while it lacks no commit. With several backups, the highest age"),
     metric("syncline_mirror_lag_seconds", Gauge, DB, "At a mirror: time since it last had every commit of the application's file; none before its first round"),
     metric("syncline_mirror_rounds_total", Counter, DB, "At a mirror: snapshots of the file that it has read"),
     metric("syncline_mirror_scans_total", Counter, &["database", "cause"], "At a mirror: rounds that read every page"),

@@ -4,12 +4,16 @@
 //! | --- | --- |
 //! | `source` | acknowledged commits and snapshots, for a backup in this process or in another |
 //! | `thread` | runs a configured backup |
-//! | `status` | how old the newest backed-up moment is |
+//! | `status` | what each backup has reported, and how old it is |
+//! | `shutdown` | completes the backup before the database closes |
 //! | `recover` | starts a database from its backup if no copy exists |
+//! | `other_writers` | finds a backup's running writer; closes a former leader's branch |
 //! | `revert` | commits the difference of a restore |
 
+mod other_writers;
 mod recover;
 mod revert;
+pub(super) mod shutdown;
 mod source;
 pub(super) mod status;
 mod thread;

@@ -1,19 +1,23 @@
 //! Answers a backup's requests.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use crate::backup::origin::{BackupReport, DatabaseId, LogSlice, ReadRequest};
+use super::status::Runner;
+use crate::backup::origin::{DatabaseId, LeaderInfo, LogSlice, ReadRequest};
 use crate::backup::scratch_failed;
 use crate::change::{Position, Version};
 use crate::codes;
 use crate::engine::database::Database;
-use crate::engine::options::{DatabaseOptions, Role};
-use crate::engine::state::backup_view::LastReport;
+use crate::engine::leader::introductions::address_proof;
+use crate::engine::leader::transitions::is_deposed;
+use crate::engine::options::{DatabaseOptions, OnTimeout, Role};
 use crate::engine::state::health::State;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::net::run_blocking;
+use crate::protocol::acknowledge::Level;
 use crate::store::disk::capacity;
 use crate::store::sqlite::in_snapshot;
 use crate::store::{Source, frames};
@@ -23,7 +27,6 @@ const BATCH_BYTES: usize = 16 << 20;
 /// What a copy leaves free on the disk, for the commits that arrive meanwhile.
 const SPARE_BYTES: u64 = 64 << 20;
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
-const LONGEST_TEXT: usize = 1000;
 
 fn scratch_folder(options: &DatabaseOptions) -> PathBuf {
     options.data_file("scratch")
@@ -65,10 +68,9 @@ impl Database {
     pub(crate) fn read_for_backup(&self, request: &ReadRequest) -> Result<LogSlice> {
         self.ensure_may_back_up()?;
         if let Some(report) = &request.report {
-            self.record_backup_report(report);
+            self.record_backup_report(Runner::External, report);
         }
-        let head = self.position();
-        run_blocking(self.wait_until_final(head, ACKNOWLEDGE_TIMEOUT))?;
+        let head = self.acknowledged_head()?;
 
         let lineage = lock(&self.shared().lineage).clone();
         let writer = self.shared().merge_state().map(|state| state.writer_name());
@@ -85,6 +87,41 @@ impl Database {
             _ => {}
         }
         Ok(slice)
+    }
+
+    /// Waits until all commits so far are acknowledged, and returns the last.
+    fn acknowledged_head(&self) -> Result<Position> {
+        let head = self.position();
+        let mut writes_ended = self.shared().writes_ended.subscribe();
+        let waited = run_blocking(async {
+            tokio::select! {
+                biased;
+                _ = writes_ended.wait_for(|has_ended| *has_ended) => None,
+                waited = self.wait_until_final(head, ACKNOWLEDGE_TIMEOUT) => Some(waited),
+            }
+        });
+        match waited {
+            Some(waited) => waited.map(|()| head),
+            None => self.acknowledged_head_at_shutdown(),
+        }
+    }
+
+    /// The followers may have stopped first. Commits that they never confirm must not keep earlier ones out of the backup.
+    fn acknowledged_head_at_shutdown(&self) -> Result<Position> {
+        let if_final = |it| run_blocking(self.wait_until_final(it, Duration::ZERO)).map(|()| it);
+        let head = self.position();
+        let Err(unconfirmed) = if_final(head) else { return Ok(head) };
+
+        // The backup may have seen a confirmation that came too late for its client.
+        let stored = lock(&self.shared().backup).configured.as_ref().map(|it| it.stored_version());
+        let acknowledged = Version(self.shared().acknowledged.load(Ordering::Acquire));
+        let version = acknowledged.max(stored.flatten().unwrap_or_default());
+        let previous = Version(version.0.saturating_sub(1));
+        let commits = self.with_reader(|log| log.after(previous, 1)).unwrap_or_default();
+        match commits.first().filter(|commit| commit.version() == version) {
+            Some(commit) => if_final(Position { epoch: head.epoch, ..commit.position() }),
+            None => Err(unconfirmed),
+        }
     }
 
     fn read_log_for(
@@ -118,11 +155,7 @@ impl Database {
 
     fn ensure_may_back_up(&self) -> Result<()> {
         if self.role() != Role::Writer {
-            return Err(Error::retry(
-                codes::NOT_WRITER,
-                "only the leader knows what is acknowledged",
-            )
-            .hint("try again; nodes forward a backup's requests to the leader"));
+            return Err(not_leader());
         }
         match self.shared().state() {
             state @ (State::Loading | State::Restored | State::Fenced | State::Failed) => {
@@ -135,27 +168,51 @@ impl Database {
         }
     }
 
-    pub(super) fn record_backup_report(&self, report: &BackupReport) {
-        let shared = self.shared();
-        let now = shared.now();
-        let shorten = |text: &String| text.chars().take(LONGEST_TEXT).collect::<String>();
-        let report = BackupReport {
-            place: shorten(&report.place),
-            stored: report.stored,
-            problem: report.problem.as_ref().map(shorten),
-        };
-        let head = self.position();
-        let mut view = lock(&shared.backup);
-        let earlier = view.last.as_ref().filter(|last| last.report.place == report.place);
-        let complete_at = match (report.stored, earlier) {
-            (Some(tip), _) if tip.chain == head.chain => now,
-            (Some(tip), Some(last)) if last.report.stored.is_some() => last.complete_at.max(tip.at),
-            (Some(tip), _) if tip.at.0 > 0 => tip.at,
-            (_, Some(last)) => last.complete_at,
-            (_, None) => now,
-        };
-        view.last = Some(LastReport { report, heard: Instant::now(), complete_at });
+    pub(crate) fn leader_info(&self) -> Result<LeaderInfo> {
+        self.ensure_may_back_up()?;
+        Ok(self.own_info())
     }
+
+    pub(super) fn own_info(&self) -> LeaderInfo {
+        let options = self.options();
+        let has_accepted_loss = lock(&self.shared().backup).has_accepted_loss;
+        LeaderInfo {
+            address: Some(options.advertise.clone()).filter(|url| !url.is_empty()),
+            address_proof: address_proof(self.shared(), &options.advertise),
+            member: self.shared().own_view().contact.id,
+            may_lose_commits: has_accepted_loss
+                || self.policy() <= Level::Disk
+                || options.replication.on_timeout == OnTimeout::Degrade,
+        }
+    }
+
+    /// Fails with `NOT_WRITER` if another node or the backing database shows that this leader was replaced. Blocks.
+    pub(crate) fn ensure_still_leads(&self) -> Result<()> {
+        let shared = self.shared();
+        if !shared.membership.has_own_disk() {
+            match self.confirm()?.wait() {
+                Err(error) if error.code() == codes::FENCED => return Err(not_leader()),
+                confirmed => confirmed?,
+            }
+        }
+        if is_deposed(shared) {
+            return Err(not_leader());
+        }
+        self.ensure_may_back_up()
+    }
+
+    /// At a mirror, waits until the copy has all that the application has committed by now.
+    pub(crate) async fn catch_up_for_backup(&self, within: Duration) -> Result<()> {
+        match self.preset().order.catch_up_with_source(self.shared(), within) {
+            Some(round) if self.role() == Role::Writer => round.await,
+            _ => Ok(()),
+        }
+    }
+}
+
+fn not_leader() -> Error {
+    Error::retry(codes::NOT_WRITER, "only the leader knows what is acknowledged")
+        .hint("try again; nodes forward a backup's requests to the leader")
 }
 
 fn epoch_changed() -> Error {

@@ -4,16 +4,21 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use super::other_writers::ClaimCloser;
+use super::status::Runner;
 use crate::background::{Background, StopSignal};
 use crate::backoff::Backoff;
-use crate::backup::origin::{BackupReport, LogSlice, Origin, Progress, ReadRequest};
-use crate::backup::{Archive, BackupJob, Place, Shipper};
+use crate::backup::origin::{LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
+use crate::backup::restore::Moment;
+use crate::backup::{Archive, BackupJob, Catalog, Place, Shipper};
 use crate::change::Version;
+use crate::codes;
 use crate::engine::database::{Database, DatabaseInner};
 use crate::engine::options::{BackupOptions, Role};
+use crate::engine::state::backup_view::TrackedBackup;
 use crate::engine::state::lock;
 use crate::engine::state::task::{closing, no_thread};
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 const FIRST_RETRY: Duration = Duration::from_millis(200);
 const LONGEST_RETRY: Duration = Duration::from_secs(10);
@@ -27,25 +32,33 @@ pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> 
     let job = BackupJob {
         origin: Arc::new(OwnDatabase(node.clone())),
         archive: Archive::open(&place, options.key_file.as_deref())?,
-        keep_for: options.keep_for,
+        keep_for: Some(options.keep_for),
         scratch: database.scratch_folder()?,
         clock: database.options().clock.clone(),
     };
     // The log is kept from the start, before the place has said how far it is.
-    database.record_backup_report(&BackupReport { place: place.to_string(), ..Default::default() });
+    let tracked = TrackedBackup::new(&place.to_string(), options.every, database.shared().now());
+    lock(&database.shared().backup).configured = Some(tracked);
 
     let mut worker = Worker {
         job,
         shipper: None,
         every: options.every,
         backoff: Backoff::new(FIRST_RETRY, LONGEST_RETRY),
+        is_finishing: false,
+        // Tenants open too often for every follower to list their backups.
+        claim_closer: database.options().placed_id.is_none().then(ClaimCloser::default),
     };
     let work = move |stop: StopSignal| {
         while let Some(database) = node.upgrade().map(Database).filter(|_| !stop.is_set()) {
             lock(&database.shared().backup).thread.get_or_insert_with(std::thread::current);
             let pause = worker.turn(&database, &stop);
+            // A wait inside the turn may have consumed the wakeup for this request.
+            let is_asked = lock(&database.shared().backup).finish_request.is_some();
             drop(database);
-            std::thread::park_timeout(pause);
+            if !is_asked && !stop.is_set() {
+                std::thread::park_timeout(pause);
+            }
         }
     };
     let thread = Background::spawn("syncline-backup", work).map_err(no_thread)?;
@@ -59,14 +72,24 @@ struct Worker {
     shipper: Option<Shipper>,
     every: Duration,
     backoff: Backoff,
+    is_finishing: bool,
+    claim_closer: Option<ClaimCloser>,
 }
 
 impl Worker {
     /// Returns the pause before the next turn.
     fn turn(&mut self, database: &Database, stop: &StopSignal) -> Duration {
+        let request = lock(&database.shared().backup).finish_request.take();
+        if let Some((required, reply)) = request {
+            self.is_finishing = true;
+            let _ = reply.send(self.finish(database, required, stop));
+        }
+        // An upload after the last check of the location would go unchecked.
+        if self.is_finishing {
+            return FOLLOWER_PAUSE;
+        }
         if database.role() != Role::Writer {
-            self.shipper = None;
-            lock(&database.shared().backup).last = None;
+            self.follow(database);
             return FOLLOWER_PAUSE;
         }
         // A mirror's first load is no failure of its backup.
@@ -74,13 +97,15 @@ impl Worker {
             return FIRST_RETRY;
         }
         let began = Instant::now();
-        let shipper = self.shipper.get_or_insert_with(|| Shipper::continuous(self.job.clone()));
+        let shipper = self.shipper();
         let known_problem = shipper.report().problem;
-        let stepped =
-            shipper.step(&mut |_, _, _| if stop.is_set() { Err(closing()) } else { Ok(()) });
+        let stepped = shipper.step(&mut |_, _, _| ensure_running(stop));
 
         let report = shipper.report();
-        database.record_backup_report(&report);
+        database.record_backup_report(Runner::ThisNode, &report);
+        if let Some(tracked) = &mut lock(&database.shared().backup).configured {
+            tracked.advice = shipper.retention_advice();
+        }
         let name = &database.options().name;
         match (&known_problem, &report.problem) {
             _ if stop.is_set() => {}
@@ -93,22 +118,60 @@ impl Worker {
         self.backoff.reset();
         if is_behind { Duration::ZERO } else { self.every.saturating_sub(began.elapsed()) }
     }
-}
 
-impl Database {
-    /// Before a node stops: lets a configured backup store the last commits, unless it is failing. Blocks.
-    pub(crate) fn finish_backup(&self, deadline: Instant) {
-        let is_pending = || {
-            let status = self.backup_status();
-            status
-                .is_some_and(|it| it.problem.is_none() && it.behind.is_some_and(|count| count > 0))
-        };
-        let Some(thread) = lock(&self.shared().backup).thread.clone() else { return };
-        while is_pending() && Instant::now() < deadline {
-            thread.unpark();
-            std::thread::sleep(Duration::from_millis(10));
+    fn shipper(&mut self) -> &mut Shipper {
+        self.shipper.get_or_insert_with(|| Shipper::continuous(self.job.clone()).every(self.every))
+    }
+
+    fn follow(&mut self, database: &Database) {
+        if self.shipper.take().is_some() {
+            self.claim_closer = Some(ClaimCloser::default());
+        }
+        if let Some(closer) = &mut self.claim_closer {
+            closer.step(database, &self.job.archive);
         }
     }
+
+    /// One attempt to make the location restore this node's commits up to `required`.
+    fn finish(&mut self, database: &Database, required: Version, stop: &StopSignal) -> Result<()> {
+        if database.role() != Role::Writer {
+            return self.ensure_stored(database, required);
+        }
+        let shipper = self.shipper();
+        let finished = shipper.finish(&mut |_, _, _| ensure_running(stop));
+        database.record_backup_report(Runner::ThisNode, &shipper.report());
+        match finished {
+            Ok(tip) if tip.version >= required => Ok(()),
+            Ok(_) => Err(not_stored()),
+            // This leader may not store, but its predecessor may have left nothing to store.
+            Err(error) if matches!(error.code(), codes::LEADER_UNCONFIRMED | codes::NOT_READY) => {
+                self.ensure_stored(database, required).map_err(|_| error)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads from the location whether any leader has stored this node's commits up to `required`.
+    fn ensure_stored(&self, database: &Database, required: Version) -> Result<()> {
+        let mut catalog = match Catalog::load(self.job.archive.clone()) {
+            // The successor may be taking the first snapshot.
+            Err(error) if error.code() == codes::BACKUP_EMPTY => return Err(not_stored()),
+            loaded => loaded?,
+        };
+        let newest = catalog.find(Moment::Newest).map_err(|_| not_stored())?;
+        let own = database.shared().own_view();
+        let is_related = own.lineage.0.first() == catalog.lineage.0.first();
+        let common = own.lineage.fork(own.position.version, &catalog.lineage, newest);
+        if is_related && common >= required { Ok(()) } else { Err(not_stored()) }
+    }
+}
+
+fn ensure_running(stop: &StopSignal) -> Result<()> {
+    if stop.is_set() { Err(closing()) } else { Ok(()) }
+}
+
+fn not_stored() -> Error {
+    Error::retry(codes::BACKUP_MISSING, "the current leader has not stored these commits")
 }
 
 struct OwnDatabase(Weak<DatabaseInner>);
@@ -121,7 +184,12 @@ impl OwnDatabase {
 
 impl Origin for OwnDatabase {
     fn read(&self, request: &ReadRequest) -> Result<LogSlice> {
-        self.database()?.read_for_backup(request)
+        let database = self.database()?;
+        let mut request = request.clone();
+        if let Some(report) = request.report.take() {
+            database.record_backup_report(Runner::ThisNode, &report);
+        }
+        database.read_for_backup(&request)
     }
 
     fn part(&self, version: Version, index: u32) -> Result<Vec<u8>> {
@@ -130,5 +198,13 @@ impl Origin for OwnDatabase {
 
     fn snapshot(&self, file: &Path, progress: Progress<'_>) -> Result<()> {
         self.database()?.copy_to(file, &mut |done, all| progress("rows", done, all))
+    }
+
+    fn leader(&self) -> Result<LeaderInfo> {
+        self.database()?.leader_info()
+    }
+
+    fn ensure_still_leads(&self) -> Result<()> {
+        self.database()?.ensure_still_leads()
     }
 }

@@ -35,6 +35,7 @@ use crate::engine::leader::transitions::{
     HELLO_TIMEOUT, ask, ask_one, follow, seal, start_writer, stop_leading, while_clients_wait,
 };
 use crate::engine::replica::files::random;
+use crate::engine::state::lock;
 use crate::engine::state::membership::MemberState;
 use crate::engine::write::leader::Leader;
 use crate::error::{Error, Result};
@@ -190,6 +191,7 @@ impl Attempt<'_> {
             return Err(error);
         }
         database.learn_complete(granted);
+        lock(&database.shared().backup).has_accepted_loss |= self.mandate == Mandate::AcceptLoss;
         start_writer(database, leader).inspect_err(stop)
     }
 

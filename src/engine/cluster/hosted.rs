@@ -172,10 +172,8 @@ impl Hosted {
     /// Whether closing it would leave a spanning transaction undecided, or commits without their backup.
     pub fn has_unfinished_duties(&self) -> bool {
         let database = &self.database;
-        let is_backed_up = database.options().backup.is_none()
-            || database.role() != Role::Writer
-            || database.backup_status().is_some_and(|backup| backup.behind == Some(0));
-        !is_backed_up || lock(&database.shared().coordination.prepared_since).is_some()
+        database.is_backup_behind()
+            || lock(&database.shared().coordination.prepared_since).is_some()
     }
 
     /// Why it can do nothing more until it is opened again.

@@ -271,6 +271,10 @@ impl Cluster {
         (5, self.0.manager.failure().await.to_string())
     }
 
+    pub(crate) fn open_placed_databases(&self) -> Vec<Database> {
+        self.0.placed.open_copies()
+    }
+
     /// Stops the voter. Closing the databases that the caller has opened is the caller's.
     pub async fn stop(&self) {
         let Some((mut tasks, _idle)) = lock(&self.0.tasks).take() else { return };

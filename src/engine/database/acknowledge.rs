@@ -96,6 +96,7 @@ impl Database {
             return Err(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)
                 .hint("ask with this receipt, or repeat with the same Idempotency-Key; `syncline status` shows the followers"));
         }
+        self.shared().acknowledged.fetch_max(receipt.version.0, Ordering::AcqRel);
         match self.preset().order.wait_until_sequenced(self, receipt, demand) {
             Some(sequenced) => sequenced.await,
             None => Ok(()),

@@ -203,7 +203,7 @@ impl Database {
     }
 
     /// Does not wake a leader that is asleep.
-    fn running_queue(&self) -> Result<WriteQueue> {
+    pub(super) fn running_queue(&self) -> Result<WriteQueue> {
         let queue = lock(&self.0.writer).as_ref().map(|writer| writer.queue.clone());
         queue.ok_or_else(|| {
             Error::retry(codes::NOT_WRITER, "this node is not the writer of this database")
@@ -282,8 +282,17 @@ impl Database {
 
     pub(super) fn lead(&self, writer: WriterRole) {
         self.preset().order.begin_leading(self.shared(), &writer.queue);
+        self.shared().acknowledged.store(self.position().version.0, Ordering::Release);
         *lock(&self.0.writer) = Some(writer);
+        // A leader that wakes from sleep has led all along.
+        let is_promoted = self.role() != Role::Writer;
+        if is_promoted {
+            lock(&self.shared().backup).begin_leading(self.shared().now());
+        }
         self.shared().set_role(Role::Writer);
+        if is_promoted {
+            lock(&self.shared().backup).wake_thread();
+        }
     }
 
     /// Calls `turn` on a thread of its own until the database closes, each time after the pause that it returned.
@@ -374,8 +383,8 @@ impl Database {
         stopped.ok().and_then(|stopped| stopped.clone()).unwrap_or_default()
     }
 
-    /// Answers the accepted writes, flushes, releases the lease, and closes. Blocks on storage.
-    pub fn close(&self) {
+    /// The part of [`close`](Self::close) that follows the backup.
+    pub(super) fn close_threads_and_files(&self) {
         let mut directory = lock(&self.0.directory_lock);
         lock(&self.0.asleep).take();
         lock(&self.0.shared.membership.threads).clear();

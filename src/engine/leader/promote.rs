@@ -130,6 +130,8 @@ fn take_lead(database: &Database, policy: LossPolicy) -> Result<()> {
             plan.furthest = &sealed[0];
         }
         let mut roster = plan.roster.clone();
+        lock(&shared.backup).has_accepted_loss |=
+            plan.doubt.is_some() && policy != LossPolicy::KeepOwn;
         if plan.doubt.is_some() {
             // The operator has given up on the missing followers. They join again if they come back.
             let is_sealed = |id| sealed.iter().any(|node| node.contact.id == id);

@@ -169,6 +169,13 @@ pub(super) fn check_before_leading(database: &Database) -> Result<()> {
     Ok(())
 }
 
+/// Asks the other nodes whether this leader was replaced. Changes nothing, and needs no role lock.
+pub(in crate::engine) fn is_deposed(shared: &Shared) -> bool {
+    let others = ask(shared, &known_urls(shared, None), &PeerRequest::Hello, HELLO_TIMEOUT);
+    let me = shared.own_view();
+    others.iter().any(|other| why_deposed(shared, &me, other).is_some())
+}
+
 /// Why `witness` shows that this leader must stop leading. `me` must be read after that view has arrived.
 pub(super) fn why_deposed(shared: &Shared, me: &NodeView, witness: &NodeView) -> Option<Deposed> {
     let wrote_nothing_alone = shared.membership.wrote_nothing_alone.load(Ordering::Relaxed);

@@ -149,9 +149,7 @@ pub(super) fn wait_for_backup(shared: &Shared) {
         if !view.is_about_to_take(version) {
             return;
         }
-        if let Some(thread) = &view.thread {
-            thread.unpark();
-        }
+        view.wake_thread();
         drop(view);
         std::thread::sleep(BACKUP_POLL);
     }

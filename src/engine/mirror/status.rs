@@ -89,6 +89,12 @@ impl Database {
     }
 }
 
+/// Why the last round failed, if this node mirrors a source now.
+pub(in crate::engine) fn failure_code(shared: &Shared) -> Option<&'static str> {
+    let view = lock(&MirrorState::if_leading(shared)?.view);
+    Some(view.problem.as_ref()?.code())
+}
+
 pub(super) fn judge(shared: &Shared, verdict: &mut Verdict) {
     let Some(state) = MirrorState::if_leading(shared) else { return };
     let every = shared.options.replication.mirror.as_ref().map_or(Duration::ZERO, |it| it.every);

@@ -1,34 +1,172 @@
-//! What a leader knows of its continuous backup, whether that runs in this process or in another.
+//! What a leader knows of its continuous backups, whether they run in this process or in others.
+//!
+//! A commit's timestamp may come from a wrong clock, so a backup's age does not depend on it. Instead, the leader notes
+//! its own position with each report. Once the backup has stored that position, it has every write that was
+//! acknowledged before that report.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::thread::Thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use tokio::sync::oneshot;
+
+use super::freshness::Freshness;
 use crate::backup::origin::BackupReport;
-use crate::change::{Timestamp, Version};
+use crate::change::{Position, Timestamp, Version};
+use crate::error::Result;
+
+const MAX_EXTERNAL_BACKUPS: usize = 16;
+const MAX_MARKS: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct BackupView {
-    /// None unless a backup has reported to this node as the leader.
-    pub last: Option<LastReport>,
-    /// The thread of a configured backup. Unparking it makes it store at once.
+    /// The backup in this node's configuration. At a follower, it shows the end of its last leadership.
+    pub configured: Option<TrackedBackup>,
+    /// The processes of `backup --follow`, by location.
+    pub external: BTreeMap<String, TrackedBackup>,
+    /// The thread of the configured backup.
     pub thread: Option<Thread>,
     /// The version of the last snapshot that was begun, for a backup or an export.
     pub snapshot: Option<Version>,
+    /// Whether an operator has promoted this node with `--accept-loss` since it started.
+    pub has_accepted_loss: bool,
+    /// Whether this node has led since its shutdown began. None until then.
+    pub led_during_shutdown: Option<bool>,
+    /// Asks the thread for one attempt to complete the backup up to this version.
+    pub finish_request: Option<(Version, oneshot::Sender<Result<()>>)>,
+    /// Whether the last step of the shutdown has begun. It runs once.
+    pub is_finishing: bool,
 }
 
 impl BackupView {
+    /// Makes the configured backup store now.
+    pub fn wake_thread(&self) {
+        if let Some(thread) = &self.thread {
+            thread.unpark();
+        }
+    }
+
+    /// Forgets what was reported in an earlier leadership, since other nodes have led in between.
+    pub fn begin_leading(&mut self, now: Timestamp) {
+        if let Some(backup) = &mut self.configured {
+            *backup = TrackedBackup::new(&backup.report.place, backup.every, now);
+        }
+        self.external.clear();
+        if let Some(has_led) = &mut self.led_during_shutdown {
+            *has_led = true;
+        }
+    }
+
+    /// The entry of a process that has just called.
+    pub fn heard_from(&mut self, place: &str, now: Timestamp) -> &mut TrackedBackup {
+        if self.external.len() >= MAX_EXTERNAL_BACKUPS && !self.external.contains_key(place) {
+            let oldest = self.external.iter().min_by_key(|(_, it)| (it.sends_heartbeats, it.heard));
+            let oldest = oldest.expect("the map is full").0.clone();
+            self.external.remove(&oldest);
+        }
+        let entry = self.external.entry(place.into());
+        let backup = entry.or_insert_with(|| TrackedBackup::new(place, Duration::ZERO, now));
+        backup.heard = Instant::now();
+        backup
+    }
+
+    /// The configured backup, which may only be busy, and the processes that have called within `silence`.
+    pub fn active(&self, silence: Duration) -> impl Iterator<Item = &TrackedBackup> {
+        let external = self.external.values().filter(move |it| it.heard.elapsed() < silence);
+        self.configured.iter().chain(external)
+    }
+
+    /// Whether a backup works, and has not stored `version` yet.
+    pub fn is_about_to_store(&self, version: Version) -> bool {
+        const RECENT: Duration = Duration::from_secs(10);
+        self.active(RECENT).any(|it| it.report.problem.is_none() && !it.has(version))
+    }
+
     /// Whether a backup works, and has neither stored `version` nor begun a snapshot of it.
     pub fn is_about_to_take(&self, version: Version) -> bool {
-        let Some(LastReport { report, .. }) = &self.last else { return false };
-        let is_stored = report.stored.is_some_and(|tip| tip.version >= version);
-        report.problem.is_none() && !is_stored && self.snapshot != Some(version)
+        self.is_about_to_store(version) && self.snapshot != Some(version)
     }
 }
 
-#[derive(Clone)]
-pub(crate) struct LastReport {
+/// A position of the leader, and when it last included every acknowledged write.
+pub(crate) struct Mark {
+    head: Position,
+    freshness: Freshness,
+}
+
+impl Mark {
+    /// `lag` is how far a mirror is behind its source.
+    pub fn new(head: Position, lag: Duration, now: Timestamp) -> Mark {
+        let freshness = Freshness::default();
+        freshness.observe(lag, now);
+        Mark { head, freshness }
+    }
+}
+
+pub(crate) struct TrackedBackup {
     pub report: BackupReport,
+    /// The interval at which it stores.
+    pub every: Duration,
+    /// Something that the operator should know, but that is not a failure.
+    pub advice: Option<String>,
     pub heard: Instant,
-    /// The backup has all commits up to this time. Until it has any, it is the time of its first report.
-    pub complete_at: Timestamp,
+    /// If so, silence means that its process has died. False after a clean stop, and for release 0.3.0.
+    pub sends_heartbeats: bool,
+    /// Set while it has reached no mark, or has lost its restore point. It may then lack writes of any age.
+    pub unproven_since: Option<Instant>,
+    /// The time of the newest mark that it has reached. Before the first, the time when tracking began.
+    pub freshness: Freshness,
+    /// The marks that it has yet to reach, oldest first.
+    marks: VecDeque<Mark>,
+}
+
+impl TrackedBackup {
+    pub fn new(place: &str, every: Duration, now: Timestamp) -> TrackedBackup {
+        let freshness = Freshness::default();
+        freshness.observe(Duration::ZERO, now);
+        TrackedBackup {
+            report: BackupReport { place: place.into(), ..BackupReport::default() },
+            every,
+            advice: None,
+            heard: Instant::now(),
+            sends_heartbeats: false,
+            unproven_since: Some(Instant::now()),
+            freshness,
+            marks: VecDeque::new(),
+        }
+    }
+
+    pub fn stored_version(&self) -> Option<Version> {
+        self.report.stored.map(|tip| tip.version)
+    }
+
+    /// Whether it has this leader's commits up to `version`.
+    pub fn has(&self, version: Version) -> bool {
+        self.unproven_since.is_none() && self.stored_version() >= Some(version)
+    }
+
+    pub fn record(&mut self, report: BackupReport, mark: Mark) {
+        // Dropping a mark can only make the backup look older.
+        let is_idle = self.marks.back().is_some_and(|last| last.head == mark.head);
+        if is_idle || self.marks.len() >= MAX_MARKS {
+            self.marks.pop_back();
+        }
+        self.marks.push_back(mark);
+
+        // The first report after a failover may name commits that were undone. So a higher version counts only if the
+        // backup has advanced to it under this leader.
+        let has_advanced = self.marks.len() > 1 && report.stored != self.report.stored;
+        self.report = report;
+        let Some(tip) = self.report.stored else {
+            self.unproven_since.get_or_insert_with(Instant::now);
+            return;
+        };
+        let is_reached = |mark: &Mark| {
+            tip.chain == mark.head.chain || (has_advanced && tip.version > mark.head.version)
+        };
+        if let Some(newest) = self.marks.iter().rposition(is_reached) {
+            self.freshness = self.marks.drain(..=newest).next_back().expect("it exists").freshness;
+            self.unproven_since = None;
+        }
+    }
 }

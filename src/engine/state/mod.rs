@@ -51,7 +51,7 @@ use crate::error::Error;
 use crate::store::Standing;
 use crate::transport::readers::{Report, report_signature};
 use addresses::AddressBook;
-use backup_view::{BackupView, LastReport};
+use backup_view::BackupView;
 use commit_times::CommitTimes;
 use freshness::Freshness;
 use health::{Health, State};
@@ -72,6 +72,10 @@ pub(crate) struct Shared {
     pub lineage: Mutex<Lineage>,
     /// The last version that is durable here; never above the position.
     durable: AtomicU64,
+    /// The highest version that this node has acknowledged to a client, or had when it last began to lead.
+    pub acknowledged: AtomicU64,
+    /// Set for good before the backup's last upload. No client or operator can commit afterwards.
+    pub writes_ended: watch::Sender<bool>,
     /// The highest epoch that this node has seen. It never falls, even if a restore makes the database forget it.
     highest_epoch: AtomicU64,
     /// The first epoch of which no commit may be missing. A resolved restore or a power loss explains earlier gaps.
@@ -159,6 +163,8 @@ impl Shared {
             hosts_queue: AtomicBool::default(),
             is_format_2: AtomicBool::default(),
             durable: AtomicU64::new(0),
+            acknowledged: AtomicU64::new(0),
+            writes_ended: watch::Sender::default(),
             highest_epoch: AtomicU64::new(0),
             intact_since: AtomicU64::new(0),
             serving: Serving::default(),
@@ -325,18 +331,12 @@ impl Shared {
             .hint("nothing of this was done; restart the node, or send it to another one"))
     }
 
-    /// A backup in another process is forgotten like a silent reader. A configured one may only be busy.
-    pub fn last_backup_report(&self) -> Option<LastReport> {
-        let is_current = |last: &LastReport| {
-            self.options.backup.is_some() || last.heard.elapsed() < self.options.reader_expiry
-        };
-        lock(&self.backup).last.clone().filter(is_current)
-    }
-
-    /// The last version that the log may drop, as far as a backup is concerned.
+    /// The last version that the log may drop, as far as backups are concerned. One in another process expires like a
+    /// silent reader.
     pub fn backed_up_to(&self, head: Version) -> Version {
-        let Some(last) = self.last_backup_report() else { return head };
-        last.report.stored.map_or(Version(0), |tip| tip.version.min(head))
+        let view = lock(&self.backup);
+        let backups = view.active(self.options.reader_expiry);
+        backups.map(|it| it.stored_version().unwrap_or_default()).fold(head, Version::min)
     }
 
     /// Raises the alarm for each reader that the log has stopped reaching.

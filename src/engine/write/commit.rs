@@ -20,6 +20,7 @@ use crate::codes;
 use crate::engine::replica::Replica;
 use crate::engine::state::Shared;
 use crate::engine::state::commit_kind::CommitKind;
+use crate::engine::state::task::closing;
 use crate::error::{Error, Result};
 use crate::protocol::acknowledge::Level;
 use crate::store::sqlite::SqliteStore;
@@ -31,6 +32,9 @@ const SPARE_PAGES: i64 = 64;
 #[deny(clippy::wildcard_enum_match_arm)]
 pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
     replica.shared.write_rules.admit(kind)?;
+    if is_requested(kind) && *replica.shared.writes_ended.borrow() {
+        return Err(closing());
+    }
     match kind {
         CommitKind::Replay | CommitKind::Restore | CommitKind::Adopt | CommitKind::FormatSwitch => {
             ensure_not_prepared(replica)?;
@@ -45,6 +49,25 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         // The changes are already committed elsewhere, under presets that prepare nothing.
         CommitKind::MirrorRound => replica.shared.membership.disk.make_room_for_commit(),
         CommitKind::Merge => Ok(()),
+    }
+}
+
+/// Whether a client or an operator would be told that the commit is safe, so that the last backup must have it.
+fn is_requested(kind: CommitKind) -> bool {
+    match kind {
+        CommitKind::Client
+        | CommitKind::Vacuum
+        | CommitKind::Lock
+        | CommitKind::Spanning
+        | CommitKind::Replay
+        | CommitKind::Restore
+        | CommitKind::Adopt
+        | CommitKind::MergeDecision => true,
+        CommitKind::LockExpiry
+        | CommitKind::Repair
+        | CommitKind::FormatSwitch
+        | CommitKind::MirrorRound
+        | CommitKind::Merge => false,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -11,11 +11,14 @@ use super::Placed;
 use super::copy::{LocalCopy, Step, Surroundings};
 use super::folder::{Folder, Found};
 use crate::background::{StopSignal, expect_databases};
+use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::codes;
+use crate::engine::backup::shutdown::finish_backups;
 use crate::engine::cluster::hosted::{Demand, Hosted};
 use crate::engine::cluster::idle;
 use crate::engine::cluster::manager::duty::ElectionInput;
 use crate::engine::cluster::manager::report::{Activity, CopyReport, Neighbour};
+use crate::engine::database::Database;
 use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::wire_error::WireError;
@@ -268,7 +271,7 @@ impl Placed {
     fn close(&self, key: &str, folder: &Folder, is_finished: bool) -> Result<CopyReport> {
         let hosted = self.open_copy(key);
         self.with_copy(key, |copy| copy.open = None);
-        hosted.database.finish_backup(Instant::now() + BACKUP_WAIT);
+        finish_backups(std::slice::from_ref(&hosted.database), BACKUP_WAIT);
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());
@@ -338,12 +341,15 @@ impl Placed {
         obstacles.collect()
     }
 
+    pub(in crate::engine::cluster) fn open_copies(&self) -> Vec<Database> {
+        self.hosted.placed().iter().map(|hosted| hosted.database.clone()).collect()
+    }
+
     /// Call it after the tender has stopped.
     pub(in crate::engine::cluster) async fn close_all(self: Arc<Self>) {
         let close = move || {
-            let deadline = Instant::now() + 5 * BACKUP_WAIT;
+            finish_backups(&self.open_copies(), FINISH_TIMEOUT);
             for hosted in self.hosted.placed() {
-                hosted.database.finish_backup(deadline);
                 self.hosted.close(&hosted);
             }
         };

@@ -1,0 +1,54 @@
+//! The end of every command that hosts databases: completes their backups, and closes them.
+
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+
+use super::exit::Failure;
+use crate::codes;
+use crate::config::Config;
+use crate::engine::{Cluster, Database, finish_backups};
+use crate::error::{Error, Result};
+
+/// A short `limits.drain` is meant for clients, and must not cost commits.
+const MIN_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_BACKUP_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+pub(super) fn backup_timeout(config: &Config) -> Duration {
+    config.limits.http.drain.clamp(MIN_BACKUP_TIMEOUT, MAX_BACKUP_TIMEOUT)
+}
+
+/// Closes `configured`, and stops the cluster with its placed databases. Fails afterwards if a backup is incomplete.
+///
+/// Call it once the server has drained. A mirror's backup gets what the application has committed before the call.
+pub(super) async fn close_databases(
+    configured: Vec<Database>,
+    cluster: Option<&Cluster>,
+    backup_timeout: Duration,
+) -> Result<(), Failure> {
+    let mut open = configured.clone();
+    open.extend(cluster.into_iter().flat_map(Cluster::open_placed_databases));
+    let incomplete = blocking(move || finish_backups(&open, backup_timeout)).await;
+    if let Some(cluster) = cluster {
+        cluster.stop().await;
+    }
+    blocking(move || configured.iter().for_each(Database::close)).await?;
+
+    let mut incomplete = incomplete?.into_iter();
+    let Some(first) = incomplete.next() else { return Ok(()) };
+    let mut failure = last_line(first);
+    if incomplete.len() > 0 {
+        failure.text += &format!("; other incomplete backups, logged above: {}", incomplete.len());
+    }
+    Err(failure)
+}
+
+/// Puts the message and its hint on one line, because supervisors often show only the last one.
+pub(super) fn last_line(error: Error) -> Failure {
+    Failure { text: format!("error: {error}").replace('\n', " "), ..error.into() }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    let done = spawn_blocking(work).await;
+    done.map_err(|error| Error::storage(codes::CLOSE_FAILED, error.to_string()))
+}
