@@ -296,7 +296,10 @@ pub trait ServerPlace: fmt::Debug + fmt::Display + Send + Sync {
     /// Fails if the server would do more than this body of a commit says, for example by a trigger. It has a default
     /// because the trait was released without it.
     #[doc(hidden)]
-    fn ensure_no_side_effects(&self, _parts: sqlite::NextPart<'_>) -> Result<()> {
+    fn ensure_no_side_effects(
+        &self,
+        _parts: &mut dyn FnMut() -> Result<Option<Vec<u8>>>,
+    ) -> Result<()> {
         Ok(())
     }
 }
