@@ -106,8 +106,14 @@ _syncline() {
             syncline,verify)
                 cmd="syncline__subcmd__verify"
                 ;;
+            syncline__subcmd__backup,expire)
+                cmd="syncline__subcmd__backup__subcmd__expire"
+                ;;
             syncline__subcmd__backup,help)
                 cmd="syncline__subcmd__backup__subcmd__help"
+                ;;
+            syncline__subcmd__backup,keep)
+                cmd="syncline__subcmd__backup__subcmd__keep"
                 ;;
             syncline__subcmd__backup,list)
                 cmd="syncline__subcmd__backup__subcmd__list"
@@ -115,8 +121,14 @@ _syncline() {
             syncline__subcmd__backup,verify)
                 cmd="syncline__subcmd__backup__subcmd__verify"
                 ;;
+            syncline__subcmd__backup__subcmd__help,expire)
+                cmd="syncline__subcmd__backup__subcmd__help__subcmd__expire"
+                ;;
             syncline__subcmd__backup__subcmd__help,help)
                 cmd="syncline__subcmd__backup__subcmd__help__subcmd__help"
+                ;;
+            syncline__subcmd__backup__subcmd__help,keep)
+                cmd="syncline__subcmd__backup__subcmd__help__subcmd__keep"
                 ;;
             syncline__subcmd__backup__subcmd__help,list)
                 cmd="syncline__subcmd__backup__subcmd__help__subcmd__list"
@@ -388,6 +400,12 @@ _syncline() {
             syncline__subcmd__help,verify)
                 cmd="syncline__subcmd__help__subcmd__verify"
                 ;;
+            syncline__subcmd__help__subcmd__backup,expire)
+                cmd="syncline__subcmd__help__subcmd__backup__subcmd__expire"
+                ;;
+            syncline__subcmd__help__subcmd__backup,keep)
+                cmd="syncline__subcmd__help__subcmd__backup__subcmd__keep"
+                ;;
             syncline__subcmd__help__subcmd__backup,list)
                 cmd="syncline__subcmd__help__subcmd__backup__subcmd__list"
                 ;;
@@ -535,7 +553,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__backup)
-            opts="-h --database --to --follow --every --keep-for --key-file --json --help list verify help"
+            opts="-h --database --to --follow --every --keep-for --key-file --json --help list keep verify expire help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -568,8 +586,30 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__backup__subcmd__expire)
+            opts="-h --key-file --json --keep-for --dry-run --yes --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --keep-for)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__backup__subcmd__help)
-            opts="list verify help"
+            opts="list keep verify expire help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -582,7 +622,35 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
+        syncline__subcmd__backup__subcmd__help__subcmd__expire)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
         syncline__subcmd__backup__subcmd__help__subcmd__help)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__help__subcmd__keep)
             opts=""
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
@@ -624,8 +692,8 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
-        syncline__subcmd__backup__subcmd__list)
-            opts="-h --key-file --json --schema --help"
+        syncline__subcmd__backup__subcmd__keep)
+            opts="-h --key-file --json --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -642,14 +710,40 @@ _syncline() {
             COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
             return 0
             ;;
-        syncline__subcmd__backup__subcmd__verify)
-            opts="-h --key-file --json --help"
+        syncline__subcmd__backup__subcmd__list)
+            opts="-h --key-file --json --schema --branch --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
             case "${prev}" in
                 --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --branch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__backup__subcmd__verify)
+            opts="-h --key-file --json --max-age --help"
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                --key-file)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --max-age)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
@@ -1971,8 +2065,36 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__help__subcmd__backup)
-            opts="list verify"
+            opts="list keep verify expire"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 3 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__backup__subcmd__expire)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
+                COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+                return 0
+            fi
+            case "${prev}" in
+                *)
+                    COMPREPLY=()
+                    ;;
+            esac
+            COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
+            return 0
+            ;;
+        syncline__subcmd__help__subcmd__backup__subcmd__keep)
+            opts=""
+            if [[ ${cur} == -* || ${COMP_CWORD} -eq 4 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
             fi
@@ -2961,7 +3083,7 @@ _syncline() {
             return 0
             ;;
         syncline__subcmd__restore)
-            opts="-h --key-file --json --at --position --to --into --database --tables --dry-run --yes --help"
+            opts="-h --key-file --json --at --position --branch --to --into --database --tables --as --dry-run --yes --help"
             if [[ ${cur} == -* || ${COMP_CWORD} -eq 2 ]] ; then
                 COMPREPLY=( $(compgen -W "${opts}" -- "${cur}") )
                 return 0
@@ -2979,6 +3101,10 @@ _syncline() {
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;
+                --branch)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
                 --to)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
@@ -2992,6 +3118,10 @@ _syncline() {
                     return 0
                     ;;
                 --tables)
+                    COMPREPLY=($(compgen -f "${cur}"))
+                    return 0
+                    ;;
+                --as)
                     COMPREPLY=($(compgen -f "${cur}"))
                     return 0
                     ;;

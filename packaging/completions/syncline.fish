@@ -360,34 +360,53 @@ complete -c syncline -n "__fish_syncline_using_subcommand export" -l database -d
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l to -d 'The new file' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand export" -l json -d 'Prints the result as JSON'
 complete -c syncline -n "__fish_syncline_using_subcommand export" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l database -d 'The database. You can also append /NAME to the URL' -r
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l to -d 'A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l every -d 'With --follow: how far the backup may be behind' -r
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l keep-for -d 'How far back in time you can restore. Older objects are deleted' -r
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l key-file -d 'Encrypts with the key in this file' -r -F
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l follow -d 'Keeps backing up new commits until you stop it'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -l json -d 'Prints the result as JSON; with --follow, the log'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "list" -d 'Shows the time range that a backup can restore'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list verify help" -a "help" -d 'Print this message or the help of the given subcommand(s)'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l database -d 'The database. You can also append /NAME to the URL' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l to -d 'A folder, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l every -d 'With --follow: how far the backup may be behind' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l keep-for -d 'How far back in time you can restore. A longer period that the backup has recorded takes precedence. Default: 7d with --follow, otherwise the backup\'s own period' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l key-file -d 'Encrypts with the key in this file' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l follow -d 'Keeps backing up new commits until you stop it'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -l json -d 'Prints the result as JSON; with --follow, the log'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -a "list" -d 'Shows the time range that a backup can restore, and its branches if there are several'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -a "keep" -d 'Chooses the branch that a restore uses, after several nodes have written to one backup. Deletes no commit'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -a "expire" -d 'Shortens a backup\'s retention period, and deletes the objects that have expired. Works on a full store'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and not __fish_seen_subcommand_from list keep verify expire help" -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l key-file -d 'The key of an encrypted backup' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l branch -d 'Shows the time range of this branch' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -l schema -d 'Also reads all commits, and lists those that changed the schema'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from list" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from keep" -l key-file -d 'The key of an encrypted backup' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from keep" -l json -d 'Prints one JSON object per line'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from keep" -l dry-run -d 'Only shows which commits a restore would leave out'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from keep" -l yes -d 'Closes the other branches without asking'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from keep" -s h -l help -d 'Print help'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l key-file -d 'The key of an encrypted backup' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l max-age -d 'Also fails if the last stored commit is older than this, even if the database is idle' -r
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from verify" -s h -l help -d 'Print help'
-complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "list" -d 'Shows the time range that a backup can restore'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -l key-file -d 'The key of an encrypted backup' -r -F
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -l keep-for -d 'The period to keep, counted back from the last stored commit' -r
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -l json -d 'Prints one JSON object per line'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -l dry-run -d 'Only shows what would be deleted'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -l yes -d 'Deletes without asking'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from expire" -s h -l help -d 'Print help'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "list" -d 'Shows the time range that a backup can restore, and its branches if there are several'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "keep" -d 'Chooses the branch that a restore uses, after several nodes have written to one backup. Deletes no commit'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "expire" -d 'Shortens a backup\'s retention period, and deletes the objects that have expired. Works on a full store'
 complete -c syncline -n "__fish_syncline_using_subcommand backup; and __fish_seen_subcommand_from help" -f -a "help" -d 'Print this message or the help of the given subcommand(s)'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l key-file -d 'The key of an encrypted backup' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l at -d 'The point in time to restore: an RFC 3339 time, or an age such as 5m. Default: the newest' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l position -d 'Restores the state after this commit: its version, or its whole position' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l branch -d 'Restores from this branch: EPOCH-TAG, as `backup list` shows it. Default: the only standing branch' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l to -d 'Writes the restored database to a new SQLite file' -r -F
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l into -d 'Restores into a running database, as one new commit: any node\'s admin address, or with /DATABASE. SYNCLINE_TOKEN holds a token with the scope `admin`' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l database -d 'With --into: the database to change. You can also append /NAME to the URL' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l tables -d 'With --into: only these tables, with their indexes and triggers' -r
+complete -c syncline -n "__fish_syncline_using_subcommand restore" -l as -d 'With one table in --tables: restores its rows to a new table with this name, and leaves the original alone' -r
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l json -d 'Prints one JSON object per line'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l dry-run -d 'Only shows the restore point, and with --into what would change'
 complete -c syncline -n "__fish_syncline_using_subcommand restore" -l yes -d 'With --into: commits without asking'
@@ -466,5 +485,7 @@ complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from conflicts" -f -a "resolve" -d 'Keeps one value, at all writers'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from end" -f -a "lock" -d 'Takes a lock from its holder, whose writes are refused from then on'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from end" -f -a "transaction" -d 'Finishes a prepared transaction as its deciding database says'
-complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "list" -d 'Shows the time range that a backup can restore'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "list" -d 'Shows the time range that a backup can restore, and its branches if there are several'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "keep" -d 'Chooses the branch that a restore uses, after several nodes have written to one backup. Deletes no commit'
 complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "verify" -d 'Replays a whole backup, and checks the digest of every commit. Needs room for one copy in TMPDIR'
+complete -c syncline -n "__fish_syncline_using_subcommand help; and __fish_seen_subcommand_from backup" -f -a "expire" -d 'Shortens a backup\'s retention period, and deletes the objects that have expired. Works on a full store'

@@ -15,9 +15,9 @@ mod running;
 mod shipping;
 mod space;
 mod stopping;
-mod verdict;
 mod store_servers;
 mod stores;
+mod verdict;
 mod verifying;
 
 use std::path::Path;
