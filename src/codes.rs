@@ -180,7 +180,9 @@ codes! {
         "check the backup location; with `[backup]`, each database is in a subfolder with its name";
     BACKUP_FOREIGN, retry: No,
         "the location holds the backup of another database",
-        "choose an empty backup location; under the preset `writers`, each writer needs its own";
+        "if you meant to restore that backup, export any new rows, and start all nodes with empty data \
+         directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
+         one for each writer under the preset `writers`";
     BACKUP_INCOMPLETE, retry: No,
         "a process has stopped, and its backup may lack acknowledged commits",
         "keep the database's files, fix the cause, and start this process again";
@@ -189,7 +191,8 @@ codes! {
         "try again";
     BACKUP_IN_USE, retry: No,
         "an empty node does not start from a backup whose writer is still running",
-        "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop it first";
+        "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop it and \
+         restart this one";
     BACKUP_KEY, retry: No,
         "the key file cannot be used, or is not the one with which the backup began",
         "use that key; a new key needs a new backup location";

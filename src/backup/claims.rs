@@ -5,7 +5,9 @@ use super::maintenance::BackupJob;
 use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
 use super::notes::Begun;
 use super::origin::{LogSlice, ReadRequest};
-use super::standing::{Branch, Notes, Verdict, claims_due, verdict};
+use super::standing::{
+    Branch, Notes, Verdict, claims_due, is_promoted_after, is_recovered_after, verdict,
+};
 use super::survey::{notes_of, read_branches, read_lineage};
 use crate::change::Lineage;
 use crate::codes;
@@ -80,6 +82,17 @@ impl Claimant {
             return Err(epoch_changed());
         }
         self.verdict = verdict(&self.own, &stored, &notes);
+        if let Verdict::Continued(branch) = self.verdict
+            && is_recovered_after(branch, self.own.id)
+            && !notes.closed.contains(&self.own.id)
+            && !notes.contested.contains(&branch)
+            && self.still_leads(job)?
+        {
+            let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
+            job.archive.put_note(note)?;
+            notes.contested.insert(branch);
+            self.verdict = verdict(&self.own, &stored, &notes);
+        }
         let rivals = stored.iter().filter(|branch| !self.own.contains(branch));
         self.known_lineages =
             rivals.chain(stored.last()).chain([&self.own]).map(Branch::lineage).collect();
@@ -95,6 +108,16 @@ impl Claimant {
             Err(error) if error.code() == codes::NOT_WRITER => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Fails unless a default restore gives this writer's history, or its successor's continuation of it.
+    pub fn ensure_restored_by_default(&self, job: &BackupJob) -> Result<()> {
+        if let Verdict::Continued(other) = self.verdict
+            && (is_promoted_after(other, self.own.id) || !self.still_leads(job)?)
+        {
+            return Ok(());
+        }
+        self.displacement(job).map_or(Ok(()), Err)
     }
 
     /// Why a default restore would not give exactly this writer's history.
@@ -138,7 +161,9 @@ fn list_and_read(job: &BackupJob) -> Result<(Listing, LogSlice)> {
     if contents.database.is_some_and(|id| id != leader.database) {
         let message = format!("{place} holds the backup of another database");
         return Err(Error::invalid(codes::BACKUP_FOREIGN, message).hint(
-            "choose an empty backup location; under the preset `writers`, each writer needs its own",
+            "if you meant to restore that backup, export any new rows, and start all nodes with empty data \
+             directories and backup.restore = \"if-empty\"; otherwise choose an empty backup location, \
+             one for each writer under the preset `writers`",
         ));
     }
     let mut listing = contents.listing;

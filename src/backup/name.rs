@@ -173,6 +173,8 @@ pub(crate) enum NoteKind {
     Claimed,
     /// This epoch no longer counts for a default restore.
     Closed,
+    /// This epoch follows a start from the backup, although the earlier database still had a leader.
+    Contested,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -188,7 +190,8 @@ impl NoteName {
         let (database, file) = text.split_once("/notes/")?;
         let database = DatabaseId(u64::from_str_radix(database, 16).ok()?);
         let branch = file.split_once('.')?.0.parse().ok()?;
-        let kinds = [NoteKind::Begun, NoteKind::Claimed, NoteKind::Closed].into_iter();
+        let kinds =
+            [NoteKind::Begun, NoteKind::Claimed, NoteKind::Closed, NoteKind::Contested].into_iter();
         kinds.map(|kind| NoteName { database, branch, kind }).find(|name| name.to_string() == text)
     }
 }
@@ -199,6 +202,7 @@ impl fmt::Display for NoteName {
             NoteKind::Begun => "begun",
             NoteKind::Claimed => "claimed",
             NoteKind::Closed => "closed",
+            NoteKind::Contested => "contested",
         };
         write!(f, "{}/notes/{}.{kind}", self.database, self.branch)
     }

@@ -35,6 +35,11 @@ impl Begun {
         let LeaderInfo { address, address_proof, member, .. } = leader;
         Begun { keep_for, address, address_proof, member }
     }
+
+    /// Under some presets, every start has a new member id. So an equal address counts too.
+    pub(super) fn has_same_writer(&self, other: &Begun) -> bool {
+        self.member == other.member || self.address == other.address
+    }
 }
 
 impl Archive {

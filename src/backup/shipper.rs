@@ -15,6 +15,8 @@ use crate::store::frames;
 
 /// After so many new segments, the place is listed and maintained.
 const MAINTAIN_AFTER: u32 = 300;
+/// With fewer new segments, it is listed after this time. They are useless if an earlier object is lost.
+const MAINTAIN_WITHIN: Duration = Duration::from_secs(600);
 const RETRY_MAINTENANCE: Duration = Duration::from_secs(60);
 /// The notes are read within this time after an upload.
 const REVIEW_WITHIN: Duration = Duration::from_secs(10);
@@ -80,7 +82,7 @@ impl Shipper {
     pub fn once(job: BackupJob, progress: Progress<'_>) -> Result<Tip> {
         let mut shipper = Shipper::continuous(job.clone());
         shipper.mode = Mode::OneOff;
-        let (tip, _) = match shipper.store_all(progress) {
+        let tip = match shipper.store_all(progress) {
             Err(error) if job.make_room(&error) => shipper.store_all(progress)?,
             stored => stored?,
         };
@@ -93,23 +95,32 @@ impl Shipper {
         Ok(tip)
     }
 
-    /// For a clean stop: stores all that is acknowledged now. Fails unless a default restore has those commits.
+    /// For a clean stop: stores all that is acknowledged now, lists the place, and stores again what it has lost. Fails
+    /// unless a default restore has those commits.
     pub fn finish(&mut self, progress: Progress<'_>) -> Result<Tip> {
+        let began = Instant::now();
+        // The last commits go first, because the listing may take all the time that is left.
+        let tip = self.finish_without_listing(progress)?;
+        if self.session.take_if(|session| session.listed_at < began).is_none() {
+            return Ok(tip);
+        }
+        self.finish_without_listing(progress)
+    }
+
+    /// Like [`finish`](Self::finish), but relies on the last listing unless the notes give a reason for another.
+    pub fn finish_without_listing(&mut self, progress: Progress<'_>) -> Result<Tip> {
         let mode = std::mem::replace(&mut self.mode, Mode::Stopping);
         let stored = self.store_all(progress);
         self.mode = mode;
         self.record(stored.as_ref().err());
-        match stored? {
-            (tip, Verdict::Alone | Verdict::Continued(_)) => Ok(tip),
-            (_, Verdict::Disputed(_) | Verdict::Closed) => {
-                let session = self.session.as_ref().expect("it has given the verdict");
-                Err(session.claimant.displacement(&self.job).expect("it does not stand alone"))
-            }
-        }
+        let tip = stored?;
+        let session = self.session.as_ref().expect("it has stored the commits");
+        session.claimant.ensure_restored_by_default(&self.job)?;
+        Ok(tip)
     }
 
     /// Stores all that is acknowledged now, and reads the notes afterwards.
-    fn store_all(&mut self, progress: Progress<'_>) -> Result<(Tip, Verdict)> {
+    fn store_all(&mut self, progress: Progress<'_>) -> Result<Tip> {
         let head = self.read(None, false)?.head.version;
         // The second round refills a place that the first has found emptied.
         for _ in 0..2 {
@@ -122,8 +133,8 @@ impl Shipper {
                 progress("commits", stored.0, head.0)?;
             }
             self.review()?;
-            if let (Some(session), Some(tip)) = (&self.session, self.tip) {
-                return Ok((tip, session.claimant.verdict.clone()));
+            if let (Some(_), Some(tip)) = (&self.session, self.tip) {
+                return Ok(tip);
             }
         }
         let message = format!("{} keeps losing objects", self.job.archive.place);
@@ -190,8 +201,10 @@ impl Shipper {
     fn is_listing_due(&self) -> bool {
         let Some(session) = &self.session else { return false };
         let elapsed = session.listed_at.elapsed();
-        let is_old = elapsed >= self.job.snapshot_every()
-            && (session.new_segments > 0 || elapsed >= MIN_IDLE_INTERVAL);
+        let is_old = match session.new_segments {
+            0 => elapsed >= self.job.snapshot_every().max(MIN_IDLE_INTERVAL),
+            _ => elapsed >= self.job.snapshot_every().min(MAINTAIN_WITHIN),
+        };
         let is_retry_due = self.maintenance.failure().is_some() && elapsed >= RETRY_MAINTENANCE;
         (session.new_segments >= MAINTAIN_AFTER || is_old || is_retry_due)
             && !self.maintenance.is_running()
@@ -264,6 +277,10 @@ impl Shipper {
         let (mut session, mut catalog) = self.enter()?;
         self.tip = self.find_tip(&mut catalog)?;
         if self.tip.is_none() {
+            // A stop that times out during the snapshot must know that the restore point is gone.
+            if self.mode == Mode::Stopping {
+                self.read(None, false)?;
+            }
             let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
             let name = snapshot.name;
             // An epoch that has begun meanwhile needs its own announcement.

@@ -8,7 +8,9 @@ use super::history::Listing;
 use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
 use super::notes::Begun;
 use super::segment::SegmentReader;
-use super::standing::{Branch, BranchState, LeftOut, Notes, has_replaced, left_out, rank};
+use super::standing::{
+    Branch, BranchState, LeftOut, Notes, has_replaced, is_promoted_after, left_out, rank,
+};
 use crate::change::member::MemberId;
 use crate::change::{Epoch, Lineage, Version};
 use crate::codes;
@@ -117,6 +119,32 @@ impl Survey {
             Err(error) if error.kind() == Kind::Corrupt => Ok(None),
             read => read.map(Some),
         }
+    }
+
+    pub fn is_claimed(&self, branch: BranchId) -> bool {
+        let claim = self.note(branch, NoteKind::Claimed);
+        self.listing.notes.iter().any(|note| note.name == claim)
+    }
+
+    /// The newest branch that continues all of `branch` through restarts of its writer and promotions alone.
+    pub fn own_continuation(&self, branch: &Branch) -> Result<Option<BranchId>> {
+        let mut writers = BTreeMap::from([(branch.id, self.begun(branch.id)?)]);
+        let is_stored = |id: &BranchId| self.branches.binary_search_by_key(id, |it| it.id).is_ok();
+        for later in self.branches.iter().filter(|it| it.id > branch.id && it.contains(branch)) {
+            let parent = later.lineage().0.iter().rev().skip(1).map(BranchId::of).find(is_stored);
+            let Some((parent, earlier)) = parent.and_then(|id| writers.get_key_value(&id)) else {
+                continue;
+            };
+            let writer = self.begun(later.id)?;
+            let is_restart = writer
+                .as_ref()
+                .zip(earlier.as_ref())
+                .is_some_and(|(one, other)| one.has_same_writer(other));
+            if is_restart || is_promoted_after(later.id, *parent) {
+                writers.insert(later.id, writer);
+            }
+        }
+        Ok(writers.into_keys().next_back().filter(|id| *id != branch.id))
     }
 
     /// The branches that [`keep`](Self::keep) would close.

@@ -15,6 +15,8 @@
 //! 2. A writer announces its epoch, and lists afterwards. So of two writers, at least one sees the other.
 //! 3. Before its first segment, a writer claims the standing branches whose commits it lacks: their writers may be dead.
 //! 4. A writer that goes on claims its own epoch when it sees another that is at least as high.
+//! 5. A writer that still leads *contests* a recovery that has continued its commits. A branch of that recovery then
+//!    does not replace a shorter one from before it. Otherwise an idle production would get staging's commits back.
 //!
 //! # What is left out
 //!
@@ -37,6 +39,7 @@ pub(super) struct Notes {
     pub begun: BTreeSet<BranchId>,
     pub claimed: BTreeSet<BranchId>,
     pub closed: BTreeSet<BranchId>,
+    pub contested: BTreeSet<BranchId>,
 }
 
 impl Notes {
@@ -47,6 +50,7 @@ impl Notes {
                 NoteKind::Begun => notes.begun.insert(branch),
                 NoteKind::Claimed => notes.claimed.insert(branch),
                 NoteKind::Closed => notes.closed.insert(branch),
+                NoteKind::Contested => notes.contested.insert(branch),
             };
         }
         notes
@@ -58,6 +62,13 @@ impl Notes {
             && !self.closed.contains(&own)
             && self.claimed.is_subset(&self.closed)
             && !self.begun.iter().any(|other| self.is_rival(*other, own))
+    }
+
+    /// Whether a restore of `longer` is as good as one of `branch`.
+    fn covers(&self, longer: &Branch, branch: &Branch) -> bool {
+        let is_contested = is_recovered_after(longer.id, branch.id)
+            && self.contested.iter().any(|id| recoveries(id.epoch) == recoveries(longer.id.epoch));
+        longer.contains(branch) && (longer.last == branch.last || !is_contested)
     }
 
     fn is_rival(&self, other: BranchId, own: BranchId) -> bool {
@@ -135,7 +146,7 @@ pub(super) fn rank(branches: &mut [Branch], notes: &Notes) {
             BranchState::Closed
         } else if Some(branch.id.epoch) != highest && !notes.claimed.contains(&branch.id) {
             BranchState::Superseded
-        } else if standing.iter().any(|longer| longer.contains(branch)) {
+        } else if standing.iter().any(|longer| notes.covers(longer, branch)) {
             BranchState::Contained
         } else {
             standing.push(branch.clone());
@@ -154,7 +165,7 @@ pub(super) fn claims_due(
 ) -> Vec<BranchId> {
     let mut claims = Vec::new();
     let epochs = || stored.iter().map(|branch| branch.id);
-    if epochs().all(|id| id != own.id) && !crate::planted("no-claim-for-others") {
+    if epochs().all(|id| id != own.id) {
         // Once the term has a segment, its failover is over. Whatever stands beside it then has gone on.
         let term = term_of(own.id.epoch);
         let is_lossy_failover = failover_may_lose && epochs().all(|id| term_of(id.epoch) != term);
@@ -169,9 +180,14 @@ pub(super) fn claims_due(
     }
     // A writer of release 0.3.0 has segments, but no notes.
     let mut known = epochs().chain(notes.begun.iter().copied());
-    if known.any(|other| notes.is_rival(other, own.id)) && !crate::planted("no-claim-for-itself") {
+    if known.any(|other| notes.is_rival(other, own.id)) {
         claims.push(own.id);
     }
+    #[cfg(feature = "planted")]
+    claims.retain(|id| match *id == own.id {
+        true => !crate::planted("no-claim-for-itself"),
+        false => !crate::planted("no-claim-for-others"),
+    });
     claims.retain(|id| !notes.claimed.contains(id) && !notes.closed.contains(id));
     claims
 }
@@ -206,6 +222,16 @@ pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict
         [only] if only.contains(own) => Verdict::Alone,
         all => Verdict::Disputed(all.iter().map(|it| it.id).filter(|id| *id != own.id).collect()),
     }
+}
+
+/// Whether a start from the backup lies between the two epochs.
+pub(super) fn is_recovered_after(later: BranchId, earlier: BranchId) -> bool {
+    recoveries(later.epoch) > recoveries(earlier.epoch)
+}
+
+/// Whether a promotion lies between the two epochs, and no start from the backup.
+pub(super) fn is_promoted_after(later: BranchId, earlier: BranchId) -> bool {
+    term_of(later.epoch) > term_of(earlier.epoch) && !is_recovered_after(later, earlier)
 }
 
 /// Whether `successor` has left `former` by a promotion or a recovery. If a mere restart lacks commits, the node was

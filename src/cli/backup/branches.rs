@@ -34,10 +34,11 @@ fn print_left_out(survey: &Survey, chosen: &Branch, json: bool) -> Result<()> {
 }
 
 /// Prints nothing for a backup with one history. Every restart begins a branch, so those that a standing branch
-/// continues are omitted.
+/// continues are omitted, unless they were claimed against a rival.
 pub(super) fn print_branches(survey: &Survey, json: bool) -> Result<()> {
     let is_continued = |branch: &Branch| {
-        survey.standing().any(|it| it.id.epoch > branch.id.epoch && it.contains(branch))
+        !survey.is_claimed(branch.id)
+            && survey.standing().any(|it| it.id.epoch > branch.id.epoch && it.contains(branch))
     };
     let shown: Vec<&Branch> = survey.branches.iter().filter(|it| !is_continued(it)).collect();
     if matches!(shown[..], [only] if only.stands()) {
@@ -84,10 +85,23 @@ pub(super) fn keep(arguments: &KeepArgs) -> Outcome {
         print_line(format_args!("keeping it closes {}", counted(others.len(), "other epoch")))?;
     }
     print_left_out(&survey, kept, json)?;
+    let is_settled = others.is_empty() && kept.stands();
+    if !is_settled && let Some(newest) = survey.own_continuation(kept)? {
+        let message = format!(
+            "after a restart or a failover, branch {} continues as {newest}, which a restore would leave out",
+            kept.id
+        );
+        if arguments.yes {
+            let hint = format!(
+                "no branch was closed; keep {newest} instead, or run this at a terminal without --yes"
+            );
+            return Err(Failure::new(Exit::Decision, codes::BACKUP_BRANCHED, &message, &hint));
+        }
+        note(format_args!("warning: {message}"));
+    }
     if arguments.dry_run {
         return Ok(Exit::Yes);
     }
-    let is_settled = others.is_empty() && kept.stands();
     let unchanged = "no branch was closed";
     if !is_settled
         && !arguments.yes

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use subtle::ConstantTimeEq;
 
 use crate::backup::origin::DatabaseId;
-use crate::backup::{Archive, Begun, BranchId, Survey};
+use crate::backup::{Archive, Begun, BranchId, Place, Survey};
 use crate::change::member::{MemberId, term_of};
 use crate::codes;
 use crate::engine::database::Database;
@@ -62,13 +62,12 @@ pub(super) fn has_written(database: &Database, survey: &Survey) -> Result<bool> 
     Ok(false)
 }
 
-pub(super) fn backup_in_use(survey: &Survey, url: &str) -> Error {
-    let place = &survey.archive.place;
+pub(super) fn backup_in_use(place: &Place, url: &str) -> Error {
     let message =
-        format!("this node has no copy, and {url}, which backs up to {place}, is running");
+        format!("this node has no copy, and {url}, which backs up to {place}, was found running");
     Error::unavailable(codes::BACKUP_IN_USE, message).hint(
         "for a test copy, set backup.restore_from in place of backup.to; to replace that node, stop \
-         it first; to become its replica, name it in `follow`",
+         it and restart this one; to become its replica, name it in `follow`",
     )
 }
 

@@ -29,6 +29,7 @@ use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
     copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
 };
+use crate::engine::state::lock;
 use crate::error::{Error, Result};
 use crate::store::Store;
 use crate::store::sqlite::SqliteStore;
@@ -36,19 +37,18 @@ use crate::transport::message::PeerRequest;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-fn continues_own_backup(options: &DatabaseOptions) -> bool {
-    options.backup.as_ref().is_some_and(|backup| backup.restore_if_empty)
-}
-
-fn is_wanted(options: &DatabaseOptions) -> bool {
-    continues_own_backup(options) || options.restore_from.is_some()
+impl DatabaseOptions {
+    pub(in crate::engine) fn starts_from_backup(&self) -> bool {
+        self.backup.as_ref().is_some_and(|backup| backup.restore_if_empty)
+            || self.restore_from.is_some()
+    }
 }
 
 /// For a node outside a cluster, before it opens its copy. Blocks on the place and on other nodes.
 pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let shared = database.shared();
     let options = database.options();
-    if !is_wanted(options) {
+    if !options.starts_from_backup() {
         return Ok(());
     }
     if options.backing.file().is_none() || options.replication.writers.is_some() {
@@ -103,7 +103,7 @@ fn are_others_empty(database: &Database) -> Result<bool> {
 /// For the candidate of a cluster's first epoch, after every member has answered that it is empty. Returns whether this
 /// node has a copy now. Blocks on the place.
 pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<bool> {
-    if !is_wanted(database.options()) {
+    if !database.options().starts_from_backup() {
         return Ok(false);
     }
     let scratch = Scratch::below(&database.scratch_folder()?)?;
@@ -128,6 +128,10 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
     let mut own_backup = None;
     if let Some(backup) = &options.backup {
         let archive = Archive::open(&Place::parse(&backup.to)?, backup.key_file.as_deref())?;
+        // A candidate tries again and again, and must not take the backup over when its writer restarts.
+        if let Some(url) = &lock(&database.shared().backup).running_writer {
+            return Err(backup_in_use(&archive.place, url));
+        }
         own_backup = Survey::unless_empty(archive)?;
     }
     if let Some(survey) = &own_backup
@@ -144,7 +148,7 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
         }
         Ok(())
     };
-    let store = if let Some(survey) = own_backup.filter(|_| continues_own_backup(options)) {
+    let store = if let Some(survey) = own_backup {
         take_over(database, &survey, file, progress)?
     } else if let Some(source) = &options.restore_from {
         let archive = Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref())?;
@@ -171,7 +175,8 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
 fn rejoin(database: &Database, survey: &Survey, url: String) -> Result<()> {
     let membership = &database.shared().membership;
     if membership.is_managed() || !membership.has_own_disk() || !has_written(database, survey)? {
-        return Err(backup_in_use(survey, &url));
+        lock(&database.shared().backup).running_writer = Some(url.clone());
+        return Err(backup_in_use(&survey.archive.place, &url));
     }
     tracing::info!(database = %database.options().name, url, "another node has the database, so the backup is not restored");
     // A leader asks these nodes before it leads.

@@ -63,6 +63,12 @@ pub(crate) fn finish_backups(databases: &[Database], within: Duration) -> Vec<Er
     run_blocking(join_all(pending)).into_iter().flatten().collect()
 }
 
+/// Like [`finish_backups`], without the last listing: placed databases close often, and list whenever they open.
+pub(in crate::engine) fn finish_placed_backup(database: &Database, within: Duration) {
+    lock(&database.shared().backup).skips_last_listing = true;
+    finish_backups(std::slice::from_ref(database), within);
+}
+
 fn time_until(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }

@@ -138,7 +138,13 @@ impl Worker {
             return self.ensure_stored(database, required);
         }
         let shipper = self.shipper();
-        let finished = shipper.finish(&mut |_, _, _| ensure_running(stop));
+        let progress: Progress<'_> = &mut |_, _, _| ensure_running(stop);
+        let skips_listing = lock(&database.shared().backup).skips_last_listing;
+        let finished = if skips_listing {
+            shipper.finish_without_listing(progress)
+        } else {
+            shipper.finish(progress)
+        };
         database.record_backup_report(Runner::ThisNode, &shipper.report());
         match finished {
             Ok(tip) if tip.version >= required => Ok(()),

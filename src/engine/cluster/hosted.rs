@@ -229,6 +229,8 @@ impl Hosted {
             is_wanted,
             is_opening,
             has_backup: !self.is_placed() && shared.options.backup.is_some(),
+            starts_from_backup: state.cluster.complete.is_none()
+                && shared.options.starts_from_backup(),
             closed_at: None,
             id: state.file.id,
             term: term_of(position.epoch),

@@ -36,6 +36,10 @@ pub(crate) struct BackupView {
     pub finish_request: Option<(Version, oneshot::Sender<Result<()>>)>,
     /// Whether the last step of the shutdown has begun. It runs once.
     pub is_finishing: bool,
+    /// Set for a placed database that closes while its process goes on.
+    pub skips_last_listing: bool,
+    /// The backup's writer that was running when this node wanted to restore it.
+    pub running_writer: Option<String>,
 }
 
 impl BackupView {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use rusqlite::Connection;
 use serde_json::Value as Json;
 
+use super::stopping::terminate;
 use super::{backup_to, refused, run, succeed, wait_backed_up};
 use crate::support::peers::{Peer, Site, TABLE, equal};
 use crate::support::wait_until;
@@ -179,11 +180,13 @@ fn restore_from_only_reads_and_the_copy_continues_its_own_backup() {
     assert_eq!(drill.ids(), [1, 100]);
     drill.stop();
 
-    let settings = if_empty(&own).replace(" }", &format!(", restore_from = {place:?} }}"));
+    let settings = backup_to(&own).replace(" }", &format!(", restore_from = {place:?} }}"));
     let mut staging = site.start("staging", &settings);
     staging.insert(200);
     staging.stop();
     assert_eq!(site.start("replacement", &settings).ids(), [1, 200]);
+    let settings = settings.replace(" }", ", restore = 'if-empty' }");
+    assert_eq!(site.start("another", &settings).ids(), [1, 200]);
     assert_eq!(files_below(&place), before);
 }
 
@@ -278,4 +281,92 @@ fn an_idle_database_replaces_a_lost_snapshot() {
     let database = fs::read_dir(&place).unwrap().next().unwrap().unwrap().path();
     fs::rename(database.join("snapshots"), site.path("gone")).unwrap();
     wait_restores(&place, &[1]);
+}
+
+#[test]
+fn an_idle_leader_contests_a_drill_and_an_outdated_keep_is_refused() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut production = production(&site, &if_empty(&place));
+    let mut staging = staging(&site, &production, &place);
+    store_row(&staging, 100);
+    staging.kill();
+    assert_eq!(terminate(&mut production).0, 4);
+    assert!(try_restore(&place.display().to_string()).unwrap_err().contains("BACKUP_BRANCHED"));
+
+    let keep = format!("backup keep {} {} --yes", place.display(), branch_of(&production, &place));
+    succeed(&keep);
+    assert_eq!(restored(&place), [1]);
+    production.restart();
+    store_row(&production, 2);
+    production.stop();
+    refused(&keep, 4, &format!("keep {} instead", branch_of(&production, &place)));
+
+    // A real recovery is not contested.
+    let replacement = site.start("replacement", &if_empty(&place));
+    store_row(&replacement, 3);
+    assert_eq!(restored(&place), [1, 2, 3]);
+}
+
+/// Stops production, and prepares a node with a copy of its file.
+fn clone_of(site: &Site, production: &mut Peer, place: &Path) -> Peer {
+    production.stop();
+    let clone = site.node("clone", &backup_to(place));
+    fs::copy(production.folder().join("main.db"), clone.folder().join("main.db")).unwrap();
+    clone
+}
+
+#[test]
+fn an_idle_leader_that_a_clone_has_continued_is_listed_and_stops_with_an_error() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut production = production(&site, &backup_to(&place));
+    let mut clone = clone_of(&site, &mut production, &place);
+    for id in [100, 101] {
+        clone.restart();
+        store_row(&clone, id);
+        clone.stop();
+    }
+    production.restart();
+    wait_backed_up(&production);
+    assert_eq!(terminate(&mut production).0, 4);
+    succeed(&format!("backup keep {} {} --yes", place.display(), branch_of(&production, &place)));
+    assert_eq!(restored(&place), [1]);
+}
+
+/// Release 0.3.0 writes no notes.
+#[test]
+fn a_clean_stop_claims_against_a_rival_without_notes() {
+    let site = Site::new();
+    let [place, other] = ["place", "other"].map(|name| site.path(name));
+    let mut production = production(&site, &backup_to(&place));
+    let mut clone = clone_of(&site, &mut production, &other);
+    for id in [100, 101] {
+        clone.restart();
+        store_row(&clone, id);
+        clone.stop();
+    }
+    production.restart();
+    store_row(&production, 2);
+    for file in files_below(&other).iter().filter(|it| it.parent().unwrap().ends_with("commits")) {
+        fs::rename(file, place.join(file.strip_prefix(&other).unwrap())).unwrap();
+    }
+    assert_eq!(terminate(&mut production).0, 4);
+    assert!(try_restore(&place.display().to_string()).unwrap_err().contains("BACKUP_BRANCHED"));
+}
+
+#[test]
+fn a_clean_stop_replaces_a_lost_segment_or_snapshot() {
+    for kind in ["commits", "snapshots"] {
+        let site = Site::new();
+        let place = site.path("place");
+        let mut node = production(&site, &backup_to(&place));
+        store_row(&node, 2);
+        let newest =
+            files_below(&place).into_iter().rfind(|it| it.parent().unwrap().ends_with(kind));
+        fs::remove_file(newest.unwrap()).unwrap();
+        node.insert(3);
+        node.stop();
+        assert_eq!(restored(&place), [1, 2, 3], "{kind}");
+    }
 }

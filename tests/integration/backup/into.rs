@@ -225,3 +225,27 @@ fn copies_and_unique_values_reach_the_other_writers() {
     wait_for_b();
     assert_eq!(numbers(&b, "main", "SELECT v FROM t UNION ALL SELECT v FROM old"), [10, 10]);
 }
+
+#[test]
+fn a_renamed_table_that_has_kept_its_index_or_trigger_is_named() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    execute(
+        &node,
+        &[
+            "CREATE TABLE a (v)",
+            "CREATE INDEX of_a ON a (v)",
+            "CREATE TABLE b (v)",
+            "CREATE TRIGGER of_b AFTER INSERT ON b BEGIN SELECT 1; END",
+        ],
+    );
+    let restore = back_up(&site, &node);
+    for table in ["a", "b"] {
+        let restore = format!("{restore} --tables {table}");
+        node.sql(&format!("ALTER TABLE {table} RENAME TO moved"));
+        refused(&restore, 2, &format!("of_{table}, which now belongs to moved"));
+        succeed(&format!("{restore} --as old_{table}"));
+        node.sql(&format!("ALTER TABLE moved RENAME TO {table}"));
+        succeed(&restore);
+    }
+}

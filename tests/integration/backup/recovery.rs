@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value as Json, json};
 
-use super::{exported, succeed, wait_backed_up, written_by};
+use super::{exported, run, succeed, wait_backed_up, written_by};
 use crate::support::peers::{Peer, Site, TABLE, equal};
 use crate::support::process::request;
 use crate::support::voters::Voters;
@@ -155,4 +155,47 @@ fn a_cluster_starts_from_the_backup_only_when_all_members_answer_and_are_empty()
     voters.healthy();
     voters.operate(leader, "held replay URL 1");
     voters.all().for_each(|i| voters.wait_rows(i, &[1, 2, 9]));
+}
+
+/// A running node whose backup has row 1.
+fn backed_up_node(site: &Site, settings: &str) -> Peer {
+    let node = site.start("a", settings);
+    node.sql("CREATE TABLE t (n INTEGER PRIMARY KEY)");
+    node.sql("INSERT INTO t VALUES (1)");
+    wait_backed_up(&node);
+    node
+}
+
+#[test]
+fn a_cluster_restores_even_if_only_one_member_has_the_setting() {
+    // At most one of the two is first in line by its name.
+    for restoring in 0..2 {
+        let site = Site::new();
+        let settings = recovering_from(&site.path("place"), "50ms");
+        backed_up_node(&site, &settings).stop();
+        let with = format!("[databases.main]\n{settings}");
+        let without = with.replace("if-empty", "never");
+        let mut sections = [without.as_str(); 3];
+        sections[restoring] = &with;
+        Voters::steady(&sections).started().wait_rows(2, &[1]);
+    }
+}
+
+#[test]
+fn a_cluster_that_found_the_writer_running_restores_only_after_a_restart() {
+    let site = Site::new();
+    let settings = recovering_from(&site.path("place"), "50ms");
+    let mut production = backed_up_node(&site, &settings);
+    let section = format!("[databases.main]\n{settings}");
+    let without = section.replace("if-empty", "never");
+    let mut voters = Voters::steady(&[&section, &without, &without]);
+    voters.all().for_each(|i| voters.start(i));
+    voters.wait_problem(0, "was found running");
+
+    production.stop();
+    let promote = format!("promote http://{}", voters.group.nodes[0].admin);
+    wait_until("another attempt is refused", || run(&promote).1.contains("BACKUP_IN_USE"));
+    voters.kill(0);
+    voters.start(0);
+    voters.wait_rows(0, &[1]);
 }

@@ -37,7 +37,7 @@ fn unblock(place: &Path) {
 }
 
 /// Returns the exit code and the last line.
-fn terminate(node: &mut Node) -> (i32, String) {
+pub(super) fn terminate(node: &mut Node) -> (i32, String) {
     node.signal(libc::SIGTERM);
     (node.wait_ended(), node.logged().lines().last().unwrap().into())
 }

@@ -2,7 +2,7 @@
 //!
 //! | situation | candidate |
 //! | --- | --- |
-//! | no epoch yet, and every voter answers | the furthest copy |
+//! | no epoch yet, and every voter answers | the furthest copy, or else a node that restores a backup |
 //! | members or level have changed, or a candidate gave up halfway | the leader |
 //! | the leader has restarted, or its COMMIT failed | the leader, unless its disk is full or stalls |
 //! | the leader is shutting down, or was removed | the first member in line |
@@ -101,6 +101,8 @@ impl Delays {
 struct Priority {
     /// How far the copy is. It counts only before the first epoch.
     first_rank: Option<(Epoch, Version)>,
+    /// Any other first leader would start the database empty.
+    starts_from_backup: bool,
     rank: Reverse<Rank>,
     hash: u64,
 }
@@ -325,7 +327,8 @@ impl<'a> ElectionInput<'a> {
         };
         let seed = xxh3_64(self.database.as_bytes());
         let hash = xxh3_64_with_seed(node.contact.name.as_bytes(), seed);
-        Some(Priority { first_rank, rank: Reverse(self.rank(node)), hash })
+        let starts_from_backup = self.record.complete.is_none() && copy.starts_from_backup;
+        Some(Priority { first_rank, starts_from_backup, rank: Reverse(self.rank(node)), hash })
     }
 
     fn rank(&self, node: &Neighbour) -> Rank {

@@ -35,6 +35,9 @@ pub struct CopyReport {
     /// Whether the node backs up this configured database when it leads. For placed databases, see [`NodeTraits`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_backup: bool,
+    /// Until the first epoch is complete: whether the node would restore a backup as the first leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub starts_from_backup: bool,
     /// Where a closed copy stands, if this process has had it open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub closed_at: Option<Version>,

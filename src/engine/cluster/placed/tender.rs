@@ -13,7 +13,7 @@ use super::folder::{Folder, Found};
 use crate::background::{StopSignal, expect_databases};
 use crate::backup::incomplete::FINISH_TIMEOUT;
 use crate::codes;
-use crate::engine::backup::shutdown::finish_backups;
+use crate::engine::backup::shutdown::{finish_backups, finish_placed_backup};
 use crate::engine::cluster::hosted::{Demand, Hosted};
 use crate::engine::cluster::idle;
 use crate::engine::cluster::manager::duty::ElectionInput;
@@ -271,7 +271,7 @@ impl Placed {
     fn close(&self, key: &str, folder: &Folder, is_finished: bool) -> Result<CopyReport> {
         let hosted = self.open_copy(key);
         self.with_copy(key, |copy| copy.open = None);
-        finish_backups(std::slice::from_ref(&hosted.database), BACKUP_WAIT);
+        finish_placed_backup(&hosted.database, BACKUP_WAIT);
         // A closed copy must go on saying that it holds something.
         let known = self.with_copy(key, |copy| copy.held);
         let held = hosted.database.held_commits().map_or(known, |held| held.len());

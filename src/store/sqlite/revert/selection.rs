@@ -56,7 +56,23 @@ impl TableSelection {
             selected.extend(sources.views.into_iter().filter(|view| then.has_table_or_view(view)));
             selected.insert(index);
         }
-        with_shadow_tables(selected, now, then)
+        let selection = with_shadow_tables(selected, now, then)?;
+        selection.ensure_names_are_free(now, then)?;
+        Ok(selection)
+    }
+
+    /// A table that was renamed has taken its indexes and triggers along, under their old names.
+    fn ensure_names_are_free(&self, now: &SqliteStore, then: &SqliteStore) -> Result<()> {
+        // Triggers have a namespace of their own.
+        let key = |it: &Object| (it.kind == ObjectKind::Trigger, it.name.to_ascii_lowercase());
+        let needed: BTreeSet<_> =
+            then.objects().filter(|it| self.has(&it.table)).map(key).collect();
+        let taken = now.objects().find(|it| !self.has(&it.table) && needed.contains(&key(it)));
+        let Some(Object { name, table, .. }) = taken else { return Ok(()) };
+        let message = format!("the restore needs the name {name}, which now belongs to {table}");
+        Err(Error::invalid(codes::RESTORE_REFUSED, message).hint(format!(
+            "nothing was restored; if {table} was renamed, rename it back first, or use --as to restore the rows under another name"
+        )))
     }
 
     /// The virtual tables that have changed, are not selected, and may index a selected table: those that were created
