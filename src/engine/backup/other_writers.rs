@@ -2,17 +2,19 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use subtle::ConstantTimeEq;
 
 use crate::backup::origin::DatabaseId;
 use crate::backup::{Archive, Begun, BranchId, Place, Survey};
-use crate::change::member::{MemberId, term_of};
+use crate::change::member::{MemberId, NodeView, term_of};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::introductions::address_proof;
-use crate::engine::leader::transitions::ask;
 use crate::engine::state::Shared;
 use crate::error::{Error, Result};
+use crate::net::run_blocking;
+use crate::transport::link::Link;
 use crate::transport::message::PeerRequest;
 
 /// A writer that is silent for so long counts as gone. If it is not, its commits become a branch.
@@ -33,10 +35,14 @@ pub(super) fn running_writer(database: &Database, survey: &Survey) -> Result<Opt
         urls.extend(survey.begun(id)?.and_then(|begun| trusted_address(shared, begun)));
     }
     urls.retain(|url| *url != shared.options.advertise);
-    let mut views = ask(shared, &urls, &PeerRequest::Hello, SILENCE).into_iter();
-    let running =
-        views.find(|it| !it.is_empty() && DatabaseId::of(&it.lineage, "") == Some(survey.database));
-    Ok(running.map(|view| view.contact.url))
+    // A writer outside a cluster does not answer on a cluster's channels.
+    let link = Link::new(&shared.options.key(), &shared.options.peers, None);
+    let has_database = async |url: &String| {
+        let view: NodeView = link.call(url, &PeerRequest::Hello, SILENCE).await.ok()?;
+        let is_same = DatabaseId::of(&view.lineage, "") == Some(survey.database);
+        (is_same && !view.is_empty()).then(|| url.clone())
+    };
+    Ok(run_blocking(join_all(urls.iter().map(has_database))).into_iter().flatten().next())
 }
 
 /// A request carries this node's token, which write access to a bucket must not reveal.
