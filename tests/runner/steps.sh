@@ -1,6 +1,7 @@
 # Part of ./test: one function for each step.
 
 # The program as users build it. target/debug/syncline is that of the test build, which has the planted bugs.
+# --ci uses the test build for every step, because that saves one build of the library, and the test build is optimized.
 PROGRAM=target/tested/syncline
 
 # These tests run clusters, whose leaders change when a busy machine misses a lease.
@@ -16,7 +17,11 @@ OPTIMIZED=()
 
 build_program() {
     [ ! -e "$results/program" ] || return 0
-    run "the program" cargo build --locked --quiet || return
+    if [ $tier = ci ]; then
+        build_tests --lib --test integration --test faults || return
+    else
+        run "the program" cargo build --locked --quiet || return
+    fi
     mkdir -p target/tested
     cp -f target/debug/syncline $PROGRAM && touch "$results/program"
 }
@@ -36,7 +41,7 @@ step_build() {
     run "preload shim" tests/shim/build
     # In this order, so that the test build's program stays in target/debug.
     [ $tier = quick ] || build_program || return
-    build_tests --lib --test integration --test faults
+    [ -e "$results/faults" ] || build_tests --lib --test integration --test faults
 }
 
 names_in() { "$results/$1" --list "${@:2}" | sed -n 's/: test$//p'; }
@@ -91,9 +96,8 @@ step_slow_link() {
 }
 
 step_planted() {
-    if [ ! -e "$results/faults" ]; then
-        build_program && build_tests --lib --test integration --test faults || return
-    fi
+    build_program || return
+    [ -e "$results/faults" ] || build_tests --lib --test integration --test faults || return
     run_lines planted tests/planted $PROGRAM "$results" "$@"
 }
 

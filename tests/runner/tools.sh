@@ -45,6 +45,8 @@ install_packages() {
 }
 
 step_install() {
+    # The tests import few of the installed modules, and Python compiles those at their first use.
+    export PIP_COMPILE=false
     install_packages
     if has npm; then
         tests/clients/install javascript
