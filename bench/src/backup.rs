@@ -48,7 +48,7 @@ fn succeed(command: &mut Command) -> Result<String> {
 }
 
 /// A node in `dir` that has all flights, and backs up to `place` if there is one.
-fn node_with_flights(
+pub fn node_with_flights(
     settings: &Settings,
     csv: &Path,
     dir: &Path,
@@ -68,7 +68,8 @@ fn node_with_flights(
     Ok(node)
 }
 
-fn wait_backed_up(node: &Node) -> Result<()> {
+/// Waits until the node's backup lacks no commit.
+pub fn wait_backed_up(node: &Node) -> Result<()> {
     wait_until("the backup has all", PATIENCE, || {
         let status = exchange(node.admin, get(node.admin, "/v1/status").as_bytes())?;
         Ok(serde_json::from_str::<Value>(&status)?["databases"][0]["backup"]["behind"] == 0)
@@ -168,12 +169,31 @@ fn beside_litestream(settings: &Settings, args: &Args) -> Result<()> {
     restoring.publish(settings)
 }
 
+/// Yields the number of each update when it is due.
+fn paced_turns(seconds: u32) -> impl Iterator<Item = u32> {
+    let began = Instant::now();
+    (0..seconds * UPDATES_A_SECOND).inspect(move |turn| {
+        let due = began + Duration::from_secs((*turn).into()) / UPDATES_A_SECOND;
+        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+    })
+}
+
+/// Updates scattered flights, the same ones at every node and in every run. Returns the number of updates.
+pub fn update_alike(nodes: &[Node], seconds: u32) -> Result<u32> {
+    const PRIME_STRIDE: u32 = 104_729;
+    for turn in paced_turns(seconds) {
+        let row = format!("1 + {turn} * {PRIME_STRIDE} % (SELECT max(rowid) FROM flights)");
+        let sql = format!("UPDATE flights SET dep_delay = {} WHERE rowid = {row}", turn % 500);
+        for node in nodes {
+            node.sql(&[&sql])?;
+        }
+    }
+    Ok(seconds * UPDATES_A_SECOND)
+}
+
 fn update_both(node: &Node, database: &Connection, seconds: u32) -> Result<()> {
     let rows: i64 = database.query_row("SELECT max(rowid) FROM flights", [], |row| row.get(0))?;
-    let began = Instant::now();
-    for turn in 0..seconds * UPDATES_A_SECOND {
-        let due = began + Duration::from_secs(turn.into()) / UPDATES_A_SECOND;
-        std::thread::sleep(due.saturating_duration_since(Instant::now()));
+    for turn in paced_turns(seconds) {
         let row: i64 =
             database.query_row("SELECT 1 + abs(random() % ?1)", [rows], |row| row.get(0))?;
         let sql = format!("UPDATE flights SET dep_delay = {} WHERE rowid = {row}", turn % 500);

@@ -15,7 +15,7 @@
 //! | `relay` | a leader and a destination, joined by NATS | NATS alone |
 //! | `writers` | one and three of many writers | the same engine as the only writer; Galera with three nodes |
 //! | `backup` | a continuous backup, and its restore | Litestream; the same node without a backup |
-//! | `previous` | `quorum`, `relay` and `writers` | another version of Syncline |
+//! | `previous` | `quorum`, `relay`, `writers`, transactions and a backup | another version of Syncline |
 //! | `sync` | `diff` and `sync` of two databases | sqldiff, EXCEPT both ways, COPY |
 //! | `sites` | sites that sync through a gateway | the same rows as CSV, plain and gzipped |
 //! | `import` | `syncline import` of all flights into a node | rusqlite with a prepared statement, the same CSV |

@@ -1,13 +1,13 @@
 //! This program beside another version of it, usually the last release.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cluster::pauses::fail_over;
 use crate::cluster::trio::Trio;
 use crate::load::Kind;
 use crate::relay::{self, Relay};
-use crate::table::{Row, median_of};
-use crate::{Result, Settings, http, transactions, workload, writers};
+use crate::table::{Row, count, median_of};
+use crate::{Result, Settings, backup, http, transactions, workload, writers};
 
 /// Which measurements to take, and beside what.
 #[derive(clap::Args)]
@@ -16,11 +16,14 @@ pub struct Args {
     /// The other program: `tests/releases/build --release` prints the path of the last release.
     program: PathBuf,
     /// Only these parts.
-    #[arg(long, value_delimiter = ',', default_values = ["cluster", "relay", "writers", "transactions"])]
+    #[arg(long, value_delimiter = ',', default_values = ["cluster", "relay", "writers", "transactions", "backup"])]
     only: Vec<Part>,
     /// pgbench's scale, for the transactions.
     #[arg(long, default_value_t = 8)]
     scale: u64,
+    /// A gzipped CSV file of flights, for the backup.
+    #[arg(long, default_value = "data/flights.csv.gz")]
+    csv: PathBuf,
     #[command(flatten)]
     relay: relay::Args,
 }
@@ -31,6 +34,7 @@ enum Part {
     Relay,
     Writers,
     Transactions,
+    Backup,
 }
 
 /// This program and the other one.
@@ -82,6 +86,7 @@ pub fn run(settings: &Settings, args: &Args) -> Result<()> {
         Part::Relay => compare_relays(&pair, &args.relay),
         Part::Writers => compare_writers(&pair),
         Part::Transactions => transactions::compare_versions(&pair, args.scale),
+        Part::Backup => compare_backups(&pair, &args.csv),
     })
 }
 
@@ -125,4 +130,41 @@ fn compare_relays(pair: &Pair, args: &relay::Args) -> Result<()> {
 fn compare_writers(pair: &Pair) -> Result<()> {
     let [rates] = pair.medians(|side| Ok([writers::rate_of_three(&pair.sides[side])?]))?;
     pair.publish_rates("`writers`, three nodes, 64 connections each", rates)
+}
+
+/// Both nodes back up the flights, and get the same updates at the same moments. Then they take turns under full load.
+fn compare_backups(pair: &Pair, csv: &Path) -> Result<()> {
+    let settings = &pair.sides[0];
+    let dirs = [settings.fresh_dir()?, settings.fresh_dir()?];
+    let places = dirs.each_ref().map(|dir| dir.path().join("place"));
+    let start = |side: usize| {
+        backup::node_with_flights(&pair.sides[side], csv, dirs[side].path(), Some(&places[side]))
+    };
+    let nodes = [start(0)?, start(1)?];
+
+    let seconds = (settings.seconds * settings.runs as f64).ceil() as u32;
+    let updates = backup::update_alike(&nodes, seconds)?;
+    nodes.iter().try_for_each(backup::wait_backed_up)?;
+    let publish_bytes = |what: &str, is_wanted: fn(&str) -> bool| -> Result<()> {
+        let ours = backup::bytes_below(&places[0], is_wanted)? as f64;
+        let theirs = backup::bytes_below(&places[1], is_wanted)? as f64;
+        let row = Row {
+            what: format!("previous: backup, bytes stored for {what}, {}", settings.sync_label()),
+            ours: count(ours),
+            baseline: count(theirs),
+            ratio: Some(theirs / ours),
+            notes: "one run".into(),
+        };
+        row.publish(settings)
+    };
+    // In a single figure, the snapshot would hide any growth of the segments and notes.
+    publish_bytes("the snapshot of the flights", |path| path.contains("/snapshots/"))?;
+    publish_bytes(&format!("{updates} updates"), |path| !path.contains("/snapshots/"))?;
+
+    let [rates] = pair.medians(|side| {
+        let load = http::load(&pair.sides[side], nodes[side].address, 64, Kind::Insert, &[])?;
+        backup::wait_backed_up(&nodes[side])?;
+        Ok([load.rate])
+    })?;
+    pair.publish_rates("inserts with a backup, 64 at once", rates)
 }
