@@ -1,4 +1,4 @@
-//! Random restarts, failovers, drills and clones, against an oracle that compares whole lists of commits.
+//! Random restarts, failovers, drills, clones and recoveries, against an oracle that compares whole lists of commits.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,13 @@ impl Disk {
     fn epoch(&self) -> Epoch {
         self.branch().id.epoch
     }
+
+    /// Whether it is from a later recovery than `original`, and has added commits to all of the original's.
+    fn is_drill_of(&self, original: &Disk) -> bool {
+        recoveries(self.epoch()) > recoveries(original.epoch())
+            && self.commits.len() > original.commits.len()
+            && self.commits.starts_with(&original.commits)
+    }
 }
 
 /// Production, a staging system or a clone.
@@ -41,6 +48,9 @@ struct World {
     sites: Vec<Site>,
     stored: BTreeMap<BranchId, Disk>,
     notes: Notes,
+    /// Each recovery that a running, earlier site has found ahead of itself, with that site's commits at the time. A
+    /// default restore must not give that recovery's continuation of them until an operator has chosen.
+    noticed_drills: Vec<(u64, Disk)>,
 }
 
 impl World {
@@ -55,9 +65,16 @@ impl World {
         (standing.len() == 1).then(|| self.stored[&standing[0].id].clone())
     }
 
+    /// The steps of `Claimant::claim`, for a writer that still leads.
     fn claim(&mut self, own: &Branch) {
         let due = claims_due(own, &self.branches(), &self.notes, self.failover_may_lose);
         self.notes.claimed.extend(due);
+        if let Verdict::Continued(branch) = verdict(own, &self.branches(), &self.notes)
+            && is_recovered_after(branch, own.id)
+            && !self.notes.closed.contains(&own.id)
+        {
+            self.notes.contested.insert(branch);
+        }
     }
 
     fn begin(&mut self, site: usize, epoch: u64) {
@@ -73,16 +90,31 @@ impl World {
 
     fn upload(&mut self, site: usize) {
         let disk = self.sites[site].disk.clone();
+        self.stored.insert(disk.branch().id, disk);
+        self.review(site);
+    }
+
+    /// A writer reads the notes after an upload. An idle one does so, too: from time to time, and at a clean stop.
+    fn review(&mut self, site: usize) {
+        let disk = self.sites[site].disk.clone();
         let own = disk.branch();
-        self.stored.insert(own.id, disk.clone());
+        let is_open = !self.notes.closed.contains(&own.id);
+        if let Some(restored) = self.default_restore()
+            && is_open
+            && restored.is_drill_of(&disk)
+        {
+            self.noticed_drills.push((recoveries(restored.epoch()), disk.clone()));
+        }
+
         let mut says_well = self.notes.is_undisputed(own.id);
         if !says_well {
             self.claim(&own);
             says_well = verdict(&own, &self.branches(), &self.notes) == Verdict::Alone;
         }
-        let is_well = self.default_restore().is_some_and(|it| it.commits == disk.commits);
+        let is_well =
+            is_open && self.default_restore().is_some_and(|it| it.commits == disk.commits);
         assert_eq!(says_well, is_well, "seed {}: the writer's verdict is wrong", self.seed);
-        if !self.notes.closed.contains(&own.id) {
+        if is_open {
             self.sites[site].owed = disk.commits;
         }
     }
@@ -103,10 +135,16 @@ impl World {
         self.begin(self.sites.len() - 1, epoch);
     }
 
+    fn recover(&mut self, restored: Disk) {
+        let highest = self.notes.begun.last().unwrap().epoch;
+        self.add_site(restored, epoch_after_recovery(highest).0);
+    }
+
     fn keep_one(&mut self) {
         let standing: Vec<Branch> = self.branches().into_iter().filter(Branch::stands).collect();
         let kept = self.random.pick(&standing).id;
         self.notes.closed.extend(self.stored.keys().filter(|id| **id != kept));
+        self.noticed_drills.clear();
         for site in &mut self.sites {
             site.owed.retain(|commit| self.stored[&kept].commits.contains(commit));
         }
@@ -115,13 +153,10 @@ impl World {
     fn step(&mut self) {
         let site = self.random.below(self.sites.len());
         let has_room = self.sites.len() < 3;
-        match (self.random.below(16), self.default_restore()) {
+        match (self.random.below(20), self.default_restore()) {
             (0 | 1, _) => self.begin(site, self.sites[site].disk.epoch().0 + 1),
             (2 | 3, _) => self.fail_over(site),
-            (4, Some(restored)) if has_room => {
-                let highest = self.notes.begun.last().unwrap().epoch;
-                self.add_site(restored, epoch_after_recovery(highest).0);
-            }
+            (4, Some(restored)) if has_room => self.recover(restored),
             (5, _) if has_room && !self.failover_may_lose => {
                 let image = self.sites[site].disk.clone();
                 let epoch = image.epoch().0 + 1;
@@ -130,9 +165,28 @@ impl World {
                 self.add_site(image, epoch);
             }
             (6, None) => self.keep_one(),
+            (7..=9, _) => self.review(site),
+            // All sites are lost. Whatever was contested before, their replacement needs no operator.
+            (10, Some(restored)) => {
+                self.sites.clear();
+                self.recover(restored);
+            }
             _ => {
                 self.sites[site].disk.commits.push(self.random.number());
                 self.upload(site);
+            }
+        }
+    }
+
+    /// Any two standing branches have diverged, or a drill has added commits to one of them.
+    fn check_conflict_is_real(&self) {
+        let standing: Vec<Branch> = self.branches().into_iter().filter(Branch::stands).collect();
+        for branch in &standing {
+            let one = &self.stored[&branch.id];
+            for rival in standing.iter().filter(|it| it.id != branch.id) {
+                let other = &self.stored[&rival.id];
+                let is_real = !other.commits.starts_with(&one.commits) || other.is_drill_of(one);
+                assert!(is_real, "seed {}: a false conflict", self.seed);
             }
         }
     }
@@ -141,10 +195,16 @@ impl World {
         let seed = self.seed;
         let Some(restored) = self.default_restore() else {
             assert!(self.sites.len() > 1, "seed {seed}: a single site needs an operator");
+            self.check_conflict_is_real();
             return;
         };
         for site in &self.sites {
             assert!(restored.commits.starts_with(&site.owed), "seed {seed}: a silent choice");
+        }
+        for (recovery, original) in &self.noticed_drills {
+            let is_drill =
+                recoveries(restored.epoch()) == *recovery && restored.is_drill_of(original);
+            assert!(!is_drill, "seed {seed}: a drill has replaced an idle site");
         }
         let mut named = restored.commits.clone();
         for LeftOut { branch, first, last } in left_out(&restored.branch(), &self.branches()) {
@@ -166,9 +226,10 @@ fn no_restore_chooses_between_histories_that_both_went_on() {
             sites: Vec::new(),
             stored: BTreeMap::new(),
             notes: Notes::default(),
+            noticed_drills: Vec::new(),
         };
         world.add_site(Disk::default(), 1);
-        for _ in 0..40 {
+        for _ in 0..50 {
             world.step();
             world.check();
         }
