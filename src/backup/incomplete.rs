@@ -1,10 +1,11 @@
-//! What a process says if it stops before its backup is complete.
+//! Decides whether a process that stops leaves its backup incomplete, and says what is missing.
 
 use std::time::Duration;
 
+use crate::background::StopSignal;
 use crate::change::Version;
 use crate::codes;
-use crate::error::{Error, Kind};
+use crate::error::{Error, Kind, Result};
 
 /// How long a process that stops tries to complete its backup, by default.
 pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -16,33 +17,48 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     !matches!(error.kind(), Kind::Invalid | Kind::Diverged) && error.code() != codes::NOT_READY
 }
 
-/// Whether the failure of a last attempt matters even though all commits were stored before it.
-pub(crate) fn affects_stored_commits(error: &Error) -> bool {
-    error.kind() == Kind::Diverged
+/// Interrupts the work of a backup's thread that was told to stop.
+pub(crate) fn ensure_running(stop: &StopSignal) -> Result<()> {
+    if stop.is_set() {
+        return Err(Error::retry(codes::BACKUP_INTERRUPTED, "the backup is stopping"));
+    }
+    Ok(())
 }
 
 pub(crate) fn timed_out() -> Error {
     Error::unavailable(codes::BACKUP_UNAVAILABLE, "the backup did not finish in time")
 }
 
-/// The backup at `place` should end at `required`, but is only known to have `stored`.
-pub(crate) fn lacks_commits(
-    place: &str,
-    stored: Option<Version>,
-    required: Version,
-    cause: &Error,
-) -> Error {
-    let missing = match stored.map(Version::next) {
-        Some(first) if first == required => format!("lacks version {required}"),
-        Some(first) if first < required => format!("lacks versions {first} to {required}"),
-        _ => format!("is not known to restore the commits up to version {required}"),
-    };
-    incomplete(place, &missing, cause)
+/// How far a backup has come when an attempt to complete it fails.
+pub(crate) struct FailedFinish<'a> {
+    pub location: &'a str,
+    pub stored: Option<Version>,
+    pub required: Version,
+    /// The versions alone do not prove it, because the stored commits may be of another history.
+    pub has_required: bool,
+}
+
+impl FailedFinish<'_> {
+    /// Succeeds with a warning if all commits were stored before the failure, unless another history has displaced them.
+    pub fn outcome(self, cause: &Error) -> Result<()> {
+        let FailedFinish { location, stored, required, has_required } = self;
+        if has_required && cause.kind() != Kind::Diverged {
+            tracing::warn!(%location, %cause, "all commits were stored, but the last check of the backup failed");
+            return Ok(());
+        }
+        let missing = match stored.map(Version::next) {
+            Some(first) if first == required => format!("lacks version {required}"),
+            Some(first) if first < required => format!("lacks versions {first} to {required}"),
+            _ => format!("is not known to restore the commits up to version {required}"),
+        };
+        Err(incomplete(location, &missing, cause))
+    }
 }
 
 /// `missing` completes the sentence "the backup …".
-pub(crate) fn incomplete(place: &str, missing: &str, cause: &Error) -> Error {
-    let message = format!("the backup at {place} {missing}: {}: {}", cause.code(), cause.message());
+pub(crate) fn incomplete(location: &str, missing: &str, cause: &Error) -> Error {
+    let message =
+        format!("the backup at {location} {missing}: {}: {}", cause.code(), cause.message());
     if cause.kind() == Kind::Diverged {
         return Error::diverged(codes::BACKUP_INCOMPLETE, message).hint(cause.hint_text());
     }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::archive::Archive;
 use super::catalog::{Catalog, lineage_up_to};
 use super::history::{Range, Span};
+use super::incomplete::ensure_running;
 use super::name::{BranchId, DatabaseId, NoteName, SnapshotName, epoch_at};
 use super::notes::Begun;
 use super::origin::{LogSlice, Origin, Progress, ReadRequest};
@@ -220,10 +221,7 @@ impl Maintenance {
         let job = job.clone();
         let mut state = self.state.clone();
         let run = move |stop: StopSignal| {
-            let stopped = || Error::retry(codes::BACKUP_INTERRUPTED, "the backup is stopping");
-            work(&job, &mut state, &mut |_, _, _| {
-                if stop.is_set() { Err(stopped()) } else { Ok(()) }
-            });
+            work(&job, &mut state, &mut |_, _, _| ensure_running(&stop));
             state
         };
         match Background::spawn("syncline-snapshot", run) {

@@ -1,4 +1,4 @@
-//! Stores a database's new commits. It keeps nothing itself: the listing of the place says where to go on.
+//! Stores a database's new commits. It keeps nothing itself: the listing of the location says where to go on.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::frames;
 
-/// After so many new segments, the place is listed and maintained.
+/// After so many new segments, the location is listed and maintained.
 const MAINTAIN_AFTER: u32 = 300;
 /// With fewer new segments, it is listed after this time. They are useless if an earlier object is lost.
 const MAINTAIN_WITHIN: Duration = Duration::from_secs(600);
@@ -78,7 +78,7 @@ impl Shipper {
         self
     }
 
-    /// Stores all that is acknowledged now, and maintains the place.
+    /// Stores all that is acknowledged now, and maintains the location.
     pub fn once(job: BackupJob, progress: Progress<'_>) -> Result<Tip> {
         let mut shipper = Shipper::continuous(job.clone());
         shipper.mode = Mode::OneOff;
@@ -95,7 +95,7 @@ impl Shipper {
         Ok(tip)
     }
 
-    /// For a clean stop: stores all that is acknowledged now, lists the place, and stores again what it has lost. Fails
+    /// For a clean stop: stores all that is acknowledged now, lists the location, and stores again what it has lost. Fails
     /// unless a default restore has those commits.
     pub fn finish(&mut self, progress: Progress<'_>) -> Result<Tip> {
         let began = Instant::now();
@@ -122,7 +122,7 @@ impl Shipper {
     /// Stores all that is acknowledged now, and reads the notes afterwards.
     fn store_all(&mut self, progress: Progress<'_>) -> Result<Tip> {
         let head = self.read(None, false)?.head.version;
-        // The second round refills a place that the first has found emptied.
+        // The second round refills a location that the first has found emptied.
         for _ in 0..2 {
             while self.upload(progress)? {
                 let stored = self.tip.map(|tip| tip.version).unwrap_or_default();
@@ -153,7 +153,7 @@ impl Shipper {
         self.maintenance.advice()
     }
 
-    /// Stores the next commits, and checks the place if that is due. Returns whether more work is waiting.
+    /// Stores the next commits, and checks the location if that is due. Returns whether more work is waiting.
     pub fn step(&mut self, progress: Progress<'_>) -> Result<bool> {
         let uploaded = self.upload(progress);
         // An earlier upload needs its review even if this one has failed.
@@ -268,9 +268,9 @@ impl Shipper {
         Ok(())
     }
 
-    /// Lists the place, and finds the version from which the log can continue it. Takes a snapshot if there is none.
+    /// Lists the location, and finds the version from which the log can continue it. Takes a snapshot if there is none.
     fn resume(&mut self, progress: Progress<'_>) -> Result<()> {
-        // The leader hears of a failure even while the place cannot be listed.
+        // The leader hears of a failure even while the location cannot be listed.
         if self.failure.is_some() || self.tip.is_none() {
             self.read(None, false)?;
         }

@@ -40,8 +40,9 @@ pub(in crate::api) async fn snapshot(
     let permit = node.snapshot_permit()?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS);
     let mut reauthorizer = Reauthorizer::new(&node.guard, &call.principal, database);
-    let known_tables = table_names(database.clone()).await?;
     let requested = TableFilter::of(&call.head.uri);
+    let known_tables =
+        if requested.wants_all() { Vec::new() } else { table_names(database.clone()).await? };
     let (database, tables) = (database.clone(), requested.clone());
     let sent = tokio::spawn(blocking(move || {
         let _turn = permit;

@@ -10,7 +10,7 @@ mod folder;
 mod seam;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::codes;
@@ -90,7 +90,8 @@ impl Place {
         }
         match (self, other) {
             (Place::Folder(one), Place::Folder(other)) => {
-                Path::new(".").join(one) == Path::new(".").join(other)
+                let base = std::env::current_dir().unwrap_or_else(|_| ".".into());
+                base.join(one) == base.join(other)
             }
             (Place::Bucket(one), Place::Bucket(other)) => {
                 path_and_endpoint(one) == path_and_endpoint(other)
@@ -108,7 +109,7 @@ impl Place {
         Ok(())
     }
 
-    /// The text of a place below `parent`.
+    /// The text of a location below `parent`.
     pub fn below(parent: &str, name: &str) -> String {
         let query = parent.find('?').filter(|_| parent.contains("://"));
         let (path, query) = parent.split_at(query.unwrap_or(parent.len()));

@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use crate::background::{Background, StopSignal};
 use crate::backoff::Backoff;
 use crate::backup::incomplete::{
-    FINISH_RETRY, FINISH_TIMEOUT, affects_stored_commits, incomplete, is_transient, lacks_commits,
-    timed_out,
+    FINISH_RETRY, FINISH_TIMEOUT, FailedFinish, ensure_running, incomplete, is_transient, timed_out,
 };
 use crate::backup::origin::{Heartbeat, Origin, ReadRequest, Tip};
 use crate::backup::{BackupJob, RemoteNode, Shipper};
@@ -82,13 +81,6 @@ pub(super) fn run(job: BackupJob, node: RemoteNode, every: Duration) -> Outcome 
     drop(threads);
     let _ = all_ended.recv_timeout(EXIT_TIMEOUT);
     outcome.map(|()| Exit::Yes)
-}
-
-fn ensure_running(stop: &StopSignal) -> Result<()> {
-    if stop.is_set() {
-        return Err(Error::retry(codes::BACKUP_INTERRUPTED, "the backup is stopping"));
-    }
-    Ok(())
 }
 
 impl Follow {
@@ -237,12 +229,10 @@ impl Follow {
                 break;
             }
         }
-        if has_head() && !affects_stored_commits(&cause) {
-            tracing::warn!("the last check of the backup failed: {cause}");
-            return Ok(());
-        }
+        let has_required = has_head();
         let stored = self.state().stored.map(|tip| tip.version);
-        Err(lacks_commits(&self.place, stored, head.version, &cause))
+        FailedFinish { location: &self.place, stored, required: head.version, has_required }
+            .outcome(&cause)
     }
 
     /// Without the node's answer, this process cannot tell whether later commits exist.

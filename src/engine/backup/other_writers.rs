@@ -17,8 +17,9 @@ use crate::net::run_blocking;
 use crate::transport::link::Link;
 use crate::transport::message::PeerRequest;
 
-/// A writer that is silent for so long counts as gone. If it is not, its commits become a branch.
-const SILENCE: Duration = Duration::from_secs(1);
+/// A writer that accepts the connection may only be busy, so it gets this long to answer. Connecting has the client's
+/// shorter timeout. If a running writer is taken for gone, its commits become a branch.
+const SILENCE: Duration = Duration::from_secs(5);
 /// A node looks for its own address in so many of the newest notes.
 const MAX_NOTES_READ: usize = 64;
 const FIRST_PAUSE: Duration = Duration::from_secs(1);

@@ -5,10 +5,11 @@
 //!
 //! # Invariants
 //!
-//! - Only a place that was listed, and has no snapshot or segment of any database, lets a database start empty.
+//! - Only a location that was listed, and has no snapshot or segment of any database, lets a database start empty.
 //! - A crash leaves no copy, or the whole one with its new epoch.
 //! - A node that continues a backup announces its epoch before the last listing. So it either restores another writer's
-//!   upload, or that writer finds the announcement afterwards.
+//!   upload, or that writer finds the announcement afterwards. If the location refuses writes, the node serves anyway: its
+//!   backup announces the epoch before its first segment, and claims the commits that it lacks.
 //! - Nothing is written to `restore_from`, and its writer is not contacted.
 
 use std::fs::File;
@@ -44,7 +45,7 @@ impl DatabaseOptions {
     }
 }
 
-/// For a node outside a cluster, before it opens its copy. Blocks on the place and on other nodes.
+/// For a node outside a cluster, before it opens its copy. Blocks on the location and on other nodes.
 pub(in crate::engine) fn recover_at_start(database: &Database) -> Result<()> {
     let shared = database.shared();
     let options = database.options();
@@ -101,7 +102,7 @@ fn are_others_empty(database: &Database) -> Result<bool> {
 }
 
 /// For the candidate of a cluster's first epoch, after every member has answered that it is empty. Returns whether this
-/// node has a copy now. Blocks on the place.
+/// node has a copy now. Blocks on the location.
 pub(in crate::engine) fn recover_as_candidate(database: &Database) -> Result<bool> {
     if !database.options().starts_from_backup() {
         return Ok(false);
@@ -198,7 +199,7 @@ fn take_over(
     let keep_for = database.options().backup.as_ref().map(|backup| backup.keep_for);
     let begun = Begun::new(database.own_info(), keep_for);
     let announced = BranchId { epoch, tag: tag_for(database, &store, Tag(random()?)) };
-    archive.put_begun(survey.database, announced, &begun)?;
+    let announcement = archive.put_begun(survey.database, announced, &begun);
 
     let latest = Survey::load(archive.clone())?;
     let is_continued = latest.database == survey.database
@@ -214,11 +215,17 @@ fn take_over(
     catalog.advance(&mut store, version, progress)?;
 
     let branch = BranchId { epoch, tag: tag_for(database, &store, announced.tag) };
-    if branch != announced {
-        archive.put_begun(survey.database, branch, &begun)?;
-    }
     begin_epoch(&mut store, branch)?;
-    archive.put_epoch(survey.database, store.lineage().clone(), store.position().version)?;
+    let recorded = announcement.and_then(|()| {
+        if branch != announced {
+            archive.put_begun(survey.database, branch, &begun)?;
+        }
+        archive.put_epoch(survey.database, store.lineage().clone(), store.position().version)
+    });
+    // A full or read-only location must not prevent a recovery.
+    if let Err(error) = recorded {
+        tracing::warn!(database = %database.options().name, %error, "the backup has not recorded the new epoch yet");
+    }
     Ok(store)
 }
 

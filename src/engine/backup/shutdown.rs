@@ -21,12 +21,11 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 
-use crate::backup::incomplete::{
-    FINISH_RETRY, affects_stored_commits, incomplete, is_transient, lacks_commits, timed_out,
-};
+use crate::backup::incomplete::{FINISH_RETRY, FailedFinish, incomplete, is_transient, timed_out};
 use crate::change::Version;
 use crate::engine::database::Database;
 use crate::engine::options::Role;
+use crate::engine::state::backup_view::{FinishRequest, LastCheck};
 use crate::engine::state::lock;
 use crate::engine::state::task::closing;
 use crate::error::{Error, Result};
@@ -45,13 +44,22 @@ pub(crate) async fn flush_backups(databases: &[Database]) {
 /// Ends the writes of each database that has a configured backup, and completes that backup. Logs and returns an error
 /// for each one that stays incomplete. The databases can only be closed afterwards. Blocks for at most `within`.
 pub(crate) fn finish_backups(databases: &[Database], within: Duration) -> Vec<Error> {
+    finish_all(databases, within, LastCheck::AllObjects)
+}
+
+/// Like [`finish_backups`], without the last listing: placed databases close often, and list whenever they open.
+pub(in crate::engine) fn finish_placed_backup(database: &Database, within: Duration) {
+    finish_all(std::slice::from_ref(database), within, LastCheck::Notes);
+}
+
+fn finish_all(databases: &[Database], within: Duration, check: LastCheck) -> Vec<Error> {
     let deadline = Instant::now() + within;
     let mut pending = Vec::new();
     for database in databases {
         let mut view = lock(&database.shared().backup);
         if view.configured.is_some() && !std::mem::replace(&mut view.is_finishing, true) {
             pending.push(async move {
-                let error = database.finish_backup(deadline).await.err()?;
+                let error = database.finish_backup(check, deadline).await.err()?;
                 tracing::error!(database = %database.options().name, "{error}");
                 Some(error)
             });
@@ -61,12 +69,6 @@ pub(crate) fn finish_backups(databases: &[Database], within: Duration) -> Vec<Er
         return Vec::new();
     }
     run_blocking(join_all(pending)).into_iter().flatten().collect()
-}
-
-/// Like [`finish_backups`], without the last listing: placed databases close often, and list whenever they open.
-pub(in crate::engine) fn finish_placed_backup(database: &Database, within: Duration) {
-    lock(&database.shared().backup).skips_last_listing = true;
-    finish_backups(std::slice::from_ref(database), within);
 }
 
 fn time_until(deadline: Instant) -> Duration {
@@ -97,7 +99,7 @@ impl Database {
         }
     }
 
-    async fn finish_backup(&self, deadline: Instant) -> Result<()> {
+    async fn finish_backup(&self, check: LastCheck, deadline: Instant) -> Result<()> {
         if !self.note_shutdown() {
             return Ok(());
         }
@@ -105,7 +107,7 @@ impl Database {
         let _ = tokio::time::timeout(time_until(deadline) / 2, self.end_writes()).await;
         self.shared().writes_ended.send_replace(true);
         let last_round = self.take_last_round(deadline).await;
-        let stored = self.store_up_to(self.required_version(), deadline).await;
+        let stored = self.store_up_to(self.required_version(), check, deadline).await;
 
         // The commits that the mirror could not read have no versions yet.
         let Err(cause) = last_round else { return stored };
@@ -149,19 +151,22 @@ impl Database {
         Version(self.shared().acknowledged.load(Ordering::Acquire))
     }
 
-    async fn store_up_to(&self, required: Version, deadline: Instant) -> Result<()> {
+    async fn store_up_to(
+        &self,
+        required: Version,
+        check: LastCheck,
+        deadline: Instant,
+    ) -> Result<()> {
         let name = &self.options().name;
         let mut last_failure = None;
         loop {
-            let cause = match timeout_at(deadline.into(), self.attempt_finish(required)).await {
+            let attempt = self.attempt_finish(required, check);
+            let cause = match timeout_at(deadline.into(), attempt).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error,
                 Err(_) => last_failure.take().unwrap_or_else(timed_out),
             };
-            let Some(error) = self.missing_commits(required, &cause) else {
-                tracing::warn!(database = %name, %cause, "all commits were stored, but the last check of the backup failed");
-                return Ok(());
-            };
+            let Err(error) = self.outcome_after(&cause, required) else { return Ok(()) };
             if !is_transient(&cause) || Instant::now() + FINISH_RETRY >= deadline {
                 return Err(error);
             }
@@ -173,23 +178,25 @@ impl Database {
         }
     }
 
-    async fn attempt_finish(&self, required: Version) -> Result<()> {
+    async fn attempt_finish(&self, required: Version, check: LastCheck) -> Result<()> {
         let (reply, answer) = oneshot::channel();
         {
             let mut view = lock(&self.shared().backup);
-            view.finish_request = Some((required, reply));
+            view.finish_request = Some(FinishRequest { required, check, reply });
             view.wake_thread();
         }
         answer.await.map_err(|_| closing())?
     }
 
-    /// What the backup lacks after an attempt has failed with `cause`.
-    fn missing_commits(&self, required: Version, cause: &Error) -> Option<Error> {
+    fn outcome_after(&self, cause: &Error, required: Version) -> Result<()> {
         let view = lock(&self.shared().backup);
         let backup = view.configured.as_ref().expect("the caller has checked");
-        if backup.has(required) && !affects_stored_commits(cause) {
-            return None;
-        }
-        Some(lacks_commits(&backup.report.place, backup.stored_version(), required, cause))
+        let failed = FailedFinish {
+            location: &backup.report.place,
+            stored: backup.stored_version(),
+            required,
+            has_required: backup.has(required),
+        };
+        failed.outcome(cause)
     }
 }

@@ -8,6 +8,7 @@ use super::other_writers::ClaimCloser;
 use super::status::Runner;
 use crate::background::{Background, StopSignal};
 use crate::backoff::Backoff;
+use crate::backup::incomplete::ensure_running;
 use crate::backup::origin::{LeaderInfo, LogSlice, Origin, Progress, ReadRequest};
 use crate::backup::restore::Moment;
 use crate::backup::{Archive, BackupJob, Catalog, Place, Shipper};
@@ -15,7 +16,7 @@ use crate::change::Version;
 use crate::codes;
 use crate::engine::database::{Database, DatabaseInner};
 use crate::engine::options::{BackupOptions, Role};
-use crate::engine::state::backup_view::TrackedBackup;
+use crate::engine::state::backup_view::{FinishRequest, LastCheck, TrackedBackup};
 use crate::engine::state::lock;
 use crate::engine::state::task::{closing, no_thread};
 use crate::error::{Error, Result};
@@ -25,7 +26,7 @@ const LONGEST_RETRY: Duration = Duration::from_secs(10);
 /// A follower looks so often whether it leads.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(500);
 
-/// Fails for a place or a key file that can never work. It does not wait for the place.
+/// Fails for a location or a key file that can never work. It does not wait for the location.
 pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> Result<()> {
     let place = Place::parse(&options.to)?;
     let node = Arc::downgrade(&database.0);
@@ -36,7 +37,7 @@ pub(in crate::engine) fn start(database: &Database, options: &BackupOptions) -> 
         scratch: database.scratch_folder()?,
         clock: database.options().clock.clone(),
     };
-    // The log is kept from the start, before the place has said how far it is.
+    // The log is kept from the start, before the location has said how far it is.
     let tracked = TrackedBackup::new(&place.to_string(), options.every, database.shared().now());
     lock(&database.shared().backup).configured = Some(tracked);
 
@@ -80,9 +81,9 @@ impl Worker {
     /// Returns the pause before the next turn.
     fn turn(&mut self, database: &Database, stop: &StopSignal) -> Duration {
         let request = lock(&database.shared().backup).finish_request.take();
-        if let Some((required, reply)) = request {
+        if let Some(FinishRequest { required, check, reply }) = request {
             self.is_finishing = true;
-            let _ = reply.send(self.finish(database, required, stop));
+            let _ = reply.send(self.finish(database, required, check, stop));
         }
         // An upload after the last check of the location would go unchecked.
         if self.is_finishing {
@@ -133,17 +134,21 @@ impl Worker {
     }
 
     /// One attempt to make the location restore this node's commits up to `required`.
-    fn finish(&mut self, database: &Database, required: Version, stop: &StopSignal) -> Result<()> {
+    fn finish(
+        &mut self,
+        database: &Database,
+        required: Version,
+        check: LastCheck,
+        stop: &StopSignal,
+    ) -> Result<()> {
         if database.role() != Role::Writer {
             return self.ensure_stored(database, required);
         }
         let shipper = self.shipper();
         let progress: Progress<'_> = &mut |_, _, _| ensure_running(stop);
-        let skips_listing = lock(&database.shared().backup).skips_last_listing;
-        let finished = if skips_listing {
-            shipper.finish_without_listing(progress)
-        } else {
-            shipper.finish(progress)
+        let finished = match check {
+            LastCheck::AllObjects => shipper.finish(progress),
+            LastCheck::Notes => shipper.finish_without_listing(progress),
         };
         database.record_backup_report(Runner::ThisNode, &shipper.report());
         match finished {
@@ -170,10 +175,6 @@ impl Worker {
         let common = own.lineage.fork(own.position.version, &catalog.lineage, newest);
         if is_related && common >= required { Ok(()) } else { Err(not_stored()) }
     }
-}
-
-fn ensure_running(stop: &StopSignal) -> Result<()> {
-    if stop.is_set() { Err(closing()) } else { Ok(()) }
 }
 
 fn not_stored() -> Error {

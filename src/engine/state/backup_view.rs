@@ -32,12 +32,10 @@ pub(crate) struct BackupView {
     pub has_accepted_loss: bool,
     /// Whether this node has led since its shutdown began. None until then.
     pub led_during_shutdown: Option<bool>,
-    /// Asks the thread for one attempt to complete the backup up to this version.
-    pub finish_request: Option<(Version, oneshot::Sender<Result<()>>)>,
+    /// Waits here until the thread takes it.
+    pub finish_request: Option<FinishRequest>,
     /// Whether the last step of the shutdown has begun. It runs once.
     pub is_finishing: bool,
-    /// Set for a placed database that closes while its process goes on.
-    pub skips_last_listing: bool,
     /// The backup's writer that was running when this node wanted to restore it.
     pub running_writer: Option<String>,
 }
@@ -90,6 +88,20 @@ impl BackupView {
     pub fn is_about_to_take(&self, version: Version) -> bool {
         self.is_about_to_store(version) && self.snapshot != Some(version)
     }
+}
+
+/// Asks the backup's thread for one attempt to store the commits up to `required`.
+pub(crate) struct FinishRequest {
+    pub required: Version,
+    pub check: LastCheck,
+    pub reply: oneshot::Sender<Result<()>>,
+}
+
+/// What a backup lists after its last upload.
+#[derive(Clone, Copy)]
+pub(crate) enum LastCheck {
+    AllObjects,
+    Notes,
 }
 
 /// A position of the leader, and when it last included every acknowledged write.

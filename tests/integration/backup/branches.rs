@@ -71,12 +71,9 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Starts a node with production's settings, at a time when it cannot reach production.
-fn staging(site: &Site, production: &Peer, place: &Path) -> Peer {
-    production.signal(libc::SIGSTOP);
-    let staging = site.start("staging", &if_empty(place));
-    production.signal(libc::SIGCONT);
-    staging
+/// Starts a node with production's backup settings. It has a token of its own, so it does not ask production.
+fn staging(site: &Site, place: &Path) -> Peer {
+    site.start("staging", &format!("{}\n[auth]\nnode_token = 'staging'", if_empty(place)))
 }
 
 #[test]
@@ -85,7 +82,7 @@ fn staging_takes_no_backup_over_and_the_operator_keeps_one_branch() {
     let place = site.path("place");
     let location = place.display();
     let production = production(&site, &if_empty(&place));
-    let mut staging = staging(&site, &production, &place);
+    let mut staging = staging(&site, &place);
     store_row(&staging, 100);
     staging.kill();
     store_row(&production, 2);
@@ -123,7 +120,11 @@ fn a_drill_that_writes_nothing_needs_no_operator() {
     let site = Site::new();
     let place = site.path("place");
     let mut production = production(&site, &if_empty(&place));
-    staging(&site, &production, &place).stop();
+    // A writer that accepts the connection and never answers counts as gone.
+    production.signal(libc::SIGSTOP);
+    let mut drill = site.start("drill", &if_empty(&place));
+    production.signal(libc::SIGCONT);
+    drill.stop();
     for id in [2, 3] {
         production.insert(id);
         production.stop();
@@ -162,6 +163,42 @@ fn an_old_disk_image_claims_the_commits_that_it_lacks_for_their_dead_writer() {
     replacement.restart();
     store_row(&replacement, 3);
     assert_eq!(restored(&place), [1, 2, 3]);
+}
+
+#[cfg(feature = "cloud")]
+#[test]
+fn a_node_starts_from_a_bucket_that_refuses_writes_and_later_claims_what_it_lacks() {
+    use super::retention::bucket::exits_with;
+    use crate::support::s3::{Answer, S3, login};
+
+    let site = Site::new();
+    let s3 = S3::start();
+    let location = s3.location("shop");
+    let start = |node: &mut Peer| {
+        node.start_with(&login());
+        node.wait_ready();
+    };
+    let [mut old, mut new] = ["old", "new"].map(|it| site.node(it, &if_empty(location.as_ref())));
+    start(&mut old);
+    old.sql(TABLE);
+    store_row(&old, 1);
+    old.kill();
+
+    s3.intercept(|it| (it.method == "PUT").then_some(Answer::Refuse(403, "AccessDenied")));
+    start(&mut new);
+    new.insert(100);
+    assert_eq!(new.ids(), [1, 100]);
+    wait_until("its backup fails", || new.status()["backup"]["problem"].is_string());
+    new.kill();
+
+    // The old node finds no trace of the new one, so it claims nothing itself.
+    s3.heal();
+    start(&mut old);
+    store_row(&old, 2);
+    old.kill();
+    start(&mut new);
+    wait_backed_up(&new);
+    assert!(exits_with(1, &format!("backup list {location}")).contains("BACKUP_BRANCHED"));
 }
 
 #[test]
@@ -220,6 +257,7 @@ fn a_wiped_first_leader_follows_its_successor_and_a_stranger_is_refused() {
     // It does not send its token to an address that another token has signed, and so restores.
     stranger.reconfigure("'ours'", "'other'");
     stranger.restart();
+    assert_eq!(stranger.ids(), [1, 2, 3]);
 }
 
 #[test]
@@ -288,7 +326,7 @@ fn an_idle_leader_contests_a_drill_and_an_outdated_keep_is_refused() {
     let site = Site::new();
     let place = site.path("place");
     let mut production = production(&site, &if_empty(&place));
-    let mut staging = staging(&site, &production, &place);
+    let mut staging = staging(&site, &place);
     store_row(&staging, 100);
     staging.kill();
     assert_eq!(terminate(&mut production).0, 4);

@@ -249,6 +249,14 @@ fn a_setting_that_fits_into_no_request_is_refused_without_a_panic() {
 }
 
 #[test]
+fn a_drill_may_not_write_to_its_source_under_an_absolute_path() {
+    let setup = Setup::new();
+    let to = setup.site.path("").canonicalize().unwrap().join("b");
+    let (exit, said) = setup.check_config(&format!("[backup]\nrestore_from = 'b'\nto = {to:?}"));
+    assert!(exit == 2 && said.contains("must only be read"), "{said}");
+}
+
+#[test]
 fn config_check_opens_the_key_file() {
     let setup = Setup::new();
     fs::write(setup.site.path("short"), "7").unwrap();

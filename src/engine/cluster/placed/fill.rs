@@ -97,8 +97,7 @@ impl Placed {
         Ok(())
     }
 
-    /// Prefers the source's leader. [`build`] checks that the chosen copy has every acknowledged write. `Databases::locate` would stop at this node's follower, and does
-    /// not know the databases that only other nodes have in their configuration.
+    /// Prefers the source's leader, whereas `Databases::locate` would stop at this node's follower.
     async fn rows_of(&self, name: &str) -> Result<Rows> {
         let source = match self.hosted.configured(name) {
             Some(database) => database,
