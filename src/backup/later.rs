@@ -29,9 +29,26 @@ pub(crate) struct LaterCommits<'a> {
 
 impl LaterCommits<'_> {
     /// Whether the backup is another database's. All copies of one database share the random tag of its first epoch.
-    pub fn is_foreign(&self) -> bool {
+    fn is_foreign(&self) -> bool {
         let first_tag = |lineage: &Lineage| lineage.0.first().map(|entry| entry.tag);
         first_tag(&self.catalog.lineage) != first_tag(&self.present.lineage)
+    }
+
+    /// Says why the node never was at the restore point, if it was not.
+    pub fn history_mismatch(&self) -> Option<String> {
+        if self.is_foreign() {
+            return Some("this is the backup of another database".into());
+        }
+        self.fork_before(self.version).map(|shared| {
+            format!("the restore point is not in this database's history, which differs from the backup's after version {shared}")
+        })
+    }
+
+    /// The last shared version, if the backup's commits up to `version` leave the node's history.
+    fn fork_before(&self, version: Version) -> Option<Version> {
+        // The node's head does not count, because a follower that lags has not diverged.
+        let shared = self.catalog.lineage.fork(version, &self.present.lineage, version);
+        (shared < version).then_some(shared)
     }
 
     /// The last version that the node shares with the backup, if the node has gone on from there.
@@ -54,8 +71,14 @@ impl LaterCommits<'_> {
             Err(error) => format!("which may begin before {time}: {}", error.message()),
         };
         let message = format!("the backup lacks the node's commits after version {shared}, {why}");
+        let advice = if self.fork_before(self.catalog.last_version()).is_some() {
+            "the backup continues with another history, such as a clone's or its original's, so check the location"
+        } else {
+            // A clone of an idle database looks like that database after a restart.
+            "if the node backs up to this location, try again when `syncline status` shows that the backup has caught up"
+        };
         Err(Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message).hint(format!(
-            "nothing was restored; try again when `syncline status` shows that the backup has caught up. \
+            "nothing was restored; {advice}. \
              To undo those commits too, save them with `syncline export`, and use `--position {version}`"
         )))
     }

@@ -94,7 +94,7 @@ impl Preview {
         let bytes = difference.metadata().map_err(scratch_failed)?.len();
 
         let mut parts = parts_of(difference.try_clone().map_err(scratch_failed)?)?;
-        now.rehearse(&found.plan, &mut parts)?;
+        now.rehearse(moment, &found.plan, &mut parts)?;
         let steps = found.steps.iter().filter_map(step_in_words).collect();
         let loses_rowids = moment.needs_rowids();
         Ok(Preview {

@@ -186,9 +186,10 @@ fn compare(
         Some(name) => Preview::of_copy(now, moment, &tables[0], name, scratch)?,
         None => Preview::in_place(now, moment, tables, later.as_mut(), scratch, progress)?,
     };
-    if later.is_some_and(|later| later.is_foreign()) {
-        let warning = "this is the backup of another database: check the location, and the database in --into";
-        preview.warnings.push(warning.into());
+    if let Some(mismatch) = later.and_then(|later| later.history_mismatch()) {
+        preview
+            .warnings
+            .push(format!("{mismatch}: check the location, and the database in --into"));
     }
     Ok(preview)
 }

@@ -249,3 +249,102 @@ fn a_renamed_table_that_has_kept_its_index_or_trigger_is_named() {
         succeed(&restore);
     }
 }
+
+#[test]
+fn a_restored_trigger_needs_the_table_that_it_writes() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    execute(
+        &node,
+        &[
+            "CREATE TABLE t (id INTEGER PRIMARY KEY, v)",
+            "CREATE TABLE log (v)",
+            "CREATE TRIGGER logs AFTER INSERT ON t BEGIN INSERT INTO log VALUES (new.v); END",
+            "CREATE TRIGGER never_worked AFTER DELETE ON t BEGIN DELETE FROM missing; END",
+        ],
+    );
+    let restore = format!("{} --tables t", back_up(&site, &node));
+    node.sql("DROP TRIGGER never_worked");
+    for change in ["ALTER TABLE log RENAME TO audit", "DROP TABLE t"] {
+        node.sql(change);
+        refused(&restore, 4, "INSERT on t with trigger logs (no such table: main.log)");
+    }
+    succeed(&format!("{restore},log"));
+    node.insert(1);
+    assert_eq!(numbers(&node, "main", "SELECT count(*) FROM log"), [1]);
+}
+
+#[test]
+fn a_restore_does_not_break_the_views_and_triggers_outside_it() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    execute(
+        &node,
+        &["CREATE TABLE t (id INTEGER PRIMARY KEY)", "CREATE TABLE other (a, b, c AS (a))"],
+    );
+    let restore = format!("{} --tables t", back_up(&site, &node));
+    execute(
+        &node,
+        &[
+            "ALTER TABLE t ADD n",
+            "CREATE VIEW plain AS SELECT n FROM t",
+            "CREATE VIEW quoted AS SELECT \"n\" FROM t",
+            "CREATE VIEW writable AS SELECT id FROM t",
+            "CREATE VIEW never_worked AS SELECT * FROM missing",
+            "CREATE TRIGGER clears INSTEAD OF DELETE ON writable BEGIN UPDATE t SET n = 0; END",
+            "CREATE TRIGGER counts AFTER UPDATE OF b ON other BEGIN UPDATE t SET n = n + 1; END",
+        ],
+    );
+    let said = refused(&format!("{restore} --dry-run"), 4, "RESTORE_REFUSED");
+    for part in ["view plain", "view quoted", "trigger clears", "trigger counts", "--as"] {
+        assert!(said.contains(part), "{part}: {said}");
+    }
+    succeed(&format!("{restore} --as old"));
+    execute(&node, &["DROP VIEW plain", "DROP VIEW quoted", "DROP TRIGGER clears"]);
+    succeed(&format!("{restore},other"));
+}
+
+#[test]
+fn a_restore_may_bring_back_the_index_of_a_foreign_key_but_not_drop_it() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE parent (id INTEGER PRIMARY KEY, k)");
+    let restore = format!("{} --tables parent", back_up(&site, &node));
+    execute(
+        &node,
+        &["CREATE UNIQUE INDEX by_k ON parent (k)", "CREATE TABLE child (k REFERENCES parent (k))"],
+    );
+    assert!(refused(&restore, 4, "INSERT on child").contains("--as"));
+
+    let without_index = format!("{restore} --position {}", version(&node) - 2);
+    back_up(&site, &node);
+    node.sql("DROP INDEX by_k");
+    refused(&without_index, 4, "need a unique index");
+    succeed(&restore);
+    node.sql("INSERT INTO child VALUES (NULL)");
+}
+
+#[test]
+fn a_restore_point_of_a_diverged_clone_gets_a_warning() {
+    let site = Site::new();
+    let original = site.start("a", "");
+    original.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    let shared = version(&original);
+    let restore = back_up(&site, &original);
+    let clone = site.start("clone", &format!("backup.restore_from = {:?}", site.path("backup")));
+    clone.insert(100);
+    let location = site.path("of-clone").display().to_string();
+    succeed(&format!("backup {} --to {location}", clone.url()));
+    let into_original = format!("restore {location} --into {} --dry-run", original.url());
+    let into_clone = restore.replace(&original.admin.to_string(), &clone.admin.to_string());
+
+    let warning = "not in this database's history";
+    assert!(succeed(&into_original).contains(warning));
+    original.insert(1);
+    assert!(succeed(&into_original).contains(warning));
+    back_up(&site, &original);
+    let said = refused(&format!("{into_clone} --at {}", SystemClock.now()), 4, "another history");
+    assert!(!said.contains("caught up"), "{said}");
+    assert!(!succeed(&format!("{into_clone} --position {shared}")).contains("warning"));
+    assert!(succeed(&into_clone).contains(warning));
+}

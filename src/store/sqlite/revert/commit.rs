@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use super::dependents::schema_failure;
 use super::selection::{RevertPlan, TableSelection};
 use crate::change::{BodyReader, Change, Decoder, SchemaStep, ValueRef, quoted};
 use crate::codes;
@@ -18,11 +19,21 @@ pub(crate) type NextPart<'a> = &'a mut dyn FnMut() -> Result<Option<Vec<u8>>>;
 type Orphans = HashMap<(String, String), HashMap<i64, u64>>;
 
 impl SqliteStore {
-    /// Tries a difference, and undoes it.
-    pub(crate) fn rehearse(&mut self, plan: &RevertPlan, parts: NextPart<'_>) -> Result<()> {
+    /// Tries a difference, and undoes it. The restored tables must work as they did `then`, which the leader cannot check.
+    pub(crate) fn rehearse(
+        &mut self,
+        then: &SqliteStore,
+        plan: &RevertPlan,
+        parts: NextPart<'_>,
+    ) -> Result<()> {
+        let mut worked = then.working_probes(&plan.selection)?;
+        worked.retain(|probe| plan.selection.has(&probe.table));
         self.begin()?;
         self.begin_unit(false)?;
-        let tried = self.revert(plan, parts).and_then(|()| self.ensure_reverted(plan));
+        let tried = self
+            .revert(plan, parts)
+            .and_then(|()| self.ensure_still_working(&plan.selection, &worked))
+            .and_then(|()| self.ensure_reverted(plan));
         self.end_plain_writes()?;
         self.rollback()?;
         tried
@@ -38,7 +49,9 @@ impl SqliteStore {
                 "nothing was restored; pause their writers, or name fewer with --tables, and run it again",
             ));
         }
-        let orphans = self.orphans_across(selection)?;
+        let worked = self.working_probes(selection)?;
+        // The restore may repair a foreign key that cannot be checked now.
+        let (orphans, _) = self.orphans_across(selection)?;
         self.watch(UnhookedChanges { counts: true, ..UnhookedChanges::default() })?;
 
         let mut reader = BodyReader::default();
@@ -46,7 +59,8 @@ impl SqliteStore {
             self.revert_part(selection, &mut reader, &part).map_err(not_applicable)?;
         }
 
-        for (key, rows) in self.orphans_across(selection)? {
+        let (orphans_after, unchecked) = self.orphans_across(selection)?;
+        for (key, rows) in orphans_after {
             let known = orphans.get(&key);
             let is_new =
                 |(rowid, count): (&i64, &u64)| known.and_then(|it| it.get(rowid)) < Some(count);
@@ -58,7 +72,13 @@ impl SqliteStore {
                 ));
             }
         }
-        Ok(())
+        self.ensure_still_working(selection, &worked)?;
+        let Some(why) = unchecked else { return Ok(()) };
+        let message = format!("a foreign key could not be checked after the restore: {why}");
+        Err(Error::new(Kind::Conflict, codes::RESTORE_REFUSED, message).hint(
+            "nothing was restored; the referenced columns need a unique index. Choose a time when they had one, name both tables in \
+             --tables, or use --as to restore the rows under another name",
+        ))
     }
 
     /// The proof: each selected table has the digest and the schema of the moment.
@@ -116,7 +136,9 @@ impl SqliteStore {
     }
 
     /// The broken foreign keys between a selected table and another. Between two selected ones, they are as they were.
-    fn orphans_across(&self, selection: &TableSelection) -> Result<Orphans> {
+    /// Also returns SQLite's message if it cannot check one.
+    fn orphans_across(&self, selection: &TableSelection) -> Result<(Orphans, Option<String>)> {
+        let mut unchecked = None;
         let mut orphans = Orphans::new();
         for child in self.schema.shapes.keys() {
             let crosses = |parent: &str| selection.has(parent) != selection.has(child);
@@ -127,7 +149,7 @@ impl SqliteStore {
             if !crossing.contains(&true) {
                 continue;
             }
-            self.db.query(
+            let checked = self.db.query(
                 &format!("PRAGMA main.foreign_key_check({})", quoted(child)),
                 &[],
                 |row| {
@@ -138,9 +160,10 @@ impl SqliteStore {
                     }
                     Ok(())
                 },
-            )?;
+            );
+            unchecked = unchecked.or(schema_failure(checked)?);
         }
-        Ok(orphans)
+        Ok((orphans, unchecked))
     }
 }
 
