@@ -1285,7 +1285,7 @@ codes! {
         "use a node, NATS or Kafka; SQS orders each receiver's queue by itself";
     WRITERS_REFUSED, retry: No,
         "many writers cannot do this: a lock, a spanning transaction, `verify --adopt`, or a schema that they cannot merge",
-        "change the schema, or use a database of the preset readers, leader or quorum";
+        "change the schema, or use a database of the preset readers, leader, quorum or relay";
     WRITER_BUSY, retry: Yes,
         "too many writes are waiting",
         "send fewer at once, or raise limits.queue";

@@ -1,7 +1,7 @@
 //! Findings about a node as a whole.
 //!
-//! Whatever [`judge_server`] adds appears in `status`, in `cluster status` at every node, in the console and in the
-//! metrics. These findings do not affect `/health` or `/ready`.
+//! Whatever [`judge_server`] adds appears in `status`, in `cluster status` at every node of its cluster, in the console
+//! and in the metrics. These findings do not affect `/health` or `/ready`.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -34,7 +34,8 @@ pub(super) fn share_with_cluster(node: &Arc<Node>) {
 
 fn judge_server(node: &Node, verdict: &mut Verdict) {
     let now = SystemTime::now();
-    if node.tls.as_ref().and_then(Tls::expires).is_some_and(|expires| expires < now) {
+    let chain = node.tls.as_ref().map(Tls::validity).unwrap_or_default();
+    if chain.any_expired(now) {
         verdict.add(
             "certificate-expired",
             Grade::Degraded,
@@ -42,8 +43,27 @@ fn judge_server(node: &Node, verdict: &mut Verdict) {
             "replace the certificate, for example with `syncline init --renew`; no restart is needed",
         );
     }
-    // A bundle may contain an expired CA that nobody uses.
-    if node.peers.ca_expiries().is_some_and(|expiries| *expiries.end() < now) {
+    if chain.any_not_yet_valid(now) {
+        verdict.add(
+            "certificate-not-yet-valid",
+            Grade::Degraded,
+            "the certificate in tls.cert is not valid yet, so new connections to this node fail",
+            "check the clocks of this node and of the issuer, or install a certificate that is valid now; \
+             no restart is needed",
+        );
+    }
+    // A bundle may contain an expired or future CA that nobody uses.
+    let Some(bundle) = node.peers.ca_validity().filter(|bundle| !bundle.any_valid(now)) else {
+        return;
+    };
+    if bundle.any_not_yet_valid(now) {
+        verdict.add(
+            "ca-not-yet-valid",
+            Grade::Degraded,
+            "no CA certificate in tls.ca is valid yet, so clients may refuse the nodes",
+            "check the clocks of this node and of the issuer, or use a CA that is valid now",
+        );
+    } else if bundle.any_expired(now) {
         verdict.add(
             "ca-expired",
             Grade::Degraded,

@@ -34,8 +34,9 @@ pub enum Command {
     Status(arguments::StatusArgs),
     /// Checks whether a node is alive, or ready for a role.
     ///
-    /// With --role, --max-stale or --database, the command checks readiness. Otherwise it checks only that the process
-    /// answers. Only --database narrows the check to one database; a /NAME at the end of the URL does not.
+    /// With a plain URL, the command checks only that the process answers. With /NAME at the end of the URL, it also
+    /// checks that the node can serve that database. With --role, --max-stale or --database, it checks that the node's
+    /// own copies are ready; /NAME or --database narrows that check to one database.
     Health(arguments::HealthArgs),
     /// Explains what a configuration guarantees, and what each failure costs.
     Explain(arguments::ExplainArgs),

@@ -27,10 +27,10 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
         let mut endpoint = arguments.node.endpoint()?;
         let mut problems = probe(arguments, &endpoint).await?;
         // A node hides its databases from a caller without a token, and probes written for 0.3.0 have none.
-        if matches!(problems, Err(client::Failure::Refused(_)))
+        if problems.as_ref().is_err_and(|failure| failure.code() == codes::AUTH_REQUIRED)
             && arguments.node.database.is_none()
             && endpoint.database.is_some()
-            && lacks_token(arguments, &endpoint).await?
+            && Login::from_environment()?.token.is_none()
         {
             note("the database in the URL is not checked, because that needs SYNCLINE_TOKEN");
             endpoint.database = None;
@@ -47,18 +47,6 @@ pub fn health(arguments: &HealthArgs) -> Outcome {
         print_line(format_args!("unhealthy: {}", reasons.join("; ")))?;
         Ok(Exit::No)
     })
-}
-
-/// Whether the node requires a token, and none is set.
-async fn lacks_token(arguments: &HealthArgs, endpoint: &Endpoint) -> Result<bool, Failure> {
-    if Login::from_environment()?.token.is_some() {
-        return Ok(false);
-    }
-    if arguments.local {
-        return Ok(LocalProbe::new(endpoint, None, TIMEOUT)?.is_unauthorized());
-    }
-    let status = target::client(endpoint.clone(), TIMEOUT)?.status_json().await;
-    Ok(matches!(status, Err(client::Failure::Refused(refusal)) if refusal.status == 401))
 }
 
 /// The node's reasons for being unhealthy. The outer error means that no request could be made.
@@ -113,11 +101,16 @@ pub fn run(arguments: &StatusArgs) -> Outcome {
         } else {
             render(&status) + &node_notes(&written, &status)
         })?;
-        Ok(match verdict(&status.databases) {
-            Exit::Yes if !node_findings(&written).is_empty() => Exit::No,
-            exit => exit,
-        })
+        Ok(verdict_with_node(&written, &status))
     })
+}
+
+/// The exit code for the databases in `status` and for the node as a whole.
+pub fn verdict_with_node(written: &Json, status: &NodeStatus) -> Exit {
+    match verdict(&status.databases) {
+        Exit::Yes if !node_findings(written).is_empty() => Exit::No,
+        exit => exit,
+    }
 }
 
 /// The findings about the node as a whole. Versions up to 0.3.0 report none.
@@ -174,7 +167,7 @@ pub fn read(written: &Json) -> Result<NodeStatus, Failure> {
 }
 
 /// Exit code 0 if healthy, 4 if an operator must decide, else 1.
-pub fn verdict(databases: &[DatabaseStatus]) -> Exit {
+fn verdict(databases: &[DatabaseStatus]) -> Exit {
     if databases.iter().any(DatabaseStatus::needs_decision) {
         return Exit::Decision;
     }

@@ -119,6 +119,13 @@ fn transport_hint(why: &str) -> &'static str {
         () if says(&["not valid for name", "NotValidForName"]) => {
             "the node's certificate is for other names than the one in this URL: use one of those"
         }
+        () if says(&["certificate expired", "certificate: Expired"]) => {
+            "if this machine's clock is right, replace the node's certificate, for example with \
+             `syncline init --renew`; no restart is needed"
+        }
+        () if says(&["certificate not valid yet", "NotValidYet"]) => {
+            "check the clocks of this machine and of the issuer, or give the node a certificate that is valid now"
+        }
         () if says(&["invalid peer certificate"]) => {
             "if the certificate comes from a private CA, set SSL_CERT_FILE=ca.pem. For nodes set up by \
              `syncline init`, set SYNCLINE_DIR to its folder"

@@ -51,11 +51,6 @@ impl LocalProbe {
         read_reasons(&self.url(&path), scope, status, &body)
     }
 
-    /// Whether the node refuses this caller's login.
-    pub fn is_unauthorized(&self) -> bool {
-        matches!(self.get("/v1/status"), Ok((StatusCode::UNAUTHORIZED, _)))
-    }
-
     fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.address)
     }

@@ -40,7 +40,7 @@ mod wait;
 pub(crate) use client_certificate::present_certificate;
 pub(crate) use host::host_name;
 pub use peers::Peers;
-pub(crate) use trust::first_expiry;
+pub(crate) use trust::Validity;
 pub use trust::nobody;
 pub(crate) use url::decoded;
 pub use url::discreet;

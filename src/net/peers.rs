@@ -4,14 +4,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::SystemTime;
 
 use rustls::ClientConfig;
 
-use super::trust::Authorities;
+use super::trust::{Authorities, Validity};
 use crate::codes;
 use crate::error::{Error, Result};
 use crate::reloading::{self, Reloading, SecretFile, WatchedFiles};
@@ -70,10 +68,10 @@ impl Peers {
         }
     }
 
-    /// When the first and the last certificate of the file `ca` expire. The first call may read the file.
-    pub(crate) fn ca_expiries(&self) -> Option<RangeInclusive<SystemTime>> {
+    /// When the certificates of the file `ca` are valid. The first call may read the file.
+    pub(crate) fn ca_validity(&self) -> Option<Validity> {
         self.0.ca.as_ref()?;
-        self.authorities().as_ref().as_ref().ok()?.expires.clone()
+        Some(self.authorities().as_ref().as_ref().ok()?.validity.clone())
     }
 
     fn authorities(&self) -> Arc<Result<Authorities, String>> {

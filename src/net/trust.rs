@@ -15,24 +15,22 @@ use x509_cert::der::Decode;
 /// The authorities that a client trusts.
 pub(super) struct Authorities {
     pub config: Arc<ClientConfig>,
-    /// When the first and the last of them expire; none for the system's.
-    pub expires: Option<RangeInclusive<SystemTime>>,
+    /// Empty for the system's.
+    pub validity: Validity,
 }
 
 impl Authorities {
     /// The certificates in a PEM file, or else the system's. Fails if there are none.
     pub fn load(file: Option<&Path>) -> Result<Authorities, String> {
-        let (roots, expires) = roots(file)?;
-        Ok(Authorities { config: Arc::new(trusting(roots)?), expires })
+        let (roots, validity) = roots(file)?;
+        Ok(Authorities { config: Arc::new(trusting(roots)?), validity })
     }
 }
 
-/// The certificates in a PEM file and the range of their expiries, or else the system's. Fails if there are none.
-pub(super) fn roots(
-    file: Option<&Path>,
-) -> Result<(RootCertStore, Option<RangeInclusive<SystemTime>>), String> {
+/// The certificates in a PEM file and their validity, or else the system's. Fails if there are none.
+pub(super) fn roots(file: Option<&Path>) -> Result<(RootCertStore, Validity), String> {
     let mut roots = RootCertStore::empty();
-    let mut expires = None;
+    let mut validity = Validity::default();
     match file {
         None => {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -41,28 +39,48 @@ pub(super) fn roots(
             let certificates = CertificateDer::pem_file_iter(file)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
                 .map_err(|e| format!("{}: {e}", file.display()))?;
-            expires = expiries(&certificates);
+            validity = Validity::of(&certificates);
             for certificate in certificates {
                 roots.add(certificate).map_err(|e| e.to_string())?;
             }
         }
     }
     match file {
-        _ if !roots.is_empty() => Ok((roots, expires)),
+        _ if !roots.is_empty() => Ok((roots, validity)),
         Some(file) => Err(format!("no certificate is trusted: {} has none", file.display())),
         None => Err("no certificate is trusted".into()),
     }
 }
 
-/// When the first of these expires. One that cannot be parsed is skipped: TLS decides what is usable.
-pub(crate) fn first_expiry(certificates: &[CertificateDer<'_>]) -> Option<SystemTime> {
-    expiries(certificates).map(|all| *all.start())
-}
+/// The period in which each certificate of a file is valid.
+#[derive(Clone, Default)]
+pub(crate) struct Validity(Vec<RangeInclusive<SystemTime>>);
 
-fn expiries(certificates: &[CertificateDer<'_>]) -> Option<RangeInclusive<SystemTime>> {
-    let parsed = certificates.iter().filter_map(|der| Certificate::from_der(der).ok());
-    let times = parsed.map(|it| it.tbs_certificate.validity.not_after.to_system_time());
-    Some(times.clone().min()?..=times.max()?)
+impl Validity {
+    /// A certificate that cannot be parsed is skipped: TLS decides what is usable.
+    pub fn of(certificates: &[CertificateDer<'_>]) -> Validity {
+        let parsed = certificates.iter().filter_map(|der| Certificate::from_der(der).ok());
+        let periods = parsed
+            .map(|it| it.tbs_certificate.validity)
+            .map(|it| it.not_before.to_system_time()..=it.not_after.to_system_time());
+        Validity(periods.collect())
+    }
+
+    pub fn first_expiry(&self) -> Option<SystemTime> {
+        self.0.iter().map(|period| *period.end()).min()
+    }
+
+    pub fn any_expired(&self, now: SystemTime) -> bool {
+        self.0.iter().any(|period| *period.end() < now)
+    }
+
+    pub fn any_not_yet_valid(&self, now: SystemTime) -> bool {
+        self.0.iter().any(|period| now < *period.start())
+    }
+
+    pub fn any_valid(&self, now: SystemTime) -> bool {
+        self.0.iter().any(|period| period.contains(&now))
+    }
 }
 
 /// A TLS configuration that trusts no certificate, for a client that will not use TLS.

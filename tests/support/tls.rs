@@ -47,10 +47,16 @@ impl Authority {
 
     /// A certificate for this machine that expires when `year` begins, and its key.
     pub fn issue(&self, year: i32) -> (String, String) {
+        self.issue_for(1975..year)
+    }
+
+    /// The same, valid only during `years`.
+    pub fn issue_for(&self, years: std::ops::Range<i32>) -> (String, String) {
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(names).unwrap();
-        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        params.not_before = rcgen::date_time_ymd(years.start, 1, 1);
+        params.not_after = rcgen::date_time_ymd(years.end, 1, 1);
         (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
     }
 }

@@ -7,7 +7,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use rustls::ServerConfig;
 use rustls::crypto::ring;
@@ -17,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::codes;
 use crate::error::{Error, Result};
-use crate::net::first_expiry;
+use crate::net::Validity;
 use crate::reloading::{self, Reloading, WatchedFiles};
 
 /// Terminates TLS; clones share the certificate.
@@ -26,7 +25,7 @@ pub struct Tls(Reloading<ServerCertificate>);
 
 struct ServerCertificate {
     config: Arc<ServerConfig>,
-    expires: Option<SystemTime>,
+    validity: Validity,
 }
 
 impl Tls {
@@ -43,9 +42,9 @@ impl Tls {
         self.0.get().config.clone().into()
     }
 
-    /// When the first certificate of the chain in use expires.
-    pub(crate) fn expires(&self) -> Option<SystemTime> {
-        self.0.get().expires
+    /// When the certificates of the chain in use are valid.
+    pub(crate) fn validity(&self) -> Validity {
+        self.0.get().validity.clone()
     }
 
     /// Reads the files again. A failure is logged.
@@ -60,7 +59,7 @@ fn load(chain: &Path, key: &Path) -> Result<ServerCertificate> {
     };
     let chain_of = CertificateDer::pem_slice_iter(&read(chain)?).collect::<Result<Vec<_>, _>>();
     let certificates = chain_of.map_err(|e| unusable(chain, &e))?;
-    let expires = first_expiry(&certificates);
+    let validity = Validity::of(&certificates);
     let private = PrivateKeyDer::from_pem_slice(&read(key)?).map_err(|e| unusable(key, &e))?;
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -68,7 +67,7 @@ fn load(chain: &Path, key: &Path) -> Result<ServerCertificate> {
         .with_no_client_auth()
         .with_single_cert(certificates, private)
         .map_err(|e| unusable(chain, &e))?;
-    Ok(ServerCertificate { config: Arc::new(config), expires })
+    Ok(ServerCertificate { config: Arc::new(config), validity })
 }
 
 const HINT: &str = "tls.cert names the certificate chain and tls.key its private key, both in PEM";

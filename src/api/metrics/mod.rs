@@ -41,7 +41,6 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use super::auth::principal::Principal;
 use super::http::handler::blocking;
 use super::http::reply::{self, ApiResult};
-use super::http::tls::Tls;
 use super::node::Node;
 use crate::change::Timestamp;
 use crate::codes;
@@ -150,8 +149,10 @@ pub(super) async fn render(node: &Node) -> ApiResult {
         sites::render(&mut text, gateway).await;
     }
     let trust = node.peers.clone();
-    let ca_expires = blocking(move || Ok(trust.ca_expiries().map(|all| *all.start()))).await?;
-    certificates::render(&mut text, node.tls.as_ref().and_then(Tls::expires), ca_expires);
+    let ca_expires =
+        blocking(move || Ok(trust.ca_validity().and_then(|ca| ca.first_expiry()))).await?;
+    let cert_expires = node.tls.as_ref().and_then(|tls| tls.validity().first_expiry());
+    certificates::render(&mut text, cert_expires, ca_expires);
     let kind = "text/plain; version=0.0.4; charset=utf-8";
     Ok(reply::full(StatusCode::OK, kind, text))
 }

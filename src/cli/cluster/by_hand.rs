@@ -16,7 +16,10 @@ use crate::engine::ReplicationStatus;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
-    let (_, name, node) = connect_within(target, TIMEOUT).await?;
+    let (client, name, mut node) = connect_within(target, TIMEOUT).await?;
+    node.databases.retain(|database| database.name == name);
+    // `NodeStatus` lacks the findings about the node as a whole.
+    let written = client.status_json().await?;
     let (database, replication) = replicated(&node, &name)?;
     if as_json {
         let mut line = json!(replication);
@@ -24,6 +27,7 @@ pub async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
         line["node"] = json!(node.node);
         line["database"] = json!(name);
         line["position"] = json!(database.position);
+        line["health"] = written["health"].clone();
         print_line(line)?;
     } else {
         let (epoch, version) = (database.epoch(), database.version());
@@ -32,8 +36,9 @@ pub async fn show(target: &DatabaseArgs, as_json: bool) -> Outcome {
         if !followers::leads(replication) {
             print(&followers::table(replication))?;
         }
+        print(&status::node_notes(&written, &node))?;
     }
-    Ok(status::verdict(std::slice::from_ref(database)))
+    Ok(status::verdict_with_node(&written, &node))
 }
 
 pub fn has_writer(database: &DatabaseStatus, name: &str) -> bool {

@@ -135,9 +135,7 @@ impl ImportTarget {
         let what = [Value::Text(self.what.clone())];
         let rows = match self.client.stream().execute(READ, &what).await? {
             Err(error) if error.message.contains("no such table") => return Ok(None),
-            answer => {
-                answer.map_err(|error| refused(&error, "unfinished_imports cannot be read"))?
-            }
+            answer => answer.map_err(|error| refused(&error, "the import cannot proceed"))?,
         };
         let place = rows.rows.into_iter().flatten().find_map(text);
         Ok(place.and_then(|place| place.parse().ok()))

@@ -59,7 +59,7 @@ impl Database {
         if capacity(&self.scratch_folder()?).is_ok_and(|disk| disk.free < needed) {
             let message = format!("the data directory lacks {} MiB for a copy", needed >> 20);
             return Err(Error::unavailable(codes::SCRATCH_FAILED, message)
-                .hint("enlarge that disk, or export from a node that has room"));
+                .hint("free space on that node's disk or enlarge it, and try again"));
         }
         snapshot.copy_to(file, progress)
     }

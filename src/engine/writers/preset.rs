@@ -67,7 +67,7 @@ impl WriteRules for MergeState {
             // These need one order that is final at once.
             CommitKind::Lock | CommitKind::LockExpiry | CommitKind::Spanning => (
                 "locks and spanning transactions need a database with one writer",
-                "use a database of the preset readers, leader or quorum",
+                "use a database of the preset readers, leader, quorum or relay",
             ),
             // The commit would recreate whole tables, without the old rows that a merge compares.
             CommitKind::Adopt => (

@@ -896,3 +896,18 @@ fn an_option_that_cannot_apply_is_refused_or_reported() {
     imported(&node, &[&csv, "--table=t"]);
     assert!(imported(&node, &[&csv, "--table=t", "--primary-key=zip"]).contains("do not change"));
 }
+
+#[test]
+fn a_refusal_to_write_is_not_blamed_on_the_checkpoint_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = dir.path().join("app.db");
+    let application = Connection::open(&source).unwrap();
+    application.execute_batch("PRAGMA journal_mode = WAL; CREATE TABLE t (n)").unwrap();
+    let settings = format!("preset = 'mirror'\nmirror.source = 'sqlite:{}'", source.display());
+    let mut node = Node::new(dir.path(), "m", &settings);
+    node.start();
+    node.wait_ready();
+    let csv = file(dir.path(), "t.csv", "n\n1\n");
+    let text = said(&import(&node, &["--csv", &csv, "--table", "t"]));
+    assert!(text.contains("MIRROR_READ_ONLY") && !text.contains("unfinished_imports"), "{text}");
+}

@@ -297,7 +297,7 @@ fn a_follower_confirms_and_takes_over_with_tls_and_tokens() {
 
 /// The nodes' connections are older than the expiry, so their heartbeats continue.
 #[test]
-fn an_expired_certificate_is_a_problem_of_a_cluster() {
+fn an_expired_or_future_certificate_is_a_problem_of_a_cluster() {
     let place = Place::new();
     let mut nodes = ["a", "b", "c"].map(|name| place.configure(name, ""));
     let members = format!("a={},b={},c={}", url(&nodes[0]), url(&nodes[1]), url(&nodes[2]));
@@ -325,26 +325,57 @@ fn an_expired_certificate_is_a_problem_of_a_cluster() {
     place
         .run(&["health", "--local", &format!("{}/main", url(&nodes[2]))], &place.authority.file)
         .unwrap();
+    let refusal = || place.run(&["health", &url(&nodes[2])], &place.authority.file).unwrap_err();
+    assert!(refusal().contains("init --renew"), "{}", refusal());
+
+    let (future, future_key) = place.authority.issue_for(4000..4096);
+    std::fs::write(&key, future_key).unwrap();
+    std::fs::write(&cert, future).unwrap();
+    wait_status("at c: the certificate in tls.cert is not valid yet");
+    assert!(refusal().contains("check the clocks"), "{}", refusal());
+
     place.authority.certify(&cert, &key);
     wait_status("all is well");
 }
 
 #[test]
-fn an_expired_ca_is_a_finding_unless_the_file_has_a_valid_one() {
+fn an_expired_or_future_ca_is_a_finding_unless_the_file_has_a_valid_one() {
     let place = Place::new();
     let mut params = rcgen::CertificateParams::default();
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let expired = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
     let trusted = place.authority.pem();
-    std::fs::write(&place.authority.file, format!("{expired}{trusted}")).unwrap();
-    let node = place.start("a", "");
+    let (future, _) = place.authority.issue_for(4000..4096);
+    std::fs::write(place.file("client.pem"), &trusted).unwrap();
+    std::fs::write(&place.authority.file, format!("{expired}{future}{trusted}")).unwrap();
+    let node = place.start("a", "preset = 'leader'\nacknowledge = 'disk'");
+    let assert_statuses = |exit: i32, part: &str| {
+        for words in [&["status"][..], &["cluster", "status"], &["cluster", "status", "--json"]] {
+            let mut status = command(words);
+            status.arg(format!("https://{}", node.admin));
+            status
+                .env("SYNCLINE_TOKEN", &place.token)
+                .env("SSL_CERT_FILE", place.file("client.pem"));
+            retry(part, || {
+                let output = status.output().unwrap();
+                let has_part = String::from_utf8_lossy(&output.stdout).contains(part);
+                let is_expected = has_part && output.status.code() == Some(exit);
+                if is_expected { Ok(()) } else { Err(format!("{words:?}: {output:?}")) }
+            });
+        }
+    };
+    assert_statuses(0, "main");
     let client = HttpsClient { trusted, token: place.token.clone(), host: "localhost" };
     let get = |line| retry(line, || client.request(node.admin, line, ""));
     assert!(get("GET /metrics").contains("syncline_node_findings 0"));
 
-    std::fs::write(&place.authority.file, expired).unwrap();
+    std::fs::write(&place.authority.file, &expired).unwrap();
     wait_until("the status has the finding", || get("GET /v1/status").contains("ca-expired"));
     assert!(get("GET /metrics").contains("syncline_node_findings 1"));
+    assert_statuses(1, "tls.ca has expired");
+
+    std::fs::write(&place.authority.file, expired + &future).unwrap();
+    assert_statuses(1, "no CA certificate in tls.ca is valid yet");
 }
 
 #[test]
