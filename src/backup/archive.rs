@@ -30,6 +30,8 @@ pub(super) struct Contents {
     pub listing: Listing,
     /// The folders directly below it that hold backups.
     pub nested: BTreeSet<String>,
+    /// Whether another database has announced an epoch here.
+    pub has_foreign_notes: bool,
 }
 
 impl Archive {
@@ -76,12 +78,18 @@ impl Archive {
                 folders.join(", ")
             );
             return Err(Error::invalid(codes::BACKUP_FOREIGN, message)
-                .hint("move each of these folders to a separate backup location"));
+                .hint(format!(
+                "give each database its own backup.to; to restore or continue one, move its folder into an \
+                 empty location under the same name, such as NEW/{}, and use NEW",
+                folders[0]
+            )));
         }
         let database = databases.pop_first();
         // A database that was lost before its first snapshot has left only a note.
+        let all_notes = listing.notes.len();
         listing.notes.retain(|note| database.is_none_or(|id| id == note.name.database));
-        Ok(Contents { database, listing, nested })
+        let has_foreign_notes = listing.notes.len() < all_notes;
+        Ok(Contents { database, listing, nested, has_foreign_notes })
     }
 
     pub(super) fn put(&self, name: &str, content: impl Read, size_hint: u64) -> Result<()> {
@@ -129,8 +137,8 @@ impl Archive {
     pub(super) fn damaged(&self, name: &str, why: impl Display) -> Error {
         Error::corrupt(codes::BACKUP_DAMAGED, format!("{}/{name} is damaged: {why}", self.place))
             .hint(
-                "earlier points in time can still be restored; move the damaged object away, and a \
-                running backup stores its rows again",
+                "earlier points in time can still be restored; move the damaged object away, and \
+                restart the leader or its `backup --follow`, which stores the rows again",
             )
     }
 }

@@ -5,7 +5,7 @@ use super::history::{Gap, History, Listing, Range, Span};
 use super::name::{BranchId, epoch_at};
 use super::segment::SegmentReader;
 use super::survey::{Survey, read_lineage};
-use crate::change::{Chain, Commit, Lineage, Version};
+use crate::change::{Chain, Commit, Lineage, LineageEntry, Version};
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::Parts;
@@ -19,6 +19,8 @@ pub(crate) struct Catalog {
     /// Says which commits stand.
     pub lineage: Lineage,
     pub history: History,
+    /// Set if no segment of the last epoch is whole: the version before that epoch, and the damage.
+    pub(super) unreadable: Option<(Version, Error)>,
 }
 
 impl Survey {
@@ -26,15 +28,50 @@ impl Survey {
     pub fn catalog(&self, id: Option<BranchId>) -> Result<Catalog> {
         let branch = self.choose(id)?;
         let mut lineage = branch.lineage();
+        let mut unreadable = None;
         if lineage.0.is_empty() {
-            // This names the damaged segment.
-            lineage = read_lineage(&self.archive, &self.listing, branch.id)?;
+            match read_lineage(&self.archive, &self.listing, branch.id) {
+                Err(error) if error.kind() == Kind::Corrupt => {
+                    let Some((before, inferred)) = self.infer_lineage(branch.id) else {
+                        return Err(error.hint(
+                            "--branch restores any other branch that `syncline backup list` shows; to repair \
+                             the backup, move the damaged object away, and restart the leader",
+                        ));
+                    };
+                    let hint = format!(
+                        "`--position {before}` restores the last state before it; to repair the backup, \
+                         move the damaged object away, and restart the leader"
+                    );
+                    lineage = inferred;
+                    unreadable = Some((before, error.hint(hint)));
+                }
+                read => lineage = read?,
+            }
         }
-        let catalog = Catalog::under(self.archive.clone(), self.listing.clone(), lineage);
+        let mut catalog = Catalog::under(self.archive.clone(), self.listing.clone(), lineage);
+        catalog.unreadable = unreadable;
         if catalog.history.ranges.is_empty() {
             return Err(self.lacks_snapshot());
         }
         Ok(catalog)
+    }
+
+    /// The version before the epoch `id` and its lineage, from names alone. None unless exactly one stored history leads
+    /// to that version.
+    fn infer_lineage(&self, id: BranchId) -> Option<(Version, Lineage)> {
+        let own = self.listing.segments.iter().filter(|it| it.name.branch() == id);
+        let before = own.map(|it| it.name.after).min()?;
+        let parents = self.branches.iter().filter(|it| it.id.epoch < id.epoch && it.last >= before);
+        let mut lineages = parents.map(|parent| lineage_up_to(&parent.lineage(), before));
+        let mut lineage = lineages.next()?;
+        // An epoch that began with a snapshot may continue a history that no segment has.
+        let mut snapshots = self.listing.snapshots.iter().filter(|it| it.name.version == before);
+        let last = BranchId::of(lineage.last()?);
+        if lineages.any(|other| other != lineage) || snapshots.any(|it| it.name.branch() != last) {
+            return None;
+        }
+        lineage.0.push(LineageEntry { epoch: id.epoch, tag: id.tag, first: before.next() });
+        Some((before, lineage))
     }
 }
 
@@ -47,7 +84,22 @@ impl Catalog {
     /// Judges a listing by the lineage of a leader.
     pub(super) fn under(archive: Archive, listing: Listing, lineage: Lineage) -> Catalog {
         let history = History::of(&listing, &lineage);
-        Catalog { archive, listing, lineage, history }
+        Catalog { archive, listing, lineage, history, unreadable: None }
+    }
+
+    /// Fails if no segment of the last epoch is whole. Only earlier restore points work then.
+    pub fn ensure_readable(&self) -> Result<()> {
+        self.unreadable.as_ref().map_or(Ok(()), |(_, damage)| Err(damage.duplicate()))
+    }
+
+    /// The last version before the segment or the gap that `damage` names.
+    pub fn version_before(&self, damage: &Error) -> Option<Version> {
+        let is_named = |name: &str| damage.message().contains(name);
+        let mut spans = self.history.ranges.iter().flat_map(|range| &range.spans);
+        let span = spans.find(|span| is_named(&span.segment.name.to_string()));
+        let gap = self.history.gaps.iter().find(|gap| is_named(&gap.before_object));
+        let before_epoch = self.unreadable.as_ref().map(|(before, _)| *before);
+        span.map(|span| span.after).or(gap.map(|gap| gap.after)).or(before_epoch)
     }
 
     /// Lists again, and keeps the lineage, so that a version goes on meaning the same commit.

@@ -79,4 +79,4 @@ pub(crate) use scratch::{Scratch, scratch_failed};
 pub(crate) use shipper::Shipper;
 pub(crate) use standing::{Branch, BranchState, LeftOut};
 pub(crate) use survey::Survey;
-pub(crate) use verify::verify;
+pub(crate) use verify::{Verification, verify};

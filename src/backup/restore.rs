@@ -57,6 +57,9 @@ impl Catalog {
 
     /// The commits that are missing behind `version` may belong to the moment, too.
     fn unless_before_gap(&self, version: Version) -> Result<Version> {
+        if self.unreadable.as_ref().is_some_and(|(before, _)| version >= *before) {
+            self.ensure_readable()?;
+        }
         match self.history.gaps.iter().find(|gap| gap.after == version) {
             Some(gap) => Err(self.gap_error(gap)),
             None => Ok(version),

@@ -34,6 +34,8 @@ struct Session {
     /// When the notes were last read.
     reviewed_at: Instant,
     has_unreviewed_upload: bool,
+    /// Whether another database may be storing its first segment in this location.
+    may_be_shared: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -206,7 +208,8 @@ impl Shipper {
             _ => elapsed >= self.job.snapshot_every().min(MAINTAIN_WITHIN),
         };
         let is_retry_due = self.maintenance.failure().is_some() && elapsed >= RETRY_MAINTENANCE;
-        (session.new_segments >= MAINTAIN_AFTER || is_old || is_retry_due)
+        let is_recheck_due = session.may_be_shared && elapsed >= self.review_every;
+        (session.new_segments >= MAINTAIN_AFTER || is_old || is_retry_due || is_recheck_due)
             && !self.maintenance.is_running()
     }
 
@@ -277,14 +280,16 @@ impl Shipper {
         let (mut session, mut catalog) = self.enter()?;
         self.tip = self.find_tip(&mut catalog)?;
         if self.tip.is_none() {
+            let is_first = catalog.listing.segments.is_empty();
             // A stop that times out during the snapshot must know that the restore point is gone.
             if self.mode == Mode::Stopping {
                 self.read(None, false)?;
             }
             let snapshot = self.job.take_snapshot(session.claimant.database, progress)?;
             let name = snapshot.name;
-            // An epoch that has begun meanwhile needs its own announcement.
-            if snapshot.vouched.lineage != session.lineage {
+            // An epoch that has begun meanwhile needs its own announcement. And another database may have taken
+            // an empty location.
+            if is_first || snapshot.vouched.lineage != session.lineage {
                 (session, _) = self.enter()?;
             }
             if snapshot.vouched.lineage != session.lineage {
@@ -294,6 +299,8 @@ impl Shipper {
             self.job.archive.put_epoch(name.database, session.lineage.clone(), name.version)?;
             session.claimant.own.last = snapshot.vouched.head.version;
             snapshot.store(&self.job.archive)?;
+            // Of two databases that both found it empty, the later fails here, and the earlier sees the other's note.
+            session.may_be_shared = is_first && self.job.archive.contents()?.has_foreign_notes;
             session.is_epoch_stored = true;
             session.has_unreviewed_upload = true;
             self.tip = Some(Tip { version: name.version, chain: name.chain, at: name.at });
@@ -320,6 +327,7 @@ impl Shipper {
             new_segments: 0,
             reviewed_at: began,
             has_unreviewed_upload: false,
+            may_be_shared: false,
         };
         Ok((session, Catalog::under(self.job.archive.clone(), listing, lineage)))
     }

@@ -34,7 +34,7 @@ impl Survey {
         })
     }
 
-    /// None if the location has no snapshot or segment of any backup, also below it.
+    /// None if the location has no trace of a backup, and none below it.
     pub fn unless_empty(archive: Archive) -> Result<Option<Survey>> {
         match Survey::list(&archive)? {
             // A running backup may have merged the segments of a branch since the listing.
@@ -46,8 +46,9 @@ impl Survey {
     }
 
     fn list(archive: &Archive) -> Result<Option<Survey>> {
-        let Contents { database, listing, nested } = archive.contents()?;
-        if let Some(database) = database {
+        let Contents { database, listing, nested, .. } = archive.contents()?;
+        // Notes may be all that is left of a backup, so they must not pass for an empty location.
+        if let Some(database) = database.or(listing.notes.first().map(|note| note.name.database)) {
             let branches = read_branches(archive, &listing, &[])?;
             return Ok(Some(Survey { archive: archive.clone(), database, listing, branches }));
         }
@@ -93,11 +94,23 @@ impl Survey {
             "{} lacks a snapshot, or the segment that records which snapshots are valid",
             self.archive.place
         );
-        Error::invalid(codes::BACKUP_EMPTY, message)
-            .hint("a running backup stores both; a first snapshot takes a while")
+        Error::invalid(codes::BACKUP_EMPTY, message).hint(
+            "a first snapshot takes a while; if objects were removed, restart the leader or its \
+             `backup --follow`, which stores them again",
+        )
     }
 
+    /// Whether `other` has a segment of the highest epoch here. It is then this location, or a copy. Needs no key.
+    pub fn is_also_in(&self, other: &Archive) -> Result<bool> {
+        let highest = self.branches.last().map(|branch| branch.id);
+        Ok(other.contents()?.listing.segments.iter().any(|it| Some(it.name.branch()) == highest))
+    }
+
+    /// Empty if damage hides the lineage of `chosen`.
     pub fn left_out(&self, chosen: &Branch) -> Vec<LeftOut> {
+        if chosen.lineage().0.is_empty() {
+            return Vec::new();
+        }
         left_out(chosen, &self.branches)
     }
 

@@ -67,6 +67,11 @@ pub(crate) fn verify(
             },
         }
     }
+    if let Err(damage) = catalog.ensure_readable()
+        && verification.problems.iter().all(|known| known.message() != damage.message())
+    {
+        verification.problems.push(damage);
+    }
     if checked.is_none() {
         // The second listing was empty.
         catalog.range_of(target)?;

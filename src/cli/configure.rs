@@ -1,5 +1,6 @@
 //! `config check` and `config show`; and where every command gets its configuration from.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::arguments::{ConfigAction, ConfigArgs};
@@ -19,7 +20,7 @@ pub fn run(arguments: &ConfigArgs) -> Outcome {
             let config = load(config.as_deref(), Vec::new())?;
             check_backups(&config).map_err(Failure::at_start)?;
             print_line(format_args!("ok: {}", summary(&config)))?;
-            if let Some(warning) = no_default_database(&config) {
+            for warning in warnings(&config) {
                 note(format_args!("warning: {warning}"));
             }
         }
@@ -43,6 +44,25 @@ pub(super) fn check_backups(config: &Config) -> crate::error::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Likely mistakes that do not keep a node from starting.
+pub(super) fn warnings(config: &Config) -> Vec<String> {
+    let mut warnings = Vec::from_iter(no_default_database(config).map(String::from));
+    let mut owners = BTreeMap::new();
+    for database in &config.databases {
+        if let Some(backup) = &database.backup
+            && let Some(location) = Place::identity(&backup.to)
+            && let Some(other) = owners.insert(location, &database.name)
+        {
+            warnings.push(format!(
+                "{other} and {} both back up to {}, so at least one backup will fail; give each \
+                 database its own backup.to",
+                database.name, backup.to
+            ));
+        }
+    }
+    warnings
 }
 
 /// An only database is the default one, so adding a second one can take the root address from its clients.

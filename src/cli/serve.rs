@@ -354,7 +354,7 @@ async fn serve(
             .map_or(database.role().as_str().into(), |status| status.role);
         tracing::info!("{role} of {} at {}", configured.name, database.position());
     }
-    if let Some(warning) = super::configure::no_default_database(config) {
+    for warning in configure::warnings(config) {
         tracing::warn!("{warning}");
     }
     let operators = admin.local_addr()?;

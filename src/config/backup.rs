@@ -99,6 +99,8 @@ fn key_file(read: &mut SettingReader<'_>, key: &str) -> Option<PathBuf> {
 }
 
 pub(super) fn check(databases: &[Database]) -> Vec<Error> {
+    let sources = databases.iter().flat_map(|database| &database.restore_from);
+    let sources: Vec<PathBuf> = sources.filter_map(|it| Place::identity(&it.location)).collect();
     let mut found = Vec::new();
     for database in databases {
         let conflict = |what: &str, hint: &str| {
@@ -117,12 +119,14 @@ pub(super) fn check(databases: &[Database]) -> Vec<Error> {
                 "remove that key; `syncline restore --into` fills an empty database",
             ));
         }
-        if let (Some(source), Some(backup)) = (&database.restore_from, &database.backup)
-            && let (Ok(from), Ok(to)) = (Place::parse(&source.location), Place::parse(&backup.to))
-            && from.is_same_as(&to)
+        // A database without `restore_from` owns its backup, and another one may be cloned from that.
+        if database.restore_from.is_some()
+            && let Some(backup) = &database.backup
+            && let Some(to) = Place::identity(&backup.to)
+            && sources.iter().any(|from| to.starts_with(from) || from.starts_with(&to))
         {
             found.push(conflict(
-                &format!("backup.restore_from must only be read, but backup.to also names {to}"),
+                &format!("backup.restore_from must only be read, but overlaps with backup.to, {}", backup.to),
                 "for a drill or a clone, remove or change `to`; only if this node owns that backup, \
                  replace restore_from with restore = \"if-empty\"",
             ));

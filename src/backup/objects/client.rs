@@ -105,6 +105,20 @@ impl BucketSettings {
         Ok(BucketSettings { url: url.trim_end_matches('/').to_owned(), prefix, service })
     }
 
+    /// The server, the bucket and the prefix. All of AWS counts as one server.
+    pub fn identity(&self) -> String {
+        let endpoint = match &self.service {
+            Service::S3 { builder, .. } => builder.get_config_value(&AmazonS3ConfigKey::S3Endpoint),
+            Service::Google(_) | Service::Azure(_) => None,
+        };
+        let server = endpoint.and_then(|text| {
+            let url = reqwest::Url::parse(&text).ok()?;
+            let host = url.host_str().filter(|host| !host.ends_with(".amazonaws.com"))?;
+            Some(format!("{host}:{}{}/", url.port().unwrap_or_default(), url.path()))
+        });
+        server.unwrap_or_default() + &self.url
+    }
+
     pub fn client(&self) -> Result<Client, StoreError> {
         self.build(Dialect::default())
     }

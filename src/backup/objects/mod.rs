@@ -10,7 +10,7 @@ mod folder;
 mod seam;
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use crate::codes;
@@ -81,22 +81,18 @@ impl Place {
         !text.contains("://") && mistyped_url(text).is_none()
     }
 
-    /// Compares the texts only, so it does not see through a symbolic link or a host's second name.
-    pub fn is_same_as(&self, other: &Place) -> bool {
-        fn path_and_endpoint(url: &str) -> [&str; 2] {
-            let (path, parameters) = url.split_once('?').unwrap_or((url, ""));
-            let endpoint = parameters.rsplit('&').find(|it| it.starts_with("endpoint="));
-            [path, endpoint.unwrap_or_default()].map(|it| it.trim_end_matches('/'))
-        }
-        match (self, other) {
-            (Place::Folder(one), Place::Folder(other)) => {
-                let base = std::env::current_dir().unwrap_or_else(|_| ".".into());
-                base.join(one) == base.join(other)
+    /// One path for all spellings of the location `text`, for comparing only. None if the location is invalid.
+    ///
+    /// It sends no request, so it does not see through a second mount or a host's second name.
+    pub fn identity(text: &str) -> Option<PathBuf> {
+        match Place::parse(text).ok()? {
+            Place::Folder(path) => Some(resolve_links(&std::path::absolute(path).ok()?)),
+            #[cfg(feature = "cloud")]
+            Place::Bucket(url) => {
+                Some(client::BucketSettings::resolve(&url).ok()?.identity().into())
             }
-            (Place::Bucket(one), Place::Bucket(other)) => {
-                path_and_endpoint(one) == path_and_endpoint(other)
-            }
-            _ => false,
+            #[cfg(not(feature = "cloud"))]
+            Place::Bucket(_) => None,
         }
     }
 
@@ -126,6 +122,20 @@ impl Place {
             Place::Bucket(_) => unreachable!("`parse` refuses it"),
         }
     }
+}
+
+/// Like `canonicalize`, for a folder that may not exist yet.
+fn resolve_links(path: &Path) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(part);
+            resolved = resolved.canonicalize().unwrap_or(resolved);
+        }
+    }
+    resolved
 }
 
 /// The URL that a text such as `s3:/bucket`, `s3:bucket` or `s3//bucket` probably means.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 
 use crate::backup::restore::Moment;
-use crate::backup::{Archive, BranchId, Catalog, Place, RemoteNode, Survey};
+use crate::backup::{Archive, BranchId, Place, RemoteNode, Survey};
 use crate::change::{Clock, Position, SystemClock, Timestamp, Version};
 use crate::cli::arguments::LogFormat;
 use crate::cli::comparison::duration;
@@ -145,11 +145,6 @@ impl PlaceArgs {
     pub(super) fn survey(&self) -> Result<Survey, Failure> {
         let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
         Ok(Survey::load(archive)?)
-    }
-
-    pub(super) fn catalog(&self) -> Result<Catalog, Failure> {
-        let archive = Archive::open(&Place::parse(&self.place)?, self.key_file.as_deref())?;
-        Ok(Catalog::load(archive)?)
     }
 }
 

@@ -4,7 +4,6 @@ use serde_json::json;
 
 use super::arguments::{KeepArgs, RestoreArgs};
 use crate::backup::{Branch, BranchState, Catalog, LeftOut, Survey};
-use crate::cli::comparison::counted;
 use crate::cli::confirm;
 use crate::cli::exit::{Exit, Failure, Outcome};
 use crate::cli::output::{note, print_line, printable, short};
@@ -33,14 +32,16 @@ fn print_left_out(survey: &Survey, chosen: &Branch, json: bool) -> Result<()> {
     Ok(())
 }
 
-/// Prints nothing for a backup with one history. Every restart begins a branch, so those that a standing branch
-/// continues are omitted, unless they were claimed against a rival.
+/// Every restart begins a branch, so those that a standing branch continues are omitted, unless they were claimed
+/// against a rival.
+fn is_shown(survey: &Survey, branch: &Branch) -> bool {
+    survey.is_claimed(branch.id)
+        || !survey.standing().any(|it| it.id.epoch > branch.id.epoch && it.contains(branch))
+}
+
+/// Prints nothing for a backup with one history.
 pub(super) fn print_branches(survey: &Survey, json: bool) -> Result<()> {
-    let is_continued = |branch: &Branch| {
-        !survey.is_claimed(branch.id)
-            && survey.standing().any(|it| it.id.epoch > branch.id.epoch && it.contains(branch))
-    };
-    let shown: Vec<&Branch> = survey.branches.iter().filter(|it| !is_continued(it)).collect();
+    let shown: Vec<&Branch> = survey.branches.iter().filter(|it| is_shown(survey, it)).collect();
     if matches!(shown[..], [only] if only.stands()) {
         return Ok(());
     }
@@ -74,7 +75,7 @@ pub(super) fn keep(arguments: &KeepArgs) -> Outcome {
     let json = arguments.place.json;
     let survey = arguments.place.survey()?;
     // A branch that restores nothing must not replace the others.
-    survey.catalog(Some(arguments.branch))?;
+    survey.catalog(Some(arguments.branch))?.ensure_readable()?;
     let kept = survey.choose(Some(arguments.branch))?;
     let others: Vec<String> = survey.open_except(kept.id).map(|it| it.id.to_string()).collect();
 
@@ -82,7 +83,9 @@ pub(super) fn keep(arguments: &KeepArgs) -> Outcome {
     if json {
         print_line(json!({"type": "preview", "closes": others}))?;
     } else {
-        print_line(format_args!("keeping it closes {}", counted(others.len(), "other epoch")))?;
+        for other in survey.open_except(kept.id).filter(|it| is_shown(&survey, it)) {
+            print_line(format_args!("keeping it closes branch {}", other.id))?;
+        }
     }
     print_left_out(&survey, kept, json)?;
     let is_settled = others.is_empty() && kept.stands();
@@ -98,6 +101,12 @@ pub(super) fn keep(arguments: &KeepArgs) -> Outcome {
             return Err(Failure::new(Exit::Decision, codes::BACKUP_BRANCHED, &message, &hint));
         }
         note(format_args!("warning: {message}"));
+    }
+    if !others.is_empty() {
+        note(
+            "warning: stop any node that still writes another branch; while that node is idle, it can \
+             report a healthy backup for up to a quarter of keep_for",
+        );
     }
     if arguments.dry_run {
         return Ok(Exit::Yes);

@@ -8,13 +8,13 @@ use super::arguments::PlaceArgs;
 use super::branches::print_branches;
 use super::report::{print_commit, size, with_progress};
 use crate::backup::restore::CommitSummary;
-use crate::backup::{self, BranchId, Catalog, History};
+use crate::backup::{self, BranchId, Catalog, History, Verification};
 use crate::change::{Clock, SystemClock, Version};
 use crate::cli::comparison::counted;
 use crate::cli::exit::{Exit, Outcome};
 use crate::cli::output::{print_line, short};
 use crate::codes;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 
 /// Exit code 1 if commits are missing, or branches conflict.
 pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>) -> Outcome {
@@ -22,8 +22,8 @@ pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>
     let survey = arguments.survey()?;
     print_branches(&survey, json)?;
     let mut catalog = match survey.catalog(branch) {
-        Err(conflict) if conflict.code() == codes::BACKUP_BRANCHED => {
-            print_problem(&conflict, json)?;
+        Err(problem) if problem.code() == codes::BACKUP_BRANCHED || is_damage(&problem) => {
+            print_problem(&problem, json)?;
             return Ok(Exit::No);
         }
         catalog => catalog?,
@@ -77,8 +77,17 @@ pub(super) fn list(arguments: &PlaceArgs, schema: bool, branch: Option<BranchId>
             exit = Exit::No;
         }
     }
+    if let Err(damage) = catalog.ensure_readable() {
+        print_problem(&damage, json)?;
+        exit = Exit::No;
+    }
     print_totals(&catalog, json)?;
     Ok(exit)
+}
+
+/// Whether a backup that exists has no catalog because objects are missing or damaged.
+fn is_damage(error: &Error) -> bool {
+    error.kind() == Kind::Corrupt || error.code() == codes::BACKUP_EMPTY
 }
 
 fn print_gap(after: Version, before: Version, json: bool) -> Result<()> {
@@ -123,11 +132,19 @@ fn print_problem(problem: &Error, json: bool) -> Result<()> {
 /// Exit code 1 if any moment does not come back, or the last one is older than `max_age`.
 pub(super) fn verify(arguments: &PlaceArgs, max_age: Option<Duration>) -> Outcome {
     let json = arguments.json;
-    let mut catalog = arguments.catalog()?;
-    // The time that the replay takes must not count.
-    let stale = max_age.and_then(|age| catalog.ensure_recent(age, SystemClock.now()).err());
-    let scratch = tempfile::env::temp_dir();
-    let found = with_progress(json, |progress| backup::verify(&mut catalog, &scratch, progress))?;
+    let mut stale = None;
+    let found = match arguments.survey()?.catalog(None) {
+        Err(error) if is_damage(&error) => {
+            Verification { problems: vec![error], ..Verification::default() }
+        }
+        catalog => {
+            let mut catalog = catalog?;
+            // The time that the replay takes must not count.
+            stale = max_age.and_then(|age| catalog.ensure_recent(age, SystemClock.now()).err());
+            let scratch = tempfile::env::temp_dir();
+            with_progress(json, |progress| backup::verify(&mut catalog, &scratch, progress))?
+        }
+    };
     for (after, before) in &found.harmless_gaps {
         print_gap(*after, *before, json)?;
     }

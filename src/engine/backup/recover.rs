@@ -5,7 +5,7 @@
 //!
 //! # Invariants
 //!
-//! - Only a location that was listed, and has no snapshot or segment of any database, lets a database start empty.
+//! - Only a location that was listed, and has no snapshot, segment or note of any database, lets a database start empty.
 //! - A crash leaves no copy, or the whole one with its new epoch.
 //! - A node that continues a backup announces its epoch before the last listing. So it either restores another writer's
 //!   upload, or that writer finds the announcement afterwards. If the location refuses writes, the node serves anyway: its
@@ -25,13 +25,13 @@ use crate::change::{Epoch, Tag};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::leader::transitions::{HELLO_TIMEOUT, ask};
-use crate::engine::options::{DatabaseOptions, Role};
+use crate::engine::options::{DatabaseOptions, RestoreSource, Role};
 use crate::engine::replica::Replica;
 use crate::engine::replica::files::{
     copy_failed, copy_path, current_copy, highest_copy_found, make_current, random, remove_database,
 };
 use crate::engine::state::lock;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::store::Store;
 use crate::store::sqlite::SqliteStore;
 use crate::transport::message::PeerRequest;
@@ -135,6 +135,9 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
         }
         own_backup = Survey::unless_empty(archive)?;
     }
+    if let (Some(survey), Some(source)) = (&own_backup, &options.restore_from) {
+        ensure_separate(survey, source)?;
+    }
     if let Some(survey) = &own_backup
         && let Some(url) = running_writer(database, survey)?
     {
@@ -149,13 +152,16 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
         }
         Ok(())
     };
-    let store = if let Some(survey) = own_backup {
-        take_over(database, &survey, file, progress)?
+    let store = if let (Some(survey), Some(backup)) = (own_backup, &options.backup) {
+        take_over(database, &survey, file, progress)
+            .map_err(|it| with_next_step(it, &survey, &backup.to, backup.key_file.as_deref()))?
     } else if let Some(source) = &options.restore_from {
         let archive = Archive::open(&Place::parse(&source.location)?, source.key_file.as_deref())?;
-        let survey = Survey::load(archive)?;
+        let survey = Survey::load(archive).map_err(with_source_key_hint)?;
         let epoch = epoch_after_recovery(survey.highest_epoch());
-        let mut store = restore_newest(database, &survey, epoch, file, progress)?;
+        let mut store = restore_newest(database, &survey, epoch, file, progress).map_err(|it| {
+            with_next_step(it, &survey, &source.location, source.key_file.as_deref())
+        })?;
         let tag = tag_for(database, &store, Tag(random()?));
         begin_epoch(&mut store, BranchId { epoch, tag })?;
         store
@@ -169,6 +175,60 @@ fn build(database: &Database, file: &Path) -> Result<bool> {
     File::open(file).and_then(|file| file.sync_all()).map_err(scratch_failed)?;
     tracing::info!(database = %name, %position, digest = %position.digest, "restored and recounted");
     Ok(true)
+}
+
+/// Finds the aliases that the configuration does not show, such as a second mount or host name.
+fn ensure_separate(own_backup: &Survey, source: &RestoreSource) -> Result<()> {
+    let place = Place::parse(&source.location)?;
+    // A clone with a backup of its own must recover even if its source is gone.
+    if !Archive::open(&place, None).and_then(|it| own_backup.is_also_in(&it)).unwrap_or(false) {
+        return Ok(());
+    }
+    let message = format!(
+        "backup.restore_from must only be read, but backup.to, {}, holds the same backup as {place}",
+        own_backup.archive.place
+    );
+    Err(Error::invalid(codes::CONFIG_CONFLICT, message).hint(
+        "for a drill or a clone, remove `to` or name an empty location; only if this node owns that \
+         backup, replace restore_from with restore = \"if-empty\"",
+    ))
+}
+
+fn with_source_key_hint(error: Error) -> Error {
+    if error.code() != codes::BACKUP_KEY {
+        return error;
+    }
+    error.hint(
+        "backup.key_file applies to both restore_from and `to`; start once without `to`, and with the \
+         source's key or none if it has none; then set `to` and its key_file, and restart",
+    )
+}
+
+/// The usual hints for a damaged backup assume a running leader, or the options of `syncline restore`.
+fn with_next_step(error: Error, survey: &Survey, location: &str, key_file: Option<&Path>) -> Error {
+    const START_EMPTY: &str =
+        "start all nodes with an empty location as backup.to and without restore_from";
+    if error.code() == codes::BACKUP_EMPTY {
+        return error.hint(format!(
+            "objects were lost, or the first snapshot was never completed; put them back if you can; to \
+             begin with an empty database, {START_EMPTY}"
+        ));
+    }
+    if error.kind() != Kind::Corrupt {
+        return error;
+    }
+    let key = key_file.map(|it| format!(" --key-file {}", it.display())).unwrap_or_default();
+    let hint = match survey.catalog(None).ok().and_then(|it| it.version_before(&error)) {
+        Some(version) => format!(
+            "to continue without any commits after version {version}, {START_EMPTY}, and run \
+             `syncline restore '{location}'{key} --position {version} --into URL`"
+        ),
+        None => format!(
+            "put an intact copy of that object back; otherwise {START_EMPTY}, and use `syncline restore \
+             --into` if `syncline backup list '{location}'{key}` shows an earlier range or branch"
+        ),
+    };
+    error.hint(hint)
 }
 
 /// Makes a former leader on a new disk follow its successor at `url`. Any other node is refused: a staging node that

@@ -101,6 +101,8 @@ fn staging_takes_no_backup_over_and_the_operator_keeps_one_branch() {
     refused(&format!("backup keep {location} 7-7 --yes"), 2, "has no branch");
     let preview = succeed(&format!("backup keep {location} {fake} --dry-run"));
     assert!(preview.contains(&format!("of branch {real}")), "{preview}");
+    assert_eq!(preview.matches("closes branch").count(), 1, "{preview}");
+    assert!(preview.contains("stop any node"), "{preview}");
     assert!(try_restore(&location.to_string()).is_err());
 
     // A wrong choice can be corrected.

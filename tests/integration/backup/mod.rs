@@ -3,10 +3,12 @@
 mod branches;
 mod buckets;
 mod clocks;
+mod damage;
 mod files;
 mod into;
 #[cfg(feature = "postgres")]
 mod into_postgres;
+mod locations;
 mod moments;
 mod recovery;
 mod retention;
