@@ -222,7 +222,7 @@ async fn replay(
     if database.role() == Role::Writer || id >= crate::protocol::merge::state::FIRST_REJECTED {
         return database.held_replay(id).await;
     }
-    let body = on_database(database, move |db| db.body_to_replay(id)).await?;
+    let body = on_database(database, move |db| db.held_body(id)).await?;
     let mut headers = headers.clone();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     let request = WriterRequest {

@@ -35,12 +35,20 @@ impl Database {
     /// Waits until rows that need no restore are acknowledged. They may come from an earlier run whose outcome was unknown.
     pub(crate) async fn confirm_reverted(&self, plan: RevertPlan) -> Result<Position> {
         self.ensure_restorable().await?;
+        let head = self.head_if_reverted(plan.clone()).await?;
+        self.confirm_unchanged(head).await?;
+        // The earlier run may have lost a conflict during the wait.
+        if self.shared().write_rules.has_shared_log() {
+            self.head_if_reverted(plan).await?;
+        }
+        Ok(head)
+    }
+
+    async fn head_if_reverted(&self, plan: RevertPlan) -> Result<Position> {
         let task = self.write_queue()?.task(move |leader| {
             leader.store().ensure_nothing_to_revert(&plan)?;
             Ok(leader.store().position())
         });
-        let head = self.unless_stalled(task.get()).await??;
-        self.confirm_unchanged(head).await?;
-        Ok(head)
+        self.unless_stalled(task.get()).await?
     }
 }

@@ -29,14 +29,19 @@ impl Database {
     }
 
     /// Ends a command that found nothing to change at `head`. An earlier run may have made the change, so the outcome
-    /// stays unknown until `head` is acknowledged.
+    /// stays unknown until `head` is acknowledged and, among many writers, confirmed by the stream.
     pub(in crate::engine) async fn confirm_unchanged(&self, head: Position) -> Result<()> {
-        match self.wait_until_final(head, self.options().limits.busy_timeout).await {
+        let within = self.options().limits.busy_timeout;
+        match self.wait_until_final(head, within).await {
             Err(error) if error.code() == codes::LEADER_UNCONFIRMED => {
                 let message = format!("nothing is left to change, but {}", error.message());
                 Err(with_command_hint(Error::new(Kind::Unknown, codes::OUTCOME_UNKNOWN, message)))
             }
-            confirmed => confirmed,
+            Err(error) => Err(error),
+            Ok(()) => {
+                let sequenced = self.preset().order.wait_for_barrier(self, head, Some(within));
+                sequenced.await.map_err(with_command_hint)
+            }
         }
     }
 
@@ -66,5 +71,5 @@ fn with_command_hint(error: Error) -> Error {
     if error.code() != codes::OUTCOME_UNKNOWN {
         return error;
     }
-    error.hint("a failover may still undo the change; fix what `syncline status` reports, then check the rows")
+    error.hint("a failover or a conflict may still undo the change; fix what `syncline status` reports, then check the rows")
 }

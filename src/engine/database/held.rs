@@ -7,7 +7,7 @@ use crate::change::{
 use crate::codes;
 use crate::engine::replica::held_store::{self, HELD_STORE_IDS};
 use crate::engine::state::lock;
-use crate::engine::write::repair::check_sent;
+use crate::engine::write::replay::check_sent;
 use crate::error::{Error, Result};
 use crate::store::Source;
 use crate::store::sqlite::HeldCommit;

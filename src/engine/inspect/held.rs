@@ -3,7 +3,7 @@
 use crate::change::Position;
 use crate::engine::database::Database;
 use crate::engine::database::held::{DETAIL, Held, unknown};
-use crate::engine::write::repair::with_replay_key;
+use crate::engine::write::replay::with_replay_key;
 use crate::error::Result;
 use crate::net::run_blocking;
 use crate::protocol::merge::state::FIRST_REJECTED;
@@ -25,17 +25,11 @@ impl Database {
         self.show_held_commit(id)
     }
 
-    /// The body of a held commit. Blocks on storage.
+    /// The body of a held commit, with a key that makes its replay safe to repeat. Blocks on storage.
     pub fn held_body(&self, id: i64) -> Result<Vec<u8>> {
         self.discard_merged()?;
-        Ok(self.held_one(id)?.1.concat())
-    }
-
-    /// The body of a held commit, with a key that makes its replay safe to repeat. Blocks on storage.
-    pub(crate) fn body_to_replay(&self, id: i64) -> Result<Vec<u8>> {
-        self.discard_merged()?;
         let (held, bodies) = self.held_one(id)?;
-        Ok(with_replay_key(bodies.concat(), held.commit.position()))
+        Ok(with_replay_key(bodies.concat(), &held.commit))
     }
 
     /// Forgets a held thing. Blocks on storage.
@@ -52,7 +46,7 @@ impl Database {
         if id >= FIRST_REJECTED {
             return self.replay_rejected(id).await;
         }
-        let body = self.blocking(move |database| database.body_to_replay(id)).await?;
+        let body = self.blocking(move |database| database.held_body(id)).await?;
         let position = self.replay_acknowledged(body).await?;
         self.blocking(move |database| database.held_discard(id)).await?;
         Ok(position)

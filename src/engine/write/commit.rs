@@ -35,6 +35,7 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
     if is_requested(kind) && *replica.shared.writes_ended.borrow() {
         return Err(closing());
     }
+    let disk = &replica.shared.membership.disk;
     match kind {
         CommitKind::Replay | CommitKind::Restore | CommitKind::Adopt | CommitKind::FormatSwitch => {
             ensure_not_prepared(replica)?;
@@ -42,12 +43,17 @@ pub(crate) fn admit(replica: &Replica, kind: CommitKind) -> Result<()> {
         }
         // Space is checked for each statement, because DELETE and DROP must work on a full disk.
         CommitKind::Client | CommitKind::Vacuum => ensure_not_prepared(replica),
-        // These are small, and may be needed to get a blocked application going again.
-        CommitKind::Lock | CommitKind::MergeDecision => ensure_not_prepared(replica),
+        // These are small, and may be needed to get a blocked application going again. So they may use the disk's reserve.
+        CommitKind::Lock | CommitKind::MergeDecision => {
+            ensure_not_prepared(replica)?;
+            disk.make_room_for_commit()
+        }
         // These leave the tables as a prepared part expects them, or finish that part.
-        CommitKind::LockExpiry | CommitKind::Repair | CommitKind::Spanning => Ok(()),
+        CommitKind::LockExpiry | CommitKind::Repair | CommitKind::Spanning => {
+            disk.make_room_for_commit()
+        }
         // The changes are already committed elsewhere, under presets that prepare nothing.
-        CommitKind::MirrorRound => replica.shared.membership.disk.make_room_for_commit(),
+        CommitKind::MirrorRound => disk.make_room_for_commit(),
         CommitKind::Merge => Ok(()),
     }
 }

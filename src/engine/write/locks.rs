@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::commit::admit;
 use super::leader::Leader;
 use super::unacknowledged::Waiver;
 use crate::change::member::term_of;
@@ -166,7 +167,7 @@ pub(super) fn sweep(leader: &mut dyn Leader) -> Result<()> {
         MOST_LOCKS as usize,
     )?;
     expired.retain(|row| LockRow::of(row).is_some_and(|row| row.remaining(now).is_none()));
-    if expired.is_empty() {
+    if expired.is_empty() || admit(leader.replica(), CommitKind::LockExpiry).is_err() {
         return Ok(());
     }
     let ((), commit) = leader.commit_as(CommitKind::LockExpiry, Level::Disk, |draft| {

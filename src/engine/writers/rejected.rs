@@ -7,12 +7,13 @@ use crate::change::{Position, Timestamp, Value, Version};
 use crate::codes;
 use crate::engine::database::Database;
 use crate::engine::database::held::{Held, step_in_words, unknown, value_in_words};
-use crate::engine::write::repair::replay_conflict;
-use crate::error::Result;
+use crate::engine::options::Role;
+use crate::engine::write::replay::{replay_conflict, unsafe_drop};
+use crate::error::{Error, Result};
 use crate::protocol::merge::message::{Evidence, Operation, TableHeader, WriterBatch};
 use crate::protocol::merge::migration::add_evidence_for_steps;
 use crate::protocol::merge::stamps::row_key;
-use crate::protocol::merge::state::{self, REJECTED, Rejected};
+use crate::protocol::merge::state::{self, DISCARDED, REJECTED, Rejected};
 use crate::protocol::merge::tables::refusal;
 use crate::store::sqlite::SqliteStore;
 
@@ -39,7 +40,26 @@ impl Database {
         Ok(all)
     }
 
+    /// A decision removes its entry at once, so a repeated command must wait for the outcome of the first one.
+    async fn ensure_undecided(&self, id: i64) -> Result<()> {
+        let is_decided = move |database: &Database| -> Result<bool> {
+            Ok(database.rejected(Some(id), 0)?.is_empty()
+                && !database.merge_rows::<bool>(DISCARDED, Some(id))?.is_empty())
+        };
+        if self.role() != Role::Writer || !self.blocking(move |it| is_decided(it)).await? {
+            return Ok(());
+        }
+        self.confirm_unchanged(self.position()).await?;
+        // The entry is back if the decision has lost a conflict.
+        if !self.blocking(move |it| is_decided(it)).await? {
+            return Ok(());
+        }
+        Err(Error::invalid(codes::HELD_UNKNOWN, format!("{id} was already replayed or discarded"))
+            .hint("check the rows before you write them again; `syncline held list` shows what is left"))
+    }
+
     pub(in crate::engine) async fn discard_rejected(&self, id: i64) -> Result<()> {
+        self.ensure_undecided(id).await?;
         self.ensure_verdicts_are_shared().await?;
         self.decide(move |store| {
             find(store, id).map(|_| (WriterBatch::default(), vec![Operation::Discard(id)]))
@@ -50,17 +70,27 @@ impl Database {
 
     /// It is merged as a new write, on the rows as they are now.
     pub(in crate::engine) async fn replay_rejected(&self, id: i64) -> Result<Position> {
+        self.ensure_undecided(id).await?;
         self.ensure_verdicts_are_shared().await?;
         let replayed = self.decide(move |store| {
             let Rejected { mut batch, .. } = find(store, id)?;
             // A held replay still discards its original, so that only one of the two can take effect.
-            let mut operations = batch.transactions.remove(0).operations;
+            let held = batch.transactions.remove(0);
+            let mut operations = held.operations;
             let mut of_steps = Evidence::default();
             add_evidence_for_steps(store, &operations, &mut of_steps)?;
             let has_rows = operations.iter().any(|it| matches!(it, Operation::Row { .. }));
             if of_steps.schema.is_some() || (has_rows && !of_steps.tables.is_empty()) {
                 return Err(refusal("it is a migration, and would copy rows as they were then")
                     .hint("run the migration again, and discard this one"));
+            }
+            for (table, digest) in &of_steps.tables {
+                if held.evidence.tables.get(table) != Some(digest) {
+                    return Err(unsafe_drop(
+                        table,
+                        "its writer may not have seen the current rows",
+                    ));
+                }
             }
             rebase(store, &batch, &mut operations)?;
             operations.push(Operation::Discard(id));

@@ -51,6 +51,19 @@ impl SqliteStore {
         ))
     }
 
+    /// Fails if a vacuum would find damaged rows. A leader must know before it asks the copies.
+    pub(crate) fn ensure_intact(&self) -> Result<()> {
+        self.ensure_digest_of(self.db)
+    }
+
+    fn ensure_digest_of(&self, db: Db) -> Result<()> {
+        if recount::database(db)?.total() == self.position.digest {
+            return Ok(());
+        }
+        Err(Error::diverged(codes::SOURCE_DAMAGED, "the rows do not match their digest")
+            .hint("no row was changed; `syncline verify` says more"))
+    }
+
     /// No transaction may be open. After an error the file has its old pages.
     pub(crate) fn vacuum(&mut self) -> Result<()> {
         self.key_order.rows_moved();
@@ -68,13 +81,7 @@ impl SqliteStore {
         if state::position(db)?.position != self.position {
             return Err(fenced());
         }
-        if recount::database(db)?.total() != self.position.digest {
-            return Err(Error::diverged(
-                codes::SOURCE_DAMAGED,
-                "the rows do not match their digest",
-            )
-            .hint("nothing was changed; `syncline verify` says more"));
-        }
+        self.ensure_digest_of(db)?;
 
         replace_pages(&packed, &mut self.connection, || Ok(data_version()? == before))?;
         self.load()

@@ -205,3 +205,50 @@ fn a_body_that_is_sent_cannot_do_more_than_it_says() {
     reader.close();
     writer.close();
 }
+
+/// These steps have no before-images. Only writes to their own table are in their way, under any of its names.
+#[test]
+fn a_replay_drops_nothing_that_was_written_since() {
+    let cases: [&[&str]; 3] = [
+        &["DROP TABLE plain"],
+        &["ALTER TABLE plain DROP COLUMN b"],
+        &["ALTER TABLE plain RENAME TO aside", "DROP TABLE aside"],
+    ];
+    for undone in cases {
+        for (newer, fits) in [
+            ("INSERT INTO old VALUES (1)", true),
+            ("UPDATE plain SET b = 'newer'", false),
+            ("DELETE FROM plain", false),
+        ] {
+            let world = Undone::new(&BEFORE, undone);
+            world.run(newer);
+            let last = world.replay_each().pop().unwrap();
+            assert_eq!(last.is_ok(), fits, "{undone:?} after {newer}: {last:?}");
+            assert_eq!(world.writer.held_list().unwrap().len(), usize::from(!fits));
+            world.close();
+        }
+    }
+}
+
+#[test]
+fn a_table_is_not_dropped_before_its_copy_is_replayed() {
+    let world =
+        Undone::new(&BEFORE, &["CREATE TABLE copy AS SELECT * FROM plain", "DROP TABLE plain"]);
+    let second = world.writer.held_list().unwrap()[1].id;
+    assert_eq!(block_on(world.writer.held_replay(second)).unwrap_err().code(), "REPLAY_CONFLICT");
+    assert_eq!(world.replay_each(), [Ok(()), Ok(())]);
+    world.close();
+}
+
+/// Release 0.3.0 sends a body without its place in history.
+#[test]
+fn a_drop_of_unknown_origin_is_refused() {
+    let world = Undone::new(&BEFORE, &["DROP TABLE plain"]);
+    let name = "plain".to_owned();
+    let table =
+        Object { kind: ObjectKind::Table, table: name.clone(), name, sql: BEFORE[1].into() };
+    let mut body = BodyWriter(Encoder::default());
+    body.schema(&SchemaStep::Drop(table));
+    assert_eq!(block_on(world.writer.replay(body.0.0)).unwrap_err().code(), "REPLAY_CONFLICT");
+    world.close();
+}

@@ -106,6 +106,10 @@ fn an_intact_follower_does_not_answer_for_a_damaged_leader() {
     equal(&[&a, &b]);
     let restore = export(&site, &b);
     a.change_file("INSERT INTO t VALUES (9, 'damage')");
+    let position = a.status()["position"].clone();
+    assert!(!position.is_null());
+    assert_eq!(a.send(&["VACUUM"], "").code, "SOURCE_DAMAGED");
+    assert_eq!(a.status()["position"], position);
     assert_fails(verify(&b, "adopt"), "NOT_WRITER");
     assert_fails(restore(), "exit 5: error: the leader's rows");
 
@@ -144,6 +148,8 @@ fn a_full_disk_refuses_a_command_before_it_writes() {
     disk.fill();
     wait_finding(&a, "disk-low");
     assert_fails(verify(&a, "adopt"), "DISK_FULL");
+    let (exit, said) = exit_and_text(&["lock", &a.url(), "job", "--", "true"]);
+    assert_eq!(exit, 0, "a lock uses the reserve: {said}");
     disk.free();
     retry("there is space again", || verify(&a, "adopt"));
     a.kill();

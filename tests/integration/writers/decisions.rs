@@ -1,8 +1,11 @@
 //! A held transaction takes effect once after a replay, and never after a discard.
 
+use std::time::Duration;
+
 use crate::support::brokers::finish;
-use crate::support::wait_until;
+use crate::support::program::exit_and_text;
 use crate::support::writers::{A, B, C, NAMES, Writers};
+use crate::support::{retry, wait_until};
 
 #[test]
 fn nothing_is_decided_while_another_writer_may_have_applied_it() {
@@ -56,4 +59,57 @@ fn a_replay_that_lost_to_another_cannot_be_replayed() {
     writers[B].held_discard(only_held()).unwrap();
     writers.wait_merged();
     assert_eq!(writers.text(C, "SELECT stock FROM customers WHERE id = 1"), "94");
+}
+
+#[test]
+fn a_replay_does_not_drop_rows_that_its_writer_never_saw() {
+    let writers = Writers::start();
+    writers[A].sql("CREATE TABLE notes (id INTEGER PRIMARY KEY, v, w)");
+    writers.wait_merged();
+    for step in ["DROP TABLE notes", "ALTER TABLE notes DROP COLUMN v"] {
+        writers.race(A, &[(A, step), (B, "INSERT INTO notes (v) VALUES ('newer')")]);
+        let id = writers[A].held_list().unwrap().pop().unwrap().id;
+        let refused = finish(writers[A].held_replay(id)).unwrap_err();
+        assert!(refused.contains("drops or rewrites"), "{refused}");
+    }
+    assert_eq!(writers.text(A, "SELECT v FROM notes"), "newer, newer");
+}
+
+#[test]
+fn a_repeated_command_stays_unknown_until_the_stream_confirms_the_first() {
+    let mut writers = Writers::start();
+    writers.add(|options| options.limits.busy_timeout = Duration::from_millis(300));
+    writers.wait_equal();
+    let take = "UPDATE customers SET stock = stock - 6 WHERE id = 1";
+    writers.race(A, &[(A, take), (B, take)]);
+    writers[B].sql("UPDATE customers SET stock = 100 WHERE id = 1");
+    writers.wait_equal();
+    let impatient = &writers[3];
+    let id = impatient.held_list().unwrap()[0].id;
+    let replay_fails = |text: &str| {
+        let error = finish(impatient.held_replay(id)).unwrap_err();
+        error.contains(text).then_some(()).ok_or(error)
+    };
+
+    writers.queue.lies().cut_off = vec!["d"];
+    replay_fails("OUTCOME_UNKNOWN").unwrap();
+    replay_fails("OUTCOME_UNKNOWN").unwrap();
+
+    // This restore has nothing to change, but its rows are not confirmed.
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("export.db").display().to_string();
+    let url = format!("{}/shop", impatient.options().advertise);
+    assert_eq!(exit_and_text(&["export", &url, "--to", &file]).0, 0);
+    let restore = || exit_and_text(&["restore", &file, "--into", &url, "--yes"]);
+    let (exit, said) = restore();
+    assert_eq!(exit, 3, "{said}");
+
+    writers.queue.lies().cut_off.clear();
+    retry("the replay is confirmed", || replay_fails("already replayed or discarded"));
+    writers.wait_merged();
+    assert_eq!(writers.text(C, "SELECT stock FROM customers WHERE id = 1"), "94");
+    retry("the restore is confirmed", || {
+        let (exit, said) = restore();
+        (exit == 0).then_some(()).ok_or(said)
+    });
 }

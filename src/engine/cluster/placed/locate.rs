@@ -104,7 +104,7 @@ impl Placed {
             if !patience.pause().await {
                 let message = format!("{} has no confirmed leader", name_in(&key));
                 return Err(Error::unavailable(codes::WRITER_UNAVAILABLE, message)
-                    .hint("nothing was done; `syncline cluster status` says what it waits for"));
+                    .hint("this request did nothing, but an earlier one with an unknown outcome may still take effect; `syncline cluster status` says what it waits for"));
             }
         }
     }

@@ -291,6 +291,10 @@ impl Comparison<'_> {
         let Some(dropped_column) = dropped_column(old, new).filter(|_| same_keys) else {
             return Ok(false);
         };
+        // Without the fork, the other copy may have added that column since.
+        if dropped_column.is_some() && !self.at_fork {
+            return Ok(false);
+        }
         if lacks_defaults(self.here.db, new, old.columns.len())? {
             return Ok(false);
         }

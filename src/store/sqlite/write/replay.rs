@@ -11,6 +11,8 @@
 //! | `user_version`, `application_id` | if it was as it was |
 //! | a request | if the client did not make it again; it is answered as it was then |
 //!
+//! A dropped table or column has no before-images, so the caller must prove that its rows are unchanged.
+//!
 //! Left out: foreign keys (a row is replayed even if its undone parent was not), and columns that were renamed or
 //! swapped since (a row has values, not names).
 
