@@ -12,6 +12,7 @@ mod placed;
 mod readers;
 mod rolling_upgrade;
 mod sample;
+mod shared_backup;
 
 use std::ffi::OsString;
 use std::fs;
