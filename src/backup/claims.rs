@@ -6,7 +6,7 @@ use super::name::{BranchId, DatabaseId, NoteKind, NoteName};
 use super::notes::Begun;
 use super::origin::{LogSlice, ReadRequest};
 use super::standing::{
-    Branch, Notes, Verdict, claims_due, is_promoted_after, is_recovered_after, verdict,
+    Branch, Notes, Verdict, claims_due, contests_due, is_promoted_after, verdict,
 };
 use super::survey::{notes_of, read_branches, read_lineage};
 use crate::change::Lineage;
@@ -81,18 +81,15 @@ impl Claimant {
             // Without those claims, a first segment could displace another branch.
             return Err(epoch_changed());
         }
-        self.verdict = verdict(&self.own, &stored, &notes);
-        if let Verdict::Continued(branch) = self.verdict
-            && is_recovered_after(branch, self.own.id)
-            && !notes.closed.contains(&self.own.id)
-            && !notes.contested.contains(&branch)
-            && self.still_leads(job)?
-        {
-            let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
-            job.archive.put_note(note)?;
-            notes.contested.insert(branch);
-            self.verdict = verdict(&self.own, &stored, &notes);
+        let due = contests_due(&self.own, &stored, &notes);
+        if !due.is_empty() && self.still_leads(job)? {
+            for branch in due {
+                let note = NoteName { database: self.database, branch, kind: NoteKind::Contested };
+                job.archive.put_note(note)?;
+                notes.contested.insert(branch);
+            }
         }
+        self.verdict = verdict(&self.own, &stored, &notes);
         let rivals = stored.iter().filter(|branch| !self.own.contains(branch));
         self.known_lineages =
             rivals.chain(stored.last()).chain([&self.own]).map(Branch::lineage).collect();

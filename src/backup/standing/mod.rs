@@ -192,6 +192,20 @@ pub(super) fn claims_due(
     claims
 }
 
+/// The epochs that the writer of `own` has to contest if it still leads: one for each recovery that has continued it.
+pub(super) fn contests_due(own: &Branch, stored: &[Branch], notes: &Notes) -> Vec<BranchId> {
+    let Verdict::Continued(longer) = verdict(own, stored, notes) else { return Vec::new() };
+    if notes.closed.contains(&own.id) {
+        return Vec::new();
+    }
+    // A drill may have started from another drill, which can still write.
+    let longer = stored.iter().find(|it| it.id == longer).expect("every other branch is stored");
+    let mut epochs: Vec<BranchId> = longer.lineage().0.iter().rev().map(BranchId::of).collect();
+    epochs.dedup_by_key(|id| recoveries(id.epoch));
+    epochs.retain(|id| is_recovered_after(*id, own.id) && !notes.contested.contains(id));
+    epochs
+}
+
 /// What a default restore makes of a writer's commits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -225,7 +239,7 @@ pub(super) fn verdict(own: &Branch, stored: &[Branch], notes: &Notes) -> Verdict
 }
 
 /// Whether a start from the backup lies between the two epochs.
-pub(super) fn is_recovered_after(later: BranchId, earlier: BranchId) -> bool {
+fn is_recovered_after(later: BranchId, earlier: BranchId) -> bool {
     recoveries(later.epoch) > recoveries(earlier.epoch)
 }
 

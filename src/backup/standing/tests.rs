@@ -69,12 +69,8 @@ impl World {
     fn claim(&mut self, own: &Branch) {
         let due = claims_due(own, &self.branches(), &self.notes, self.failover_may_lose);
         self.notes.claimed.extend(due);
-        if let Verdict::Continued(branch) = verdict(own, &self.branches(), &self.notes)
-            && is_recovered_after(branch, own.id)
-            && !self.notes.closed.contains(&own.id)
-        {
-            self.notes.contested.insert(branch);
-        }
+        let due = contests_due(own, &self.branches(), &self.notes);
+        self.notes.contested.extend(due);
     }
 
     fn begin(&mut self, site: usize, epoch: u64) {
@@ -103,7 +99,9 @@ impl World {
             && is_open
             && restored.is_drill_of(&disk)
         {
-            self.noticed_drills.push((recoveries(restored.epoch()), disk.clone()));
+            for entry in &restored.lineage.0 {
+                self.noticed_drills.push((recoveries(entry.epoch), disk.clone()));
+            }
         }
 
         let mut says_well = self.notes.is_undisputed(own.id);
@@ -218,7 +216,8 @@ impl World {
 
 #[test]
 fn no_restore_chooses_between_histories_that_both_went_on() {
-    for seed in 0..sized(200, 2_000, 20_000) {
+    // In seed 2034, a drill starts from another drill, which then writes again.
+    for seed in (0..sized(200, 2_000, 20_000)).chain([2034]) {
         let mut world = World {
             seed,
             random: Random::new(seed),
