@@ -23,6 +23,7 @@ class Node:
         self.folder = world.folder / name
         self.file = world.folder / f"{name}.toml"
         self.log = world.folder / f"{name}.log"
+        self.log.touch()
         self.overrides = {}  # configuration keys that an operator has changed; None removes a key
         self.disk = world.unique("disk")
         # The node inherits SYNCLINE_PLANT, but no real credentials or endpoints.
