@@ -25,7 +25,9 @@ pub enum VerifyMode {
 
 impl Database {
     pub(crate) fn recount_copy(&self) -> Result<VerifyReport> {
-        let report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
+        let mut report = VerifyReport::of(self.with_reader(|reader| reader.recount())?);
+        let logged = self.with_reader(|reader| reader.logged_schema())?;
+        report.add(self.with_replica(move |replica| replica.check_drift(logged))?);
         if report.equal {
             let version = report.position.version;
             self.with_replica(move |replica| replica.set_verified(version))?;

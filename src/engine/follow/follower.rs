@@ -242,8 +242,12 @@ impl Follower {
             self.shared.count_mismatch();
             return self.rebuild("a recount of its rows does not match its digest");
         }
-        self.damaged = None;
         let replica = self.replica.as_mut().expect("a copy is loaded");
+        if let Some(finding) = replica.check_drift(None).map_err(HealError::Copy)?.first() {
+            self.shared.count_mismatch();
+            return self.rebuild(finding);
+        }
+        self.damaged = None;
         replica
             .set_verified(version.min(replica.store.position().version))
             .map_err(HealError::Copy)?;

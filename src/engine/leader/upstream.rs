@@ -145,7 +145,7 @@ impl PeerUpstream {
     }
 
     /// In a cluster: fetches from the leader of the last complete epoch, or from a later candidate.
-    fn fetch_from_assigned(&self) -> Result<RemoteSource> {
+    fn fetch_from_assigned(&self, may_wait: bool) -> Result<RemoteSource> {
         let membership = &self.shared.membership;
         let assigned = {
             let mut state = membership.state();
@@ -154,7 +154,7 @@ impl PeerUpstream {
                 grant::source(state.cluster.complete.as_ref(), state.file.record.promises.last());
             source.filter(|source| source.name != self.shared.options.node).cloned()
         };
-        let fetched = self.try_assigned(assigned);
+        let fetched = self.try_assigned(assigned, may_wait);
         let mut state = membership.state();
         state.cluster.fetching_since = None;
         match fetched {
@@ -168,11 +168,11 @@ impl PeerUpstream {
         }
     }
 
-    fn try_assigned(&self, assigned: Option<Contact>) -> Result<RemoteSource> {
+    fn try_assigned(&self, assigned: Option<Contact>, may_wait: bool) -> Result<RemoteSource> {
         let Some(assigned) = assigned else {
             return Err(no_leader("the cluster has yet to choose one".into()));
         };
-        let source = self.try_source(&assigned.url, true)?;
+        let source = self.try_source(&assigned.url, may_wait)?;
         // The epoch was granted to a data directory, not to an address.
         if source.response.view.contact.id != assigned.id {
             return Err(no_leader(format!("{} has a new data directory", assigned.name)));
@@ -192,8 +192,28 @@ impl PeerUpstream {
         Ok(source)
     }
 
+    fn connect_to_chosen(&mut self, may_wait: bool) -> Result<&mut dyn Source> {
+        let source = self.choose(may_wait)?;
+        let shared = &self.shared;
+        let me = shared.own_view();
+        let has_past = !me.lineage.0.is_empty() || me.record.roster.serial > 0;
+        if has_past && me.lineage.0.first() != source.response.view.lineage.0.first() {
+            // The record is about a database that this copy is giving up.
+            become_new_member(shared)?;
+        }
+        // Lowered before commits are undone, or the next start would take this copy for a restored one.
+        let fork = me.fork_with(&source.response.view);
+        if fork < me.record.vouched {
+            shared.membership.change(&shared.options, |state| {
+                state.file.record.vouched = fork;
+                Ok(())
+            })?;
+        }
+        Ok(self.source.insert(source))
+    }
+
     /// Fetches from the first source that may be followed.
-    fn choose(&self) -> Result<RemoteSource> {
+    fn choose(&self, may_wait: bool) -> Result<RemoteSource> {
         let membership = &self.shared.membership;
         let mut state = membership.state();
         let redirect = state.redirect.take().filter(|url| *url != self.shared.options.advertise);
@@ -205,7 +225,7 @@ impl PeerUpstream {
             return self.fetch_from_pinned(pinned);
         }
         if membership.is_managed() {
-            return self.fetch_from_assigned();
+            return self.fetch_from_assigned(may_wait);
         }
         self.search(current)
     }
@@ -305,23 +325,12 @@ pub(super) fn dispute(verdict: Succession, url: &str) -> Option<Error> {
 
 impl Upstream for PeerUpstream {
     fn connect(&mut self) -> Result<&mut dyn Source> {
-        let source = self.choose()?;
-        let shared = &self.shared;
-        let me = shared.own_view();
-        let has_past = !me.lineage.0.is_empty() || me.record.roster.serial > 0;
-        if has_past && me.lineage.0.first() != source.response.view.lineage.0.first() {
-            // The record is about a database that this copy is giving up.
-            become_new_member(shared)?;
-        }
-        // Lowered before commits are undone, or the next start would take this copy for a restored one.
-        let fork = me.fork_with(&source.response.view);
-        if fork < me.record.vouched {
-            shared.membership.change(&shared.options, |state| {
-                state.file.record.vouched = fork;
-                Ok(())
-            })?;
-        }
-        Ok(self.source.insert(source))
+        self.connect_to_chosen(true)
+    }
+
+    /// A damaged copy may lack no commit, and a cluster's idle leader would hold its fetch until the next write.
+    fn connect_for_copy(&mut self) -> Result<&mut dyn Source> {
+        self.connect_to_chosen(false)
     }
 
     fn disconnect(&mut self) {

@@ -98,7 +98,7 @@ fn recount_both(database: &Database, state: &MirrorState) -> Result<VerifyReport
     let differences = run_blocking(state.ask(Command::Recount))?;
     let mut report = VerifyReport::of(database.with_reader(|reader| reader.recount())?);
     database.shared().record_recount(report.difference());
-    report.equal &= differences.is_empty();
-    report.findings.extend(differences);
+    report.add(database.with_replica(|replica| replica.check_drift(None))?);
+    report.add(differences);
     Ok(report)
 }

@@ -103,13 +103,18 @@ fn recount_both(database: &Database) -> Result<(VerifyReport, bool)> {
 
 /// Recounts the backing database over a connection of its own.
 pub(super) fn recount_backing(shared: &Shared) -> Result<VerifyReport> {
-    Ok(VerifyReport::of(match &shared.options.backing {
-        BackingPlace::File(path) => ReadConnection::open(&shared.options.disk, path)?.recount()?,
+    match &shared.options.backing {
+        BackingPlace::File(path) => {
+            let file = ReadConnection::open(&shared.options.disk, path)?;
+            let mut report = VerifyReport::of(file.recount()?);
+            report.add(file.logged_schema()?.map(|it| it.findings()).unwrap_or_default());
+            Ok(report)
+        }
         BackingPlace::Server(place) => {
             let mut server = open_backing_server(shared, place.as_ref())?;
-            (server.standing()?, server.digests()?, server.recount()?)
+            Ok(VerifyReport::of((server.standing()?, server.digests()?, server.recount()?)))
         }
-    }))
+    }
 }
 
 fn backing_differs(findings: &[String]) -> Error {

@@ -123,6 +123,10 @@ impl Replica {
             self.count_heal(INCREMENTAL);
         }
         self.publish();
+        if let Some(finding) = self.store.drift_findings().first() {
+            self.shared.count_mismatch();
+            return Ok(CatchUp::NeedsRebuild(finding.clone()));
+        }
         if self.store.is_vacuum_due {
             self.vacuum_as_copy().map_err(HealError::Copy)?;
         }
@@ -257,6 +261,7 @@ impl Replica {
     pub(super) fn replace_with(&mut self, fresh: Replica) -> Result<()> {
         let old = std::mem::replace(self, fresh.into_current()?);
         self.serve()?;
+        self.shared.record_drift(&[]);
         old.remove_files();
         drop(old);
         if self.location == Location::DataDir(FIXED) {

@@ -29,7 +29,7 @@ use crate::engine::state::freshness::age_of;
 use crate::engine::state::{Shared, lock};
 use crate::error::{Error, Result};
 use crate::store::disk::Disk;
-use crate::store::sqlite::{CHECKPOINT_TRIES, SqliteStore, Sync};
+use crate::store::sqlite::{CHECKPOINT_TRIES, LoggedSchema, SqliteStore, Sync};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Encoding, Source, Store};
 use files::{FIXED, copy_path, current_copy, current_number};
@@ -190,7 +190,16 @@ impl Replica {
             // The setting is off already; setting it makes SQLite prepare every statement anew.
             self.store.db().execute_batch("PRAGMA defer_foreign_keys = OFF")?;
         }
-        self.store.begin()
+        self.store.begin()?;
+        self.shared.record_drift(self.store.drift_findings());
+        Ok(())
+    }
+
+    /// Lists the schema objects that another program has changed, and shows them in the status.
+    pub fn check_drift(&mut self, logged: Option<LoggedSchema>) -> Result<Vec<String>> {
+        self.store.check_drift(logged)?;
+        self.shared.record_drift(self.store.drift_findings());
+        Ok(self.store.drift_findings().to_vec())
     }
 
     /// Makes all commits of a copy on the node's own disk durable. A synced write takes the earlier ones along, and

@@ -85,6 +85,8 @@ pub(crate) struct Shared {
     role: Mutex<Role>,
     /// What the last recount found wrong with the stored rows; none if they agreed.
     difference: Mutex<Option<String>>,
+    /// What another program has changed in the copy's schema.
+    drift: Mutex<Option<String>>,
     /// Where this copy stood before it last undid commits.
     pub undone: Mutex<Option<Position>>,
     pub source: SourceView,
@@ -170,6 +172,7 @@ impl Shared {
             serving: Serving::default(),
             health: Mutex::new(Health { state, note: String::new() }),
             difference: Mutex::default(),
+            drift: Mutex::default(),
             undone: Mutex::default(),
             source: SourceView::default(),
             membership,
@@ -284,7 +287,8 @@ impl Shared {
     /// The health that operators see. It includes rows that failed a recount, although work goes on with them.
     pub fn reported_health(&self) -> Health {
         let health = self.health();
-        match lock(&self.difference).clone() {
+        let drift = lock(&self.drift).clone();
+        match drift.or_else(|| lock(&self.difference).clone()) {
             Some(note) if health.state == State::Ok => Health { state: State::SourceDamaged, note },
             _ => health,
         }
@@ -302,6 +306,11 @@ impl Shared {
         if old.state != state {
             tracing::info!(database = %self.options.name, from = old.state.as_str(), to = state.as_str(), note, "state changed");
         }
+    }
+
+    /// Kept apart from the result of a recount, which sees no indexes, triggers or views.
+    pub fn record_drift(&self, findings: &[String]) {
+        *lock(&self.drift) = (!findings.is_empty()).then(|| findings.join("; "));
     }
 
     /// Records the result of a recount. A difference is reported until a later recount finds none.

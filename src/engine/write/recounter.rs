@@ -83,6 +83,9 @@ impl Recounter {
         if report.equal && !self.shared.write_rules.has_source() {
             self.queue.deferred_task(move |leader| {
                 leader.ensure_leader()?;
+                if !leader.replica().check_drift(None)?.is_empty() {
+                    return Ok(());
+                }
                 leader.replica().set_verified(report.position.version)
             });
         }

@@ -506,6 +506,7 @@ impl<'a> Runner<'a> {
     fn admit_commit(&mut self) -> Result<Timestamp, Stop> {
         let allowed = self.check_fences().and_then(|()| admit(self.leader.replica(), self.kind));
         let Replica { shared, store, .. } = self.leader.replica();
+        let allowed = allowed.and_then(|()| store.ensure_unit_is_replicable());
         let admitted =
             allowed.and_then(|()| shared.write_rules.stamp_unit(self.kind, shared, store));
         if admitted.is_err() && self.transaction.take().is_some() {

@@ -23,6 +23,12 @@ impl VerifyReport {
         VerifyReport { position, equal, findings }
     }
 
+    /// Adds differences that the digests do not show.
+    pub(crate) fn add(&mut self, findings: Vec<String>) {
+        self.equal &= findings.is_empty();
+        self.findings.extend(findings);
+    }
+
     /// What was found, in one sentence; none if all agreed.
     pub(crate) fn difference(&self) -> Option<String> {
         let said = match self.findings.is_empty() {

@@ -90,6 +90,7 @@ pub(crate) use revert::{NextPart, RevertPlan, TableSelection};
 pub(crate) use schema::catalogue::Catalogue;
 pub(crate) use schema::is_virtual_sql;
 pub(crate) use schema::layout::layout_columns;
+pub(crate) use schema::logged::LoggedSchema;
 pub(crate) use vacuum::CHECKPOINT_TRIES;
 pub(crate) use write::generated_keys::GeneratedKeys;
 pub(crate) use write::group::{Point, broken_key};
@@ -97,7 +98,7 @@ pub(crate) use write::key_order::{Footprint, Tick, Ticks};
 pub(crate) use write::run::{Draws, StatementFailure};
 pub(crate) use write::writer_share::{SchemaRefusal, WriterShare, refusals_of_file};
 
-use crate::change::{Lineage, Position, Tag, Version};
+use crate::change::{Lineage, Object, Position, Tag, Version};
 use crate::error::Result;
 use crate::store::Refusals;
 use crate::store::disk::Disk;
@@ -118,6 +119,7 @@ struct GroupStatements {
     release: RawStatement,
     rollback_to: RawStatement,
     position: RawStatement,
+    schema_cookie: RawStatement,
     write_position: RawStatement,
     write_table: RawStatement,
     delete_table: RawStatement,
@@ -134,6 +136,16 @@ struct StatisticsWork {
     due: BTreeSet<String>,
     running: Option<statistics::measure::Measurement>,
     paused_until: Option<Instant>,
+}
+
+/// What [`schema::drift`] knows of another program's schema change.
+struct Drift {
+    /// The schema that the commits give. None if only the digest shows a difference.
+    committed: Option<Vec<Object>>,
+    found: Vec<Object>,
+    /// Other copies might be unable to apply even a change of rows.
+    blocks_writes: bool,
+    findings: Vec<String>,
 }
 
 /// A copy of one database in SQLite, with the connection that writes it.
@@ -155,6 +167,10 @@ pub struct SqliteStore {
     wal_length: Box<WalLength>,
     pub(crate) context: Context,
     schema: Schema,
+    /// Set while `schema` is not the one that the commits give.
+    drift: Option<Drift>,
+    /// The schema cookie at the start of the last group.
+    checked_cookie: Option<i64>,
     ledger: Ledger,
     position: Position,
     tag: Tag,

@@ -25,6 +25,7 @@ impl GroupStatements {
             release: db.prepare("RELEASE _syncline_unit")?,
             rollback_to: db.prepare("ROLLBACK TO _syncline_unit")?,
             position: db.prepare(state::READ_POSITION)?,
+            schema_cookie: db.prepare("PRAGMA main.schema_version")?,
             write_position: db.prepare(state::WRITE_POSITION)?,
             write_table: db.prepare(state::WRITE_TABLE)?,
             delete_table: db.prepare(state::DELETE_TABLE)?,
@@ -73,6 +74,8 @@ impl SqliteStore {
             db,
             connection,
             schema: Schema::default(),
+            drift: None,
+            checked_cookie: None,
             ledger: Ledger::default(),
             position: Position::default(),
             tag: Tag::default(),
@@ -109,13 +112,15 @@ impl SqliteStore {
 
     fn load_inside(&mut self) -> Result<()> {
         let row = state::position(self.db)?;
+        // A new epoch or a vacuum must not make another program's schema the committed one.
+        let is_same_commit = !self.lineage.0.is_empty()
+            && (row.position.chain, row.position.digest)
+                == (self.position.chain, self.position.digest);
+        let committed = self.committed_schema().filter(|_| is_same_commit);
         self.position = row.position;
         self.tag = row.tag;
         self.lineage = state::lineage(self.db)?;
-        self.reload_schema()?;
-        self.sequences = None;
-        self.ledger = Ledger::new(state::digests(self.db, &self.schema)?);
-        Ok(())
+        self.load_schema(committed)
     }
 
     /// Computes the digests of tables that predate Syncline, once, before the first commit.

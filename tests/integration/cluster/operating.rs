@@ -239,3 +239,23 @@ fn a_promotion_that_another_node_refuses_keeps_its_code_and_kind() {
     assert!(said.contains("n2 has no database") && said.contains("(DATABASE_UNKNOWN)"), "{said}");
     assert_eq!(exit, 2);
 }
+
+/// The steps that the hint of `REPAIR_IMPOSSIBLE` gives. No write ends the follower's fetch meanwhile.
+#[test]
+fn a_damaged_leader_is_repaired_as_a_follower_of_an_idle_cluster() {
+    let voters = Voters::steady(&[QUORUM; 3]).started().with_table();
+    let leader = voters.healthy();
+    voters.insert(leader, 1);
+    for entry in std::fs::read_dir(voters.group.dir.path().join(format!("n{leader}"))).unwrap() {
+        let entry = entry.unwrap();
+        let name = entry.file_name().into_string().unwrap();
+        if name == "main.db" || (name.starts_with("main.copy-") && name.ends_with(".db")) {
+            let file = rusqlite::Connection::open(entry.path()).unwrap();
+            file.execute_batch("DELETE FROM t").unwrap();
+        }
+    }
+    assert_eq!(voters.cli(leader, "verify URL").0, 1);
+    voters.operate(leader, &format!("promote URL --to n{}", (leader + 1) % 3));
+    voters.operate(leader, "verify URL --repair");
+    voters.wait_rows(leader, &[1]);
+}

@@ -159,6 +159,114 @@ fn a_repair_that_is_impossible_changes_nothing() {
     writer.close();
 }
 
+const OBJECTS: [&str; 2] = ["CREATE UNIQUE INDEX u ON other (v)", "CREATE VIEW old AS SELECT 1"];
+
+/// Another program's schema changes, and whether rows can still be written afterwards.
+const SCHEMA_CHANGES: [(&str, bool); 10] = [
+    ("ALTER TABLE t ADD w", false),
+    ("ALTER TABLE t ADD w; UPDATE t SET w = 'kept'", false),
+    ("CREATE TABLE n (x); INSERT INTO n VALUES (1)", false),
+    ("DROP TABLE other", false),
+    ("ALTER TABLE other RENAME TO another", false),
+    ("CREATE VIRTUAL TABLE f USING fts5 (x); INSERT INTO f VALUES ('word')", false),
+    ("DROP INDEX u; INSERT INTO other VALUES ('untouched')", false),
+    ("CREATE UNIQUE INDEX i ON t (v)", true),
+    ("CREATE TRIGGER g AFTER INSERT ON t BEGIN DELETE FROM other; END", true),
+    ("DROP VIEW old; CREATE VIEW new AS SELECT 2", true),
+];
+
+fn schema(database: &Database) -> Vec<Value> {
+    let sql = "SELECT sql FROM sqlite_schema WHERE name NOT LIKE 'sqlite%' ORDER BY name";
+    select(&mut database.session(), sql)
+}
+
+fn mend_schema(changes: &[(&str, bool)], mode: VerifyMode, is_stopped: bool, is_trimmed: bool) {
+    for &(change, is_writable) in changes {
+        let disk = MemoryDisk::new();
+        let mut writer = open(&disk);
+        ok(&mut writer.session(), &OBJECTS);
+        let reader = open_reader(&disk, "s", WorkingCopy::Disk);
+        assert_equal(&writer, &reader);
+        let original = schema(&writer);
+        if is_stopped {
+            writer.close();
+        }
+        let trim = if is_trimmed { "DELETE FROM _syncline_log WHERE first = 1" } else { "" };
+        behind_its_back(&disk, MAIN).execute_batch(&format!("{change}; {trim}")).unwrap();
+        if is_stopped {
+            writer = Database::open(writer_on(&disk, "a")).unwrap();
+        }
+        let write = ["INSERT INTO t (v) VALUES ('early')"];
+        if is_writable {
+            ok(&mut writer.session(), &write);
+        } else if !(is_stopped && change.starts_with("DROP INDEX")) {
+            assert_eq!(run(&mut writer.session(), &write), ["SOURCE_DAMAGED"], "{change}");
+            assert_eq!(values(&writer).len(), 3, "{change}");
+        }
+        assert!(!writer.verify(VerifyMode::Report).unwrap().equal, "{change}");
+        assert_eq!(writer.status().state, State::SourceDamaged, "{change}");
+        let migration = ["CREATE TABLE later (x)"];
+        assert_eq!(run(&mut writer.session(), &migration), ["SOURCE_DAMAGED"], "{change}");
+
+        assert!(writer.verify(mode).expect(change).equal, "{change}");
+        assert_eq!(writer.status().state, State::Ok, "{change}");
+        assert_eq!(schema(&writer) == original, mode == VerifyMode::Repair, "{change}");
+        ok(&mut writer.session(), &[migration[0], "INSERT INTO t (v) VALUES ('late')"]);
+        assert_equal(&writer, &reader);
+        assert_eq!(schema(&reader), schema(&writer), "{change}");
+        assert_eq!(reader.status().healed[3], 0, "a backup must apply these commits too: {change}");
+        reader.close();
+        writer.close();
+    }
+}
+
+#[test]
+fn a_schema_changed_under_a_running_writer_is_adopted_without_the_log() {
+    mend_schema(&SCHEMA_CHANGES, VerifyMode::Adopt, false, true);
+}
+
+#[test]
+fn a_schema_changed_under_a_running_writer_is_repaired() {
+    mend_schema(&SCHEMA_CHANGES[..7], VerifyMode::Repair, false, false);
+    mend_schema(&SCHEMA_CHANGES[7..], VerifyMode::Repair, false, true);
+}
+
+#[test]
+fn a_schema_changed_under_a_stopped_writer_is_adopted_or_repaired() {
+    mend_schema(&SCHEMA_CHANGES, VerifyMode::Adopt, true, false);
+    mend_schema(&SCHEMA_CHANGES, VerifyMode::Repair, true, false);
+}
+
+#[test]
+fn tables_changed_under_a_stopped_writer_are_adopted_without_the_log() {
+    mend_schema(&SCHEMA_CHANGES[..5], VerifyMode::Adopt, true, true);
+}
+
+#[test]
+fn a_reader_rebuilds_a_copy_whose_schema_was_changed() {
+    let disk = MemoryDisk::new();
+    let writer = open(&disk);
+    ok(&mut writer.session(), &OBJECTS);
+    let reader = open_reader(&disk, "s", WorkingCopy::Disk);
+    assert_equal(&writer, &reader);
+    for (change, _) in SCHEMA_CHANGES {
+        behind_its_back(&disk, copy_of(&disk, "s")).execute_batch(change).unwrap();
+        assert!(!reader.verify(VerifyMode::Report).unwrap().equal, "{change}");
+        ok(&mut writer.session(), &["INSERT INTO t (v) VALUES (NULL)"]);
+        expect_soon(change, || schema(&reader) == schema(&writer));
+        assert!(reader.verify(VerifyMode::Report).unwrap().equal, "{change}");
+    }
+    // The reader cannot know of this index, until a commit collides with it.
+    reader.close();
+    let index = "CREATE INDEX i ON t (v)";
+    behind_its_back(&disk, copy_of(&disk, "s")).execute_batch(index).unwrap();
+    let reader = open_reader(&disk, "s", WorkingCopy::Disk);
+    ok(&mut writer.session(), &[index]);
+    assert_equal(&writer, &reader);
+    reader.close();
+    writer.close();
+}
+
 /// Where a reader keeps its copy.
 fn copy_of(disk: &MemoryDisk, node: &str) -> PathBuf {
     let is_copy = |file: &PathBuf| {

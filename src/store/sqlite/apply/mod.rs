@@ -135,7 +135,7 @@ impl SqliteStore {
                     row.values(&mut before, &mut after)?;
                     self.apply_row(reader.table(row.table), &row, &before, &after, version)?;
                 }
-                Change::Schema(step) => self.apply_step(&step)?,
+                Change::Schema(step) => self.apply_logged_step(step)?,
                 note if note.note().is_some() => {}
                 note if note.is_analyze() => self.request_statistics(),
                 note if note.is_vacuum() => self.is_vacuum_due = true,
@@ -148,6 +148,24 @@ impl SqliteStore {
             self.check_hook()?;
         }
         Ok(())
+    }
+
+    fn apply_logged_step(&mut self, mut step: SchemaStep) -> Result<()> {
+        // An adoption may not know how the table that it replaces was defined. The commit's digest checks the outcome.
+        if let SchemaStep::Drop(table) = &mut step
+            && self.capture.mode == CaptureMode::Sum
+            && *table == schema::drift::unknown_table(&table.name)
+            && let Some(own) = self.namesake(table).filter(|own| schema::has_rows(own))
+        {
+            table.sql.clone_from(&own.sql);
+        }
+        // A copy that reports divergence is rebuilt. After a plain SQL error it would retry forever.
+        self.apply_step(&step).map_err(|error| {
+            if error.code() == codes::SQLITE_ERROR && self.contradicts(&step) {
+                return Error::diverged(codes::STEP_REFUSED, error.message());
+            }
+            error
+        })
     }
 
     pub(crate) fn check_hook(&mut self) -> Result<()> {

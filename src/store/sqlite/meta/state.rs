@@ -213,6 +213,12 @@ pub(crate) fn digests(db: Db, schema: &Schema) -> Result<DatabaseDigest> {
     Ok(digest)
 }
 
+/// The tables that have a stored digest, whether or not they are there.
+pub(crate) fn table_names(db: Db) -> Result<Vec<String>> {
+    let sql = "SELECT name FROM main._syncline_state WHERE name NOT GLOB '_syncline_*'";
+    db.query_all(sql, &[], |row| Ok(row.text(0)?.to_owned()))
+}
+
 /// Initialises the total size of the stored responses if the file has none.
 fn count_requests(db: Db) -> Result<()> {
     let sql = "INSERT INTO _syncline_state (name, version, digest) \

@@ -249,7 +249,7 @@ fn nothing_named() -> Error {
 }
 
 /// An index or trigger goes with its table, a trigger with its view.
-fn is_dropped_with(gone: &Object, other: &Object) -> bool {
+pub(super) fn is_dropped_with(gone: &Object, other: &Object) -> bool {
     matches!(gone.kind, ObjectKind::Table | ObjectKind::View)
         && matches!(other.kind, ObjectKind::Index | ObjectKind::Trigger)
         && other.table.eq_ignore_ascii_case(&gone.name)

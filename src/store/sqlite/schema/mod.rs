@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | [`apply_schema`] | applies a schema step to a copy |
+//! | [`drift`], [`logged`] | detects another program's schema changes |
 //! | [`keys`] | how rows are addressed |
 //! | [`constraints`] | unique and foreign keys |
 //! | [`layout`] | a table as merging sees it |
@@ -19,8 +20,10 @@ pub(super) mod apply_schema;
 #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
 pub(super) mod catalogue;
 pub(super) mod constraints;
+pub(super) mod drift;
 pub(super) mod keys;
 pub(super) mod layout;
+pub(super) mod logged;
 pub(super) mod new_functions;
 pub(super) mod sequences;
 

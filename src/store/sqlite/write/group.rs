@@ -40,6 +40,8 @@ pub(crate) struct OpenGroup {
     pub logged: u64,
     /// The bytes of each commit whose body it stored in parts.
     pub in_parts: BTreeMap<Version, u64>,
+    /// Its commit makes the file's schema the committed one.
+    pub adopts_schema: bool,
     /// A rollback of the group must reload the schema.
     schema_changed: bool,
     ledger: usize,
@@ -105,7 +107,7 @@ impl SqliteStore {
     pub(crate) fn begin(&mut self) -> Result<()> {
         self.statements.begin.execute(&[])?;
         let head = self.position;
-        let at = match self.check_fence() {
+        let at = match self.check_fence().and_then(|at| self.check_schema_cookie().map(|()| at)) {
             Ok(at) => at,
             Err(error) => {
                 let _ = self.statements.rollback.execute(&[]);
@@ -120,6 +122,7 @@ impl SqliteStore {
             at,
             logged: 0,
             in_parts: BTreeMap::new(),
+            adopts_schema: false,
             schema_changed: false,
             ledger,
         });
@@ -304,6 +307,7 @@ impl SqliteStore {
         }
         self.complete_capture()?;
         self.capture_unreported()?;
+        self.ensure_unit_is_replicable()?;
         if let (Some((id, response)), false) = (request, self.capture.spool.is_empty()) {
             self.keep_response(id, response, at)?;
         }
@@ -483,6 +487,9 @@ impl SqliteStore {
         let group = self.group.take().expect("a group is open");
         self.ledger.settle();
         self.key_order.commit_group();
+        if group.adopts_schema {
+            self.drift = None;
+        }
         self.position = group.head;
         Ok(group.head)
     }

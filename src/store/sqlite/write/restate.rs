@@ -1,21 +1,27 @@
-//! Handles rows that differ from the history: repairs them from the log, or adopts them as a new commit.
+//! Handles rows and schema objects that differ from the history: repairs them from the log, or adopts them as a new commit.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::change::{
-    Commit, DatabaseDigest, DeclaredTable, Fingerprint, ObjectKind, SchemaStep, TableDigest,
-    Timestamp, Version, quoted,
+    Commit, DatabaseDigest, DeclaredTable, Object, ObjectKind, SchemaStep, TableDigest, Timestamp,
+    Version, quoted,
 };
 use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::history::rows_invalid;
 use crate::store::ledger::Ledger;
 use crate::store::sqlite::capture::CaptureMode;
+use crate::store::sqlite::meta::state;
 use crate::store::sqlite::raw::Db;
-use crate::store::sqlite::schema::sequences;
+use crate::store::sqlite::schema::drift::{only_in, unknown_table};
+use crate::store::sqlite::schema::{has_rows, is_virtual_sql, sequences};
 use crate::store::sqlite::{SqliteStore, Sync, recount};
 use crate::store::vfs::MemoryDisk;
 use crate::store::{Source, Store};
+
+const LOG_INCOMPLETE: &str = "the log does not reach back to the first commit";
 
 impl SqliteStore {
     fn mismatched_tables(&mut self) -> Result<Vec<(String, TableDigest)>> {
@@ -37,29 +43,62 @@ impl SqliteStore {
     pub(crate) fn restate_tables(&mut self) -> Result<()> {
         // Recreating a table would reset its AUTOINCREMENT counter to its highest row.
         self.unit().watch.sequence = true;
-        for (name, found) in self.mismatched_tables()? {
-            self.restate_table(&name, found.fingerprint)?;
-        }
-        Ok(())
+        self.group().adopts_schema = true;
+        let found: Vec<Object> = self.objects().cloned().collect();
+        let mut names: Vec<String> =
+            self.mismatched_tables()?.into_iter().map(|(name, _)| name).collect();
+        let committed = match self.committed_schema() {
+            Some(committed) => committed,
+            None => self.estimate_committed_schema()?,
+        };
+        // An index or a trigger is restated with its table, which also suits a copy that was made after the change.
+        let differing = only_in(&committed, &found).into_iter().chain(only_in(&found, &committed));
+        names.extend(differing.map(|object| object.table.clone()));
+        self.restate(&names, &committed)
     }
 
-    pub(super) fn restate_table(&mut self, name: &str, fingerprint: Fingerprint) -> Result<()> {
-        let of_table: Vec<_> = self
-            .objects()
-            .filter(|object| object.table.eq_ignore_ascii_case(name))
-            .filter(|object| object.kind != ObjectKind::View)
-            .cloned()
-            .collect();
-        let table = of_table.iter().find(|object| object.kind == ObjectKind::Table);
-        let Some(table) = table.cloned() else { return Ok(()) };
+    /// The stored digests name the committed tables, but cannot tell which of them was altered, or how.
+    fn estimate_committed_schema(&self) -> Result<Vec<Object>> {
+        let names = state::table_names(self.db)?;
+        let stored = |name: &String| Some((name.clone(), *self.ledger.get(name)?));
+        let digest: DatabaseDigest = names.iter().filter_map(stored).collect();
+        let mut objects: Vec<Object> = self.objects().cloned().collect();
+        if digest.total() == self.position.digest {
+            objects.retain(|object| !has_rows(object) || names.contains(&object.name));
+        } else {
+            objects.retain(|object| !has_rows(object));
+            objects.extend(names.iter().map(|name| unknown_table(name)));
+        }
+        Ok(objects)
+    }
+
+    /// Logs the named tables and views as dropped from the `committed` schema, and created as the file has them.
+    pub(super) fn restate(&mut self, names: &[String], committed: &[Object]) -> Result<()> {
+        let names: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+        let is_named = |object: &&Object| names.contains(&object.table.to_ascii_lowercase());
         self.capture.flush_digests(&mut self.ledger);
-        self.capture.record_step(&SchemaStep::Drop(table.clone()));
-        self.capture.record_step(&SchemaStep::Create(table));
-        self.ledger.set(name, TableDigest::empty(fingerprint));
-        self.capture.record_table(self.db, name)?;
-        self.capture.flush_digests(&mut self.ledger);
-        for object in of_table.into_iter().filter(|object| object.kind != ObjectKind::Table) {
-            self.capture.record_step(&SchemaStep::Create(object));
+
+        // All drops come first, because a name may have passed to another object.
+        let mut old: Vec<&Object> = committed.iter().filter(is_named).collect();
+        old.retain(|object| matches!(object.kind, ObjectKind::Table | ObjectKind::View));
+        old.sort_by_key(|object| !is_virtual_sql(object));
+        for object in old {
+            self.capture.record_step(&SchemaStep::Drop(object.clone()));
+            // A table that is gone has no entry here, but its stored digest must be deleted too.
+            self.ledger.set(&object.name, TableDigest::empty(Default::default()));
+            self.ledger.remove(&object.name);
+        }
+
+        let mut new: Vec<Object> = self.objects().filter(is_named).cloned().collect();
+        new.sort_by_key(|object| (!has_rows(object), object.kind));
+        for object in new {
+            self.capture.record_step(&SchemaStep::Create(object.clone()));
+            if has_rows(&object) {
+                let fingerprint = self.schema.shapes[&object.name].fingerprint();
+                self.ledger.set(&object.name, TableDigest::empty(fingerprint));
+                self.capture.record_table(self.db, &object.name)?;
+                self.capture.flush_digests(&mut self.ledger);
+            }
         }
         Ok(())
     }
@@ -106,13 +145,51 @@ impl SqliteStore {
         broken.map_or(Ok(()), |what| Err(rows_invalid(&what)))
     }
 
-    /// In the open group: writes back the rows that the history gives, table by table.
+    /// In the open group: writes back the schema and the rows that the history gives.
     ///
-    /// Fails with `REPAIR_IMPOSSIBLE` if the log does not reach back to the beginning.
+    /// Fails with `REPAIR_IMPOSSIBLE` if that takes a log that reaches back to the beginning, and there is none.
     pub(crate) fn repair_tables(&mut self) -> Result<()> {
+        let mut committed =
+            self.committed_schema().ok_or_else(|| repair_impossible(LOG_INCOMPLETE))?;
+        committed.sort_by_key(|object| object.kind);
+        let found: Vec<Object> = self.objects().cloned().collect();
+        let counters = self.read_sequences()?;
+        let mut extra = only_in(&found, &committed);
+        extra.sort_by_key(|object| (Reverse(object.kind), has_rows(object)));
+        for object in extra {
+            self.apply_step(&SchemaStep::Drop(object.clone()))?;
+        }
+        for table in only_in(&committed, &found).into_iter().filter(|it| has_rows(it)) {
+            self.apply_step(&SchemaStep::Create(table.clone()))?;
+            if self.schema.shapes[&table.name].autoincrement {
+                let counter = match counters.get(&table.name) {
+                    None => self.replayed_history()?.read_sequences()?.get(&table.name),
+                    kept => kept,
+                };
+                sequences::set(self.db, &table.name, counter)?;
+            }
+        }
+        for (name, table) in state::digests(self.db, &self.schema)?.tables() {
+            self.ledger.set(name, *table);
+        }
+        self.repair_rows()?;
+        // A unique index may fit only the repaired rows.
+        for object in committed {
+            if self.namesake(&object).is_none() {
+                self.apply_step(&SchemaStep::Create(object))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn repair_rows(&mut self) -> Result<()> {
         let db = self.db;
+        let mismatched = self.mismatched_tables()?;
+        if mismatched.is_empty() {
+            return Ok(());
+        }
         let mut history = self.replayed_history()?;
-        for (name, _) in self.mismatched_tables()? {
+        for (name, _) in mismatched {
             self.capture.mode = CaptureMode::Off;
             db.execute_batch(&format!("DELETE FROM main.{}", quoted(&name)))?;
             let rows: &mut SqliteStore = &mut history;
@@ -139,7 +216,7 @@ impl SqliteStore {
     /// The whole log, applied to an empty copy in memory.
     fn replayed_history(&mut self) -> Result<SqliteStore> {
         if self.oldest()? != Some(Version(1)) {
-            return Err(repair_impossible("the log does not reach back to the first commit"));
+            return Err(repair_impossible(LOG_INCOMPLETE));
         }
         let disk = Arc::new(MemoryDisk::new());
         let mut history = SqliteStore::open(disk, "/history.db".as_ref(), Sync::Off, u64::MAX)?;
@@ -161,5 +238,6 @@ fn repair_impossible(why: &str) -> Error {
         codes::REPAIR_IMPOSSIBLE,
         format!("the old rows cannot be written back: {why}"),
     )
-    .hint("promote a reader that is verified, or accept the current rows with `verify --adopt`")
+    .hint("undo the change with the program that made it, or accept it with `verify --adopt`; or, if a follower passes \
+         `syncline verify`, promote it and run `verify --repair` here again, which then copies its rows")
 }

@@ -44,8 +44,9 @@ impl SqliteStore {
         tables.retain(|table| self.row_count(&table.name) > 0);
         self.unit().requires_format_2 = true;
         self.create_rowids_table()?;
-        for table in &tables {
-            self.restate_table(&table.name, table.fingerprint())?;
+        let objects: Vec<_> = self.objects().cloned().collect();
+        for table in tables {
+            self.restate(&[table.name], &objects)?;
         }
         Ok(())
     }

@@ -1,0 +1,89 @@
+//! Derives the schema from a log that reaches back to an empty database.
+
+use super::apply_schema::is_dropped_with;
+use crate::change::{BodyReader, Change, Decoder, Object, ObjectKind, SchemaStep, Version};
+use crate::error::Result;
+use crate::store::history::each_part;
+use crate::store::sqlite::meta::{log, state};
+use crate::store::sqlite::{Db, ReadConnection, in_snapshot};
+
+const BATCH_BYTES: usize = 4 << 20;
+
+/// The schema that the log gives and the one that the file has, in one snapshot.
+pub(crate) struct LoggedSchema {
+    pub committed: Vec<Object>,
+    pub found: Vec<Object>,
+}
+
+impl LoggedSchema {
+    pub fn findings(&self) -> Vec<String> {
+        super::drift::findings(&self.committed, &self.found)
+    }
+}
+
+impl ReadConnection {
+    /// Reads the whole log. None if it is trimmed, or if the database had tables before its first commit.
+    pub(crate) fn logged_schema(&self) -> Result<Option<LoggedSchema>> {
+        let db = self.db;
+        in_snapshot(db, || {
+            if log::oldest(db)? != Some(Version(1)) {
+                return Ok(None);
+            }
+            let Some(committed) = outcome(logged_steps(db)?) else { return Ok(None) };
+            let is_logged = |name: &String| committed.iter().any(|object| object.name == *name);
+            let is_complete = state::table_names(db)?.iter().all(is_logged);
+            let found = super::entries(db)?.into_iter().map(|entry| entry.object).collect();
+            Ok(is_complete.then_some(LoggedSchema { committed, found }))
+        })
+    }
+}
+
+fn logged_steps(db: Db) -> Result<Vec<SchemaStep>> {
+    let mut steps = Vec::new();
+    let mut version = Version(0);
+    loop {
+        let commits = log::after(db, version, BATCH_BYTES)?;
+        let Some(last) = commits.last() else { return Ok(steps) };
+        version = last.version();
+        for commit in &commits {
+            let mut reader = BodyReader::default();
+            let mut read = |body: &[u8]| -> Result<()> {
+                let mut decoder = Decoder(body);
+                while let Some(change) = reader.next(&mut decoder)? {
+                    if let Change::Schema(step) = change {
+                        steps.push(step);
+                    }
+                }
+                Ok(())
+            };
+            if commit.parts() == 0 {
+                read(commit.body())?;
+            } else {
+                each_part(commit, &mut |it, index| log::part(db, it.version(), index), read)?;
+            }
+        }
+    }
+}
+
+/// The schema after `steps`. None if one of them needs an object that no earlier step has created.
+fn outcome(steps: Vec<SchemaStep>) -> Option<Vec<Object>> {
+    let mut schema = Vec::new();
+    for step in steps {
+        match step {
+            SchemaStep::Create(object) => schema.push(object),
+            SchemaStep::Drop(gone) => {
+                // A trigger may have gone with its view.
+                if gone.kind != ObjectKind::Trigger && !schema.contains(&gone) {
+                    return None;
+                }
+                schema.retain(|other| *other != gone && !is_dropped_with(&gone, other));
+            }
+            SchemaStep::Alter { objects, .. } => {
+                for (was, is) in objects {
+                    *schema.iter_mut().find(|object| **object == was)? = is;
+                }
+            }
+        }
+    }
+    Some(schema)
+}
