@@ -379,6 +379,7 @@ impl<'a> Runner<'a> {
         assert_eq!(self.mode, RunMode::Alone, "no group is open");
         self.check_fences()?;
         self.leader.store().ensure_room_for_vacuum()?;
+        self.leader.store().ensure_intact()?;
 
         let ((), commit) = self.leader.commit_as(CommitKind::Vacuum, self.level, |draft| {
             draft.store.ask_copies_to_vacuum();
