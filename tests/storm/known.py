@@ -39,6 +39,12 @@ KNOWN_FAULTS = [
         r"lost: request \d+ \(before the reset,",
     ),
     KnownFault(
+        "a reset undoes writes that only an added node and the backup have",
+        "lose_majority",
+        "fourth_node backup",
+        "stuck: waiting until the verdict is good: BACKUP_SUPERSEDED",
+    ),
+    KnownFault(
         "a database that closes forgets the damage that `verify` has found",
         "postpone_repair",
         "",
