@@ -125,6 +125,11 @@ impl Preview {
                 "the virtual table {index} has changed too, and is not restored: rebuild it if it indexes these rows"
             ));
         }
+        for (index, table) in selection.sources_left_out(now, moment)? {
+            warnings.push(format!(
+                "{index} indexes {table}, which has changed too, and is not restored: add {table} to --tables, or rebuild the index"
+            ));
+        }
         let lost = now.lost_counters(moment, &selection)?;
         if !lost.is_empty() {
             warnings.extend(recover_counters(moment, &lost, later, progress)?);

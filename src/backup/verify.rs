@@ -20,7 +20,7 @@ pub(crate) struct Verification {
     pub commits: u64,
     /// The last moment that was built and recounted.
     pub newest: Option<Position>,
-    /// Each names an object.
+    /// Each names an object, or a version at which the database itself was inconsistent.
     pub problems: Vec<Error>,
     /// The versions on both sides of each gap that is no damage.
     pub harmless_gaps: Vec<(Version, Version)>,
@@ -157,11 +157,26 @@ fn verify_from(
     let mut store = catalog.fetch_snapshot(snapshot, &scratch.file("verify.db"), progress)?;
     catalog.advance(&mut store, next.map_or(range.last(), |next| next.version), progress)?;
     progress("recounting", 0, 0)?;
-    let checked = store.prove().and_then(|_| store.check_integrity());
-    checked.map_err(|error| catalog.blame(&snapshot.name, error))?;
+    store.prove().map_err(|error| catalog.blame(&snapshot.name, error))?;
     if let Some(next) = next.filter(|next| next.chain != store.position().chain) {
         let why = "the commits before it belong to a different history";
         return Err(catalog.archive.damaged(&next.to_string(), why));
     }
+    store.check_integrity().map_err(|error| blame_database(store.position().version, error))?;
     Ok(store.position())
+}
+
+/// The digests have matched, so the backup holds what the database held. Removing an object would only lose history.
+fn blame_database(version: Version, error: Error) -> Error {
+    if error.kind() != Kind::Corrupt {
+        return error;
+    }
+    let message = format!(
+        "the objects that restore version {version} are sound, but the database was inconsistent at that version: {}",
+        error.message()
+    );
+    Error::corrupt(codes::SOURCE_DAMAGED, message).hint(
+        "keep the backup's objects; run PRAGMA integrity_check on the live database and repair what it finds, \
+         for example by rebuilding a full-text index",
+    )
 }

@@ -168,7 +168,9 @@ pub(super) fn verify(arguments: &PlaceArgs, max_age: Option<Duration>) -> Outcom
             newest.version
         ))?;
     } else {
-        print_line(format_args!("damaged: {}", counted(found.problems.len(), "problem")))?;
+        let is_source = found.problems.iter().all(|it| it.code() == codes::SOURCE_DAMAGED);
+        let verdict = if is_source { "inconsistent database" } else { "damaged" };
+        print_line(format_args!("{verdict}: {}", counted(found.problems.len(), "problem")))?;
     }
     Ok(if is_whole && stale.is_none() { Exit::Yes } else { Exit::No })
 }

@@ -39,11 +39,23 @@ pub(super) fn running_writer(database: &Database, survey: &Survey) -> Result<Opt
     // A writer outside a cluster does not answer on a cluster's channels.
     let link = Link::new(&shared.options.key(), &shared.options.peers, None);
     let has_database = async |url: &String| {
-        let view: NodeView = link.call(url, &PeerRequest::Hello, SILENCE).await.ok()?;
+        let answer = link.call::<NodeView>(url, &PeerRequest::Hello, SILENCE).await;
+        let view = answer.inspect_err(|error| warn_if_refused(url, error)).ok()?;
         let is_same = DatabaseId::of(&view.lineage, "") == Some(survey.database);
         (is_same && !view.is_empty()).then(|| url.clone())
     };
     Ok(run_blocking(join_all(urls.iter().map(has_database))).into_iter().flatten().next())
+}
+
+/// A refusal must not stop a recovery: it may come from a proxy, or from an empty node that now has that address.
+fn warn_if_refused(url: &str, error: &Error) {
+    if error.code() == codes::PEER_REFUSED {
+        tracing::warn!(
+            %url, %error,
+            "the backup's last writer may still be running: its address refuses this node; if this is a test \
+             copy, stop it and set backup.restore_from in place of backup.to"
+        );
+    }
 }
 
 /// A request carries this node's token, which write access to a bucket must not reveal.

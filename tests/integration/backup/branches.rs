@@ -263,6 +263,26 @@ fn a_wiped_first_leader_follows_its_successor_and_a_stranger_is_refused() {
 }
 
 #[test]
+fn a_node_that_the_last_writer_refuses_restores_with_a_warning() {
+    let site = Site::new();
+    let settings = if_empty(&site.path("place"));
+    let mut writer = production(&site, &settings);
+    let tokens = site.path("tokens");
+    succeed(&format!("token create app --scope main:admin --file {}", tokens.display()));
+    writer.reconfigure(
+        "[limits]",
+        &format!("[auth]\nmode = 'tokens'\ntokens_file = {tokens:?}\n[limits]"),
+    );
+    writer.kill();
+    writer.start();
+    wait_until("it serves again", || writer.logged().matches("production serves").count() == 2);
+
+    let staging = site.start("staging", &settings);
+    assert_eq!(staging.ids(), [1]);
+    wait_until("the node warns", || staging.logged().contains("may still be running"));
+}
+
+#[test]
 fn a_leader_that_was_cut_off_closes_its_branch_when_it_follows() {
     let site = Site::new();
     let place = site.path("place");

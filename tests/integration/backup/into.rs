@@ -76,6 +76,39 @@ fn a_table_brings_every_form_of_its_full_text_index() {
 }
 
 #[test]
+fn a_shadow_table_brings_its_virtual_table_and_an_index_alone_warns() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE docs (body)");
+    node.sql("CREATE VIRTUAL TABLE own_rows USING fts5(body)");
+    node.sql("CREATE VIRTUAL TABLE lookup USING fts5(body, content=docs)");
+    let restore = back_up(&site, &node);
+    for table in ["docs", "own_rows", "lookup"] {
+        node.sql(&format!("INSERT INTO {table} (rowid, body) VALUES (1, 'apple')"));
+    }
+    let said = succeed(&format!("{restore} --tables OWN_rows_content"));
+    assert!(said.contains("\n  own_rows_data:") && !said.contains("warning"), "{said}");
+    assert!(found(&node, "own_rows").is_empty());
+
+    let said = succeed(&format!("{restore} --tables lookup"));
+    assert!(said.contains("warning: lookup indexes docs"), "{said}");
+}
+
+#[test]
+fn verify_blames_the_database_for_an_index_that_lacks_rows() {
+    let site = Site::new();
+    let node = site.start("a", "");
+    node.sql("CREATE TABLE docs (body)");
+    node.sql("INSERT INTO docs VALUES ('apple')");
+    node.sql("CREATE VIRTUAL TABLE lookup USING fts4(body, content=docs)");
+    back_up(&site, &node);
+    let verify = format!("backup verify {}", site.path("backup").display());
+    let said = refused(&verify, 1, "SOURCE_DAMAGED");
+    assert!(said.contains(&format!("version {} are sound", version(&node))), "{said}");
+    assert!(!said.contains("damaged"), "{said}");
+}
+
+#[test]
 fn an_index_of_two_tables_does_not_lose_the_rows_of_the_other() {
     let site = Site::new();
     let node = site.start("a", "");

@@ -30,7 +30,8 @@ pub(crate) struct RevertPlan {
 }
 
 impl TableSelection {
-    /// No names select all. A table brings the virtual tables that index it.
+    /// No names select all. A table brings the virtual tables that index it. A shadow table stands for its whole
+    /// virtual table, which a partial restore would corrupt.
     pub fn of(names: &[String], now: &SqliteStore, then: &SqliteStore) -> Result<TableSelection> {
         if names.is_empty() {
             return Ok(TableSelection::All);
@@ -39,7 +40,12 @@ impl TableSelection {
         if let Some(name) = names.iter().find(|name| !then.has_table_or_view(name)) {
             return Err(no_such_table(name));
         }
-        let named: BTreeSet<String> = names.iter().map(|it| it.to_ascii_lowercase()).collect();
+        let mut named: BTreeSet<String> = names.iter().map(|it| it.to_ascii_lowercase()).collect();
+        for shadow in then.shadow_tables()? {
+            if named.remove(&shadow) {
+                named.insert(owner_of(&shadow).to_owned());
+            }
+        }
         let mut selected = named.clone();
         let schema: Vec<&Object> = now.objects().chain(then.objects()).collect();
         for index in then.virtual_tables().filter(|index| !named.contains(index)) {
@@ -91,6 +97,28 @@ impl TableSelection {
         Ok(left_out)
     }
 
+    /// Pairs of a selected virtual table and a table that it indexes, where both have changed but the latter is not
+    /// selected.
+    pub fn sources_left_out(
+        &self,
+        now: &SqliteStore,
+        then: &SqliteStore,
+    ) -> Result<Vec<(String, String)>> {
+        let schema: Vec<&Object> = now.objects().chain(then.objects()).collect();
+        let mut left_out = Vec::new();
+        for index in then.virtual_tables().filter(|index| self.has(index)) {
+            for table in IndexSources::of(&index, &schema).tables {
+                if !self.has(&table)
+                    && rows_differ(&table, now, then)?
+                    && rows_differ(&index, now, then)?
+                {
+                    left_out.push((index.clone(), table));
+                }
+            }
+        }
+        Ok(left_out)
+    }
+
     pub(super) fn has(&self, table: &str) -> bool {
         match self {
             _ if is_system_table(table) => false,
@@ -108,13 +136,16 @@ fn with_shadow_tables(
 ) -> Result<TableSelection> {
     for store in [now, then] {
         for shadow in store.shadow_tables()? {
-            let owner = shadow.rsplit_once('_').map_or("", |(owner, _)| owner);
-            if selected.contains(owner) {
+            if selected.contains(owner_of(&shadow)) {
                 selected.insert(shadow);
             }
         }
     }
     Ok(TableSelection::Only(selected))
+}
+
+fn owner_of(shadow: &str) -> &str {
+    shadow.rsplit_once('_').map_or("", |(owner, _)| owner)
 }
 
 fn rows_differ(table: &str, now: &SqliteStore, then: &SqliteStore) -> Result<bool> {
