@@ -10,6 +10,11 @@ use crate::codes;
 use crate::error::{Error, Kind, Result};
 use crate::store::Parts;
 
+/// The leader's log has the same commit, so storing it again would not help.
+const DOES_NOT_APPLY: &str = "a stored commit does not apply, as when another program has changed the leader's \
+    file; earlier points in time and later snapshots can still be restored; for a sound backup, run `syncline verify` \
+    at the leader, with --adopt if rows differ, and then back up to a new, empty location";
+
 /// Takes a commit with its parts, and returns whether it wants the next.
 pub(crate) type EachCommit<'a> = &'a mut dyn FnMut(&Commit, Parts<'_>) -> Result<bool>;
 
@@ -163,7 +168,7 @@ impl Catalog {
                     Ok(true) => {}
                     Ok(false) => return Ok(()),
                     Err(error) if error.kind() == Kind::Diverged => {
-                        return Err(segment.damaged(error.message()));
+                        return Err(segment.damaged(error.message()).hint(DOES_NOT_APPLY));
                     }
                     Err(error) => return Err(error),
                 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use super::adoption::log_break;
 use super::status::Runner;
 use crate::backup::origin::{DatabaseId, LeaderInfo, LogSlice, ReadRequest};
 use crate::backup::scratch_failed;
@@ -131,6 +132,12 @@ impl Database {
         request: &ReadRequest,
     ) -> Result<()> {
         let Position { epoch, version: head, .. } = slice.head;
+        let last = match log_break(self.options())? {
+            // Without a chain, the backup continues from a new snapshot.
+            Some(end) if end == after => return Ok(()),
+            Some(end) if end > after => end.min(head),
+            _ => head,
+        };
         self.with_reader(|log| {
             in_snapshot(log.db, || {
                 // In another epoch, these versions may name other commits.
@@ -140,7 +147,7 @@ impl Database {
                 slice.chain = log.chain_at(after)?;
                 if request.wants_commits && slice.chain.is_some() {
                     let mut commits = log.after(after, BATCH_BYTES)?;
-                    commits.retain(|commit| commit.version() <= head);
+                    commits.retain(|commit| commit.version() <= last);
                     slice.frames = frames::write(&commits).into();
                 }
                 Ok(())

@@ -9,7 +9,6 @@ use crate::engine::options::Role;
 use crate::engine::replica::catch_up::HealError;
 use crate::engine::state::commit_kind::CommitKind;
 use crate::error::{Error, Result};
-use crate::net::run_blocking;
 use crate::protocol::heal::recount::VerifyReport;
 
 /// What `verify` does about rows that do not give the digest.
@@ -46,9 +45,7 @@ impl Database {
     pub(crate) fn mend_copy(&self, mode: VerifyMode) -> Result<()> {
         match (self.role(), mode) {
             (_, VerifyMode::Report) => Ok(()),
-            (Role::Writer, VerifyMode::Adopt) => {
-                run_blocking(self.commit_command(|leader| leader.adopt())).map(drop)
-            }
+            (Role::Writer, VerifyMode::Adopt) => self.adopt_with_backup_break(),
             (Role::Writer, VerifyMode::Repair) => {
                 self.write_queue()?.task(|leader| leader.repair()).wait()
             }

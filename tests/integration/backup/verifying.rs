@@ -97,3 +97,27 @@ fn objects_that_expire_during_a_verification_are_no_damage() {
         assert!(verify.join().unwrap().contains("intact: 2 snapshots"));
     });
 }
+
+#[test]
+fn an_adoption_gets_the_backup_past_a_commit_that_does_not_apply() {
+    let site = Site::new();
+    let place = site.path("place");
+    let mut node = site.start("a", "");
+    node.sql("CREATE TABLE t (id INTEGER PRIMARY KEY, v)");
+    node.sql("INSERT INTO t VALUES (1, 'first')");
+    back_up(&node, &place, "");
+    let other_program = rusqlite::Connection::open(node.folder().join("main.db")).unwrap();
+    other_program.execute_batch("UPDATE t SET v = 'outside'").unwrap();
+    drop(other_program);
+    node.sql("UPDATE t SET v = 'client'");
+    node.admin("verify", serde_json::json!({"mode": "adopt"})).unwrap();
+    node.restart();
+
+    for id in 2..4 {
+        node.sql(&format!("INSERT INTO t VALUES ({id}, 'later')"));
+        back_up(&node, &place, "");
+        assert_eq!(written_by(&format!("restore {}", place.display())), exported(&node));
+        assert_eq!(objects(&place, "snapshots").len(), 2);
+    }
+    refused(&format!("backup verify {}", place.display()), 1, "new, empty location");
+}
